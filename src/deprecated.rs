@@ -17,12 +17,16 @@ pub(crate) mod views {
 }
 
 pub(crate) mod wire {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::wire::is_disconnect as is_break;
+
     use std::collections::BTreeMap;
 
     use serde::{Deserialize, Serialize};
 
     use crate::api::{ApiError, builds};
-    use crate::docker::{BuildImage, KitOptions};
+    use crate::docker::{BuildImage, BuildKitOptions};
 
     #[doc(hidden)]
     #[deprecated = "use `api::builds::BUILD_HEADER`"]
@@ -82,8 +86,75 @@ pub(crate) mod wire {
                 no_cache: options.no_cache,
                 network: options.network,
                 shm_size: options.shm_size,
-                kit: KitOptions::default(),
+                kit: BuildKitOptions::default(),
             }
         }
     }
+}
+
+pub(crate) mod preview {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::agent::preview::{
+        SubmitOptions as Wish, plan_changes as shown, unseal as opened,
+    };
+}
+
+pub(crate) mod api {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::{
+        ClusterEvent as Happening, ClusterEventKind as HappeningKind, FollowItem as Told,
+        LeaveResponse as Left, NameRequest as Named, PathResults as Found, Permissions as Me,
+        PinnedReplica as Stays, Principal as Asker, RolloutDecision as Decided,
+        ServiceConnections as HandedOutTo, SkippedRunView as LeftOutView, StatResponse as Looked,
+    };
+}
+
+pub(crate) mod access {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::access::Principal as Asker;
+}
+
+pub(crate) mod console {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::console::REQUEST_SIZE_MAX as QUESTION_MAX;
+}
+
+pub(crate) mod server {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::server::OperatorServer as Calls;
+}
+
+pub(crate) mod tunnel {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::api::tunnel::relay_stream as carry;
+}
+
+pub(crate) mod errors {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::cli::errors::ErrorMessage as Complaint;
+}
+
+pub(crate) mod foreign {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::cli::foreign::{Handling as Answer, UnsupportedOption as Foreign};
+}
+
+pub(crate) mod local {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::dashboard::local::{LINK_TTL as LINK_LIFE, SESSION_TTL as SESSION_LIFE};
+}
+
+pub(crate) mod doctor {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::doctor::AgentState as Standing;
 }

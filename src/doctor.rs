@@ -11,15 +11,16 @@ mod peers;
 mod relays;
 
 pub use self::cluster::{
-    judge_backups, judge_certificates, judge_client, judge_versions, judge_withheld,
+    check_client, check_withheld, judge_backups, judge_certificates, judge_versions,
 };
 pub(crate) use self::firewall::{Firewall, Port};
-pub use self::machine::{Standing, Subject, examine, fix, space_of};
-pub(crate) use self::machine::{examine_ports, open_ports};
+pub use self::machine::{AgentState, Subject, examine, fix, space_of};
+pub(crate) use self::machine::{check_ports, open_ports};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};
 pub use self::relays::judge_routes;
 pub use crate::api::{Finding, Verdict};
+pub use crate::deprecated::doctor::*;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 const LINES_MAX: usize = 400;
 
 /// Files that may be longer, each with its reason. One that no longer is must leave the list.
-const LONG: &[(&str, &str)] = &[
+const LONG_FILES: &[(&str, &str)] = &[
     ("src/core/logic/host.rs", "the diff of one host is one table of cases"),
     ("src/core/logic/membership.rs", "one state machine; its handlers share every field"),
     ("src/core/logic/plan.rs", "one pure function and the steps of it, read top down"),
@@ -24,7 +24,7 @@ const LONG: &[(&str, &str)] = &[
 const CYCLE_MAX: usize = 3;
 
 /// Crates that belong to one part of the program. The layers below it say in their own `Cargo.toml` what they use.
-const ROOMS: &[(&[&str], &[&str])] = &[
+const RESTRICTED_CRATES: &[(&[&str], &[&str])] = &[
     // A replica may be asked over TLS how it is. Web addresses need certificates. Alerts and logs leave over TLS.
     // Browsers reach the dashboard over TLS.
     (
@@ -45,7 +45,7 @@ const ROOMS: &[(&[&str], &[&str])] = &[
 const PROGRAM: &[&str] = &["src/agent", "src/api", "src/cli", "src/dashboard", "src/doctor"];
 
 /// What makes a decision depend on more than its arguments, or on the order of a hash.
-const LOGIC_MUST_NOT: &[&str] = &[
+const FORBIDDEN_IN_LOGIC: &[&str] = &[
     "tokio",
     "Instant",
     "SystemTime",
@@ -69,7 +69,7 @@ const LOGIC_MUST_NOT: &[&str] = &[
 ];
 
 /// Words that start a task or a thread.
-const SPAWNS: &[&str] =
+const SPAWN_CALLS: &[&str] =
     &["tokio::spawn", "task::spawn", "spawn_blocking", "spawn_local", "thread::spawn", "JoinSet"];
 
 /// Where that is right, each with its reason.
@@ -191,12 +191,12 @@ fn uses_crate(line: &str, name: &str) -> bool {
 }
 
 #[track_caller]
-fn none(what: &str, found: Vec<String>) {
+fn assert_none(what: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{what}:\n{}", found.join("\n"));
 }
 
 #[test]
-fn the_scanner_sees_words_crates_and_comments() {
+fn scanner_recognizes_words_crates_and_comments() {
     assert!(has_word("let a: Instant = now;", "Instant"));
     assert!(!has_word("let a: InstantLike = now;", "Instant"));
     assert!(uses_crate("use quinn::Endpoint;", "quinn") && uses_crate("a(quinn::b())", "quinn"));
@@ -207,17 +207,20 @@ fn the_scanner_sees_words_crates_and_comments() {
 }
 
 #[test]
-fn every_file_says_what_it_is() {
+fn every_file_has_a_module_doc() {
     let silent = sources(&["src", "dns", "tests", "benches"]).into_iter();
     let silent = silent.filter(|source| !source.text.starts_with("//! "));
-    none("files without `//!` in the first line", silent.map(|source| source.path).collect());
+    assert_none(
+        "files without `//!` in the first line",
+        silent.map(|source| source.path).collect(),
+    );
 }
 
 #[test]
-fn crates_stay_in_their_rooms() {
+fn restricted_crates_stay_in_their_modules() {
     let mut found = Vec::new();
     for source in sources(PROGRAM) {
-        for (crates, places) in ROOMS {
+        for (crates, places) in RESTRICTED_CRATES {
             if source.is_in(places) {
                 continue;
             }
@@ -228,25 +231,25 @@ fn crates_stay_in_their_rooms() {
             found.extend(strays.map(|(n, line)| format!("{}:{n}: {}", source.path, line.trim())));
         }
     }
-    none("crates used outside their rooms", found);
+    assert_none("crates used outside their rooms", found);
 }
 
 #[test]
-fn logic_decides_and_never_does() {
+fn logic_has_no_side_effects() {
     let mut found = Vec::new();
     for source in sources(&["src/core/logic"]) {
-        for word in LOGIC_MUST_NOT {
+        for word in FORBIDDEN_IN_LOGIC {
             found.extend(source.lines_with(word));
         }
     }
-    none("`logic` may not use this", found);
+    assert_none("`logic` may not use this", found);
 }
 
 #[test]
-fn dns_knows_no_muster() {
+fn dns_does_not_depend_on_muster() {
     let found: Vec<String> =
         sources(&["dns/src"]).iter().flat_map(|source| source.lines_with("muster")).collect();
-    none("`dns` stands alone", found);
+    assert_none("`dns` stands alone", found);
     let manifest = fs::read_to_string(root().join("dns/Cargo.toml")).expect("it is there");
     assert!(!manifest.contains("path ="), "`dns` depends on nothing of ours");
 }
@@ -258,7 +261,7 @@ fn tasks_are_started_by_the_supervisor() {
         if MAY_SPAWN.iter().any(|(place, _)| source.path.starts_with(place)) {
             continue;
         }
-        for word in SPAWNS {
+        for word in SPAWN_CALLS {
             // Blocking work that is awaited where it is started is no task.
             let lines = source.lines_with(word).into_iter();
             found.extend(
@@ -266,7 +269,7 @@ fn tasks_are_started_by_the_supervisor() {
             );
         }
     }
-    none("spawn through `Supervisor`, or give a reason in tests/tidy.rs", found);
+    assert_none("spawn through `Supervisor`, or give a reason in tests/tidy.rs", found);
 }
 
 #[test]
@@ -292,9 +295,9 @@ fn ignored_tests_are_listed() {
     }
     let is_unused = |start: &&str| !names.iter().any(|name| name.starts_with(start));
     let unused = IGNORED.iter().map(|(start, _)| *start).filter(is_unused);
-    none("no longer ignored; take it off the list", unused.map(str::to_owned).collect());
+    assert_none("no longer ignored; take it off the list", unused.map(str::to_owned).collect());
     names.retain(|name| !IGNORED.iter().any(|(start, _)| name.starts_with(start)));
-    none("run it in CI, or give a reason in tests/tidy.rs", names);
+    assert_none("run it in CI, or give a reason in tests/tidy.rs", names);
 }
 
 #[test]
@@ -305,7 +308,7 @@ fn tests_only_skip_through_the_shared_function() {
         let lines = source.text.lines().filter(is_skip);
         found.extend(lines.map(|line| format!("{}: {}", source.path, line.trim())));
     }
-    none("call `skip` of tests/support/skip.rs, which fails in CI", found);
+    assert_none("call `skip` of tests/support/skip.rs, which fails in CI", found);
 }
 
 #[test]
@@ -320,12 +323,12 @@ fn only_the_printer_prints() {
             found.extend(lines.map(|(n, line)| format!("{}:{n}: {}", source.path, line.trim())));
         }
     }
-    none("printed outside `cli::printer`", found);
+    assert_none("printed outside `cli::printer`", found);
 }
 
 #[test]
-fn files_are_short_or_say_why_not() {
-    let reasons: BTreeMap<&str, &str> = LONG.iter().copied().collect();
+fn long_files_are_listed_with_a_reason() {
+    let reasons: BTreeMap<&str, &str> = LONG_FILES.iter().copied().collect();
     let mut found = Vec::new();
     let mut long = BTreeSet::new();
     for source in sources(&["src", "dns/src"]) {
@@ -341,17 +344,17 @@ fn files_are_short_or_say_why_not() {
         }
         long.insert(source.path);
     }
-    none("split along a real seam, or give a reason in tests/tidy.rs", found);
+    assert_none("split along a real seam, or give a reason in tests/tidy.rs", found);
     let stale: Vec<String> = reasons
         .keys()
         .filter(|path| !long.contains(**path))
         .map(|path| (*path).to_owned())
         .collect();
-    none("no longer long; take it off the list", stale);
+    assert_none("no longer long; take it off the list", stale);
 }
 
 #[test]
-fn few_files_need_each_other() {
+fn dependency_cycles_stay_small() {
     let manifests = ["Cargo.toml", "dns/Cargo.toml"].map(PathBuf::from).into_iter();
     let layers = fs::read_dir(root().join("src")).expect("it is there").flatten();
     let layers = layers.map(|entry| Path::new("src").join(entry.file_name()).join("Cargo.toml"));
@@ -365,7 +368,7 @@ fn few_files_need_each_other() {
         let large = cycles.iter().filter(|cycle| cycle.len() > CYCLE_MAX);
         found.extend(large.map(|cycle| format!("{} files: {}", cycle.len(), cycle.join(" "))));
     }
-    none("files that all need each other; move what they share to a file of its own", found);
+    assert_none("files that all need each other; move what they share to a file of its own", found);
 }
 
 #[test]
@@ -389,7 +392,7 @@ fn rows_of(name: &str) -> Vec<&str> {
 }
 
 #[test]
-fn the_fault_matrix_and_its_tests_agree() {
+fn fault_matrix_and_its_tests_agree() {
     let mut found: BTreeMap<String, BTreeSet<char>> = BTreeMap::new();
     let mut paths = Vec::new();
     for folder in ["src", "dns", "tests"] {

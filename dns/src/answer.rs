@@ -88,7 +88,7 @@ pub fn answer(zone: &Zone, asker: IpAddr, question: &Query, rotation: u64) -> An
     }
     let mut name = LowerName::new(&question.name);
     name.set_fqdn(true);
-    let asked = Asked { zone, question, name, rotation };
+    let asked = QueryContext { zone, question, name, rotation };
     if asked.name.is_localhost() {
         return asked.localhost();
     }
@@ -97,16 +97,16 @@ pub fn answer(zone: &Zone, asker: IpAddr, question: &Query, rotation: u64) -> An
         return if apex.is_some() { Answer::Refused(Refusal::NoView) } else { asked.forward() };
     };
     let apex = apex.or_else(|| view.apex(&asked.name));
-    let searched = zone.searched(&asked.name);
+    let searched = zone.strip_search_domain(&asked.name);
     match (view.entry(searched.as_ref().unwrap_or(&asked.name)), apex) {
-        (Some(entry), apex) => asked.known(view, entry, apex),
-        (None, Some(apex)) => asked.unknown(view, apex),
+        (Some(entry), apex) => asked.answer_known(view, entry, apex),
+        (None, Some(apex)) => asked.answer_unknown(view, apex),
         (None, None) => asked.forward(),
     }
 }
 
 /// A query while its answer is determined.
-struct Asked<'a> {
+struct QueryContext<'a> {
     zone: &'a Zone,
     question: &'a Query,
     /// The queried name in lower case. Answers repeat the original spelling.
@@ -114,8 +114,8 @@ struct Asked<'a> {
     rotation: u64,
 }
 
-impl Asked<'_> {
-    fn known(&self, view: &View, entry: &Entry, apex: Option<Name>) -> Answer {
+impl QueryContext<'_> {
+    fn answer_known(&self, view: &View, entry: &Entry, apex: Option<Name>) -> Answer {
         let data = match self.question.query_type {
             RecordType::A => self.pick(&entry.a, |address| RData::A(A(*address))),
             RecordType::AAAA => self.pick(&entry.aaaa, |address| RData::AAAA(AAAA(*address))),
@@ -140,7 +140,7 @@ impl Asked<'_> {
         Answer::Records { answers: self.records(data), additionals }
     }
 
-    fn unknown(&self, view: &View, apex: Name) -> Answer {
+    fn answer_unknown(&self, view: &View, apex: Name) -> Answer {
         let at_apex = apex == *self.name;
         match self.question.query_type {
             RecordType::SOA if at_apex => Answer::Records {

@@ -36,7 +36,7 @@ const CACHE_TTL_MAX: Duration = Duration::from_secs(3600);
 const NEGATIVE_TTL_MAX: Duration = Duration::from_secs(300);
 
 /// Addresses that no external name should have ([`ForwardOptions::refuse_private`]).
-const PRIVATE: [&str; 10] = [
+const PRIVATE_NETWORKS: [&str; 10] = [
     "0.0.0.0/8",
     "10.0.0.0/8",
     "100.64.0.0/10",
@@ -202,7 +202,7 @@ impl Forwarder {
     }
 
     /// Returns the answer of the first upstream that responds, or SERVFAIL after the timeout.
-    pub(crate) async fn ask(&self, query: &Query) -> Reply {
+    pub(crate) async fn resolve(&self, query: &Query) -> Reply {
         let mut name = query.name.clone();
         name.set_fqdn(true);
         let deadline = Instant::now() + self.options.total;
@@ -221,13 +221,15 @@ impl Forwarder {
                         authorities: Vec::new(),
                     };
                 }
-                Ok(Err(NetError::Dns(DnsError::NoRecordsFound(none)))) => return negative(none),
+                Ok(Err(NetError::Dns(DnsError::NoRecordsFound(none)))) => {
+                    return negative_reply(none);
+                }
                 // It responded with an error: like glibc, try the next one.
                 Ok(Err(NetError::Dns(error))) => {
                     tracing::debug!(upstream = %upstream.address, %name, %error, "not resolved");
                 }
-                Ok(Err(error)) => self.avoid(upstream, &error.to_string()),
-                Err(_elapsed) => self.avoid(upstream, "no response in time"),
+                Ok(Err(error)) => self.mark_failed(upstream, &error.to_string()),
+                Err(_elapsed) => self.mark_failed(upstream, "no response in time"),
             }
         }
         Reply::Code(ResponseCode::ServFail)
@@ -236,13 +238,13 @@ impl Forwarder {
     /// Returns the upstreams in the given order, but those that failed recently last.
     fn order(&self, now: Instant) -> Vec<&Upstream> {
         let (good, bad): (Vec<_>, Vec<_>) =
-            self.upstreams.iter().partition(|upstream| upstream.is_good(now));
+            self.upstreams.iter().partition(|upstream| upstream.is_healthy(now));
         good.into_iter().chain(bad).collect()
     }
 
-    fn avoid(&self, upstream: &Upstream, why: &str) {
+    fn mark_failed(&self, upstream: &Upstream, why: &str) {
         let now = Instant::now();
-        if upstream.is_good(now) {
+        if upstream.is_healthy(now) {
             tracing::warn!(upstream = %upstream.address, why, "resolver does not respond");
         }
         let until = now + self.options.avoid_for;
@@ -251,13 +253,13 @@ impl Forwarder {
 }
 
 impl Upstream {
-    fn is_good(&self, now: Instant) -> bool {
+    fn is_healthy(&self, now: Instant) -> bool {
         let until = *self.avoid_until.lock().unwrap_or_else(PoisonError::into_inner);
         until.is_none_or(|until| until <= now)
     }
 }
 
-fn negative(none: NoRecords) -> Reply {
+fn negative_reply(none: NoRecords) -> Reply {
     let soa = none.soa.map(|soa| {
         let mut record = soa.into_record_of_rdata();
         // Remaining TTL of the negative answer.
@@ -297,7 +299,7 @@ fn resolver(upstream: SocketAddr, options: &ForwardOptions) -> Result<TokioResol
     // With the default of 32, one busy client would make the queries of others fail.
     settings.max_active_requests = 1024;
     if options.refuse_private {
-        settings.deny_answers = PRIVATE
+        settings.deny_answers = PRIVATE_NETWORKS
             .iter()
             .map(|network| network.parse().expect("the constant networks are valid"))
             .collect();
@@ -310,7 +312,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn parses(text: &str, addresses: &[&str], skipped: &[&str]) {
+    fn check_parse(text: &str, addresses: &[&str], skipped: &[&str]) {
         let found = ResolvConf::parse(text);
         let written: Vec<String> = found.servers.iter().map(ToString::to_string).collect();
         assert_eq!(written, addresses);
@@ -318,26 +320,30 @@ mod tests {
     }
 
     #[track_caller]
-    fn loops(listen: &str, upstream: &str, dropped: bool) {
+    fn check_loops(listen: &str, upstream: &str, dropped: bool) {
         let upstream = upstream.parse().unwrap();
         let (kept, out) = without_loops(&[upstream], &[listen.parse().unwrap()]);
         assert_eq!((kept.is_empty(), out.len() == 1), (dropped, dropped), "{upstream} at {listen}");
     }
 
     #[test]
-    fn resolv_conf_gives_its_nameservers_in_order() {
-        parses("", &[], &[]);
-        parses(
+    fn resolv_conf_keeps_nameserver_order() {
+        check_parse("", &[], &[]);
+        check_parse(
             "# made by hand\nsearch a.example\n nameserver 192.0.2.1 # first\nnameserver\tfd00::1\n",
             &["192.0.2.1:53", "[fd00::1]:53"],
             &[],
         );
-        parses("#nameserver 192.0.2.1\n;nameserver 192.0.2.2\nnameservers 192.0.2.3", &[], &[]);
+        check_parse(
+            "#nameserver 192.0.2.1\n;nameserver 192.0.2.2\nnameservers 192.0.2.3",
+            &[],
+            &[],
+        );
     }
 
     #[test]
-    fn resolv_conf_lines_that_cannot_be_used_are_listed() {
-        parses(
+    fn resolv_conf_reports_unusable_lines() {
+        check_parse(
             "nameserver fe80::1%eth0\nnameserver\nnameserver 192.0.2.1",
             &["192.0.2.1:53"],
             &["fe80::1%eth0", ""],
@@ -345,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn resolv_conf_gives_search_domains_and_options() {
+    fn resolv_conf_parses_search_domains_and_options() {
         let conf = ResolvConf::parse(
             "domain old.example\nsearch a.example b.example # two\noptions edns0\noptions ndots:2 rotate\n",
         );
@@ -354,13 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn an_upstream_that_is_our_own_server_is_dropped() {
-        loops("10.208.0.1:53", "10.208.0.1:53", true);
-        loops("10.208.0.1:53", "10.208.0.1:5353", false);
-        loops("10.208.0.1:53", "127.0.0.53:53", false);
-        loops("10.208.0.1:53", "[::ffff:10.208.0.1]:53", true);
-        loops("0.0.0.0:53", "127.0.0.53:53", true);
-        loops("0.0.0.0:53", "192.0.2.1:53", false);
-        loops("127.0.0.1:53", "0.0.0.0:53", true);
+    fn upstream_pointing_at_this_server_is_dropped() {
+        check_loops("10.208.0.1:53", "10.208.0.1:53", true);
+        check_loops("10.208.0.1:53", "10.208.0.1:5353", false);
+        check_loops("10.208.0.1:53", "127.0.0.53:53", false);
+        check_loops("10.208.0.1:53", "[::ffff:10.208.0.1]:53", true);
+        check_loops("0.0.0.0:53", "127.0.0.53:53", true);
+        check_loops("0.0.0.0:53", "192.0.2.1:53", false);
+        check_loops("127.0.0.1:53", "0.0.0.0:53", true);
     }
 }

@@ -77,12 +77,12 @@ impl Forwarders {
     }
 
     /// Returns true if there are resolvers for all clients.
-    pub(crate) fn has_common(&self) -> bool {
+    pub(crate) fn has_default(&self) -> bool {
         self.common.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Returns the forwarder for `source`, or `None` if there is none.
-    pub(crate) fn of(&self, zone: &Zone, source: IpAddr) -> Option<Arc<Forwarder>> {
+    pub(crate) fn for_source(&self, zone: &Zone, source: IpAddr) -> Option<Arc<Forwarder>> {
         let own = zone.upstreams_of(source).and_then(|upstreams| {
             self.own.read().unwrap_or_else(PoisonError::into_inner).get(upstreams).cloned()
         });

@@ -16,16 +16,16 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: [(&str, Target); 1] = [("dns", message_target)];
 
 /// A client with a view.
-const ASKER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 208, 0, 66));
+const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 208, 0, 66));
 
 static ZONE: LazyLock<Zone> = LazyLock::new(|| {
     let view = ViewId::new("shop");
     let mut zone = ZoneBuilder::new(1);
-    zone.suffix("internal").asker(ASKER, &view);
+    zone.suffix("internal").asker(CLIENT, &view);
     zone.address(&view, "tasks.web", (1..=100).map(|n| IpAddr::from([10, 208, 0, n])));
-    zone.address(&view, "web.shop.internal", [ASKER]);
+    zone.address(&view, "web.shop.internal", [CLIENT]);
     zone.srv(&view, "_80._tcp.web", Srv::new("web.shop.internal", 80));
-    zone.ptr(&view, ASKER, "web.shop.internal");
+    zone.ptr(&view, CLIENT, "web.shop.internal");
     zone.txt(&view, "version.internal", "1");
     zone.build().0
 });
@@ -37,7 +37,7 @@ pub fn message_target(bytes: &[u8]) {
         Incoming::Ignore => return,
         Incoming::Reply(message) => (*message, UDP_MAX),
         Incoming::Ask(request) => {
-            let own = answer(&ZONE, ASKER, &request.query, 0);
+            let own = answer(&ZONE, CLIENT, &request.query, 0);
             (request.reply(Reply::Own(own), true), request.udp_max())
         }
     };

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub const SOURCES_MAX: usize = 4096;
 
 /// Minimum interval between searches of a full table for idle sources. Each search takes about 50 µs.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Decision about a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +59,12 @@ impl Limiter {
     ) -> Verdict {
         let (rate, burst) = (self.rate, self.burst);
         let fresh = Bucket { tokens: burst, at: now, limited: false };
-        let bucket = if self.has_own(source, now, is_known) {
+        let bucket = if self.has_bucket(source, now, is_known) {
             self.buckets.entry(source).or_insert(fresh)
         } else {
             self.shared.get_or_insert(fresh)
         };
-        bucket.tokens = bucket.filled(rate, burst, now);
+        bucket.tokens = bucket.tokens_at(rate, burst, now);
         bucket.at = now;
         // With a burst of 0, no query ever passes, and none counts as the first.
         bucket.limited &= bucket.tokens < burst.max(1.0);
@@ -80,7 +80,12 @@ impl Limiter {
         self.buckets.len()
     }
 
-    fn has_own(&mut self, source: IpAddr, now: Instant, is_known: impl FnOnce() -> bool) -> bool {
+    fn has_bucket(
+        &mut self,
+        source: IpAddr,
+        now: Instant,
+        is_known: impl FnOnce() -> bool,
+    ) -> bool {
         if self.buckets.len() < SOURCES_MAX || self.buckets.contains_key(&source) {
             return true;
         }
@@ -90,17 +95,17 @@ impl Limiter {
 
     /// Removes sources with a full bucket, which are equivalent to new ones.
     fn sweep(&mut self, now: Instant) {
-        let due = self.swept.is_none_or(|swept| now.duration_since(swept) >= SWEEP_EVERY);
+        let due = self.swept.is_none_or(|swept| now.duration_since(swept) >= SWEEP_INTERVAL);
         if due {
             self.swept = Some(now);
             let (rate, burst) = (self.rate, self.burst);
-            self.buckets.retain(|_, bucket| bucket.filled(rate, burst, now) < burst);
+            self.buckets.retain(|_, bucket| bucket.tokens_at(rate, burst, now) < burst);
         }
     }
 }
 
 impl Bucket {
-    fn filled(&self, rate: f64, burst: f64, now: Instant) -> f64 {
+    fn tokens_at(&self, rate: f64, burst: f64, now: Instant) -> f64 {
         (self.tokens + now.duration_since(self.at).as_secs_f64() * rate).min(burst)
     }
 }
@@ -108,20 +113,20 @@ impl Bucket {
 /// Counts concurrent operations per source, up to `each_max` per source and `total_max` in total. Unknown sources can
 /// use at most half of the total, so that they cannot block known ones.
 #[derive(Debug)]
-pub(crate) struct UnderWay {
+pub(crate) struct ConcurrencyLimiter {
     each_max: usize,
     total_max: usize,
     total: usize,
     sources: HashMap<IpAddr, usize>,
 }
 
-impl UnderWay {
+impl ConcurrencyLimiter {
     pub(crate) fn new(each_max: usize, total_max: usize) -> Self {
         Self { each_max, total_max, total: 0, sources: HashMap::new() }
     }
 
-    /// Reserves a slot for `source`, which must be released with [`leave`](Self::leave).
-    pub(crate) fn enter(&mut self, source: IpAddr, is_known: bool) -> bool {
+    /// Reserves a slot for `source`, which must be released with [`release`](Self::leave).
+    pub(crate) fn acquire(&mut self, source: IpAddr, is_known: bool) -> bool {
         let count = self.sources.get(&source).copied().unwrap_or(0);
         let total_max = if is_known { self.total_max } else { self.total_max.div_ceil(2) };
         if self.total >= total_max || count >= self.each_max {
@@ -133,7 +138,7 @@ impl UnderWay {
     }
 
     /// Releases a slot of `source`.
-    pub(crate) fn leave(&mut self, source: IpAddr) {
+    pub(crate) fn release(&mut self, source: IpAddr) {
         debug_assert!(self.sources.contains_key(&source), "each slot is released once");
         if let Some(count) = self.sources.get_mut(&source) {
             *count -= 1;
@@ -149,7 +154,7 @@ impl UnderWay {
 mod tests {
     use super::*;
 
-    fn stranger() -> bool {
+    fn unknown_source() -> bool {
         false
     }
 
@@ -165,17 +170,19 @@ mod tests {
         let mut limiter = Limiter::new(rate, burst);
         let seen: String = at_ms
             .iter()
-            .map(|ms| match limiter.take(source(1), start + Duration::from_millis(*ms), stranger) {
-                Verdict::Pass => '.',
-                Verdict::First => '!',
-                Verdict::Over => 'x',
+            .map(|ms| {
+                match limiter.take(source(1), start + Duration::from_millis(*ms), unknown_source) {
+                    Verdict::Pass => '.',
+                    Verdict::First => '!',
+                    Verdict::Over => 'x',
+                }
             })
             .collect();
         assert_eq!(seen, expected);
     }
 
     #[test]
-    fn a_burst_passes_and_the_rest_waits_for_the_rate() {
+    fn limiter_allows_a_burst_then_enforces_the_rate() {
         check(10, 3, &[0, 0, 0, 0, 0], "...!x");
         check(10, 3, &[0, 0, 0, 0, 100, 100, 200], "...!.x.");
         check(10, 3, &[0, 0, 0, 0, 10_000, 10_000, 10_000, 10_000], "...!...!");
@@ -185,23 +192,27 @@ mod tests {
     fn sources_do_not_share_a_bucket() {
         let now = Instant::now();
         let mut limiter = Limiter::new(1, 1);
-        assert_eq!(limiter.take(source(1), now, stranger), Verdict::Pass);
-        assert_eq!(limiter.take(source(1), now, stranger), Verdict::First);
-        assert_eq!(limiter.take(source(2), now, stranger), Verdict::Pass);
+        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::Pass);
+        assert_eq!(limiter.take(source(1), now, unknown_source), Verdict::First);
+        assert_eq!(limiter.take(source(2), now, unknown_source), Verdict::Pass);
     }
 
     #[test]
-    fn the_table_is_bounded_and_forgets_the_idle() {
+    fn table_is_bounded_and_evicts_idle_sources() {
         let start = Instant::now();
         let mut limiter = Limiter::new(1, 2);
         let n_sources = u32::try_from(SOURCES_MAX).unwrap();
         for n in 0..n_sources {
-            assert_eq!(limiter.take(source(n), start, stranger), Verdict::Pass);
+            assert_eq!(limiter.take(source(n), start, unknown_source), Verdict::Pass);
         }
         for (n, expected) in [Verdict::Pass, Verdict::Pass, Verdict::First].into_iter().enumerate()
         {
             let late = source(n_sources + u32::try_from(n).unwrap());
-            assert_eq!(limiter.take(late, start, stranger), expected, "strangers share one bucket");
+            assert_eq!(
+                limiter.take(late, start, unknown_source),
+                expected,
+                "strangers share one bucket"
+            );
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX);
         for expected in [Verdict::Pass, Verdict::Pass, Verdict::First] {
@@ -209,16 +220,17 @@ mod tests {
         }
         assert_eq!(limiter.n_sources(), SOURCES_MAX + 1);
         let later = start + Duration::from_secs(5);
-        assert_eq!(limiter.take(source(n_sources + 9), later, stranger), Verdict::Pass);
+        assert_eq!(limiter.take(source(n_sources + 9), later, unknown_source), Verdict::Pass);
         assert_eq!(limiter.n_sources(), 1, "idle sources are forgotten");
     }
 
     #[test]
-    fn a_flood_is_over_the_limit_for_the_first_time_once() {
+    fn sustained_flood_is_reported_once() {
         let start = Instant::now();
         let mut limiter = Limiter::new(1000, 2000);
-        let ask =
-            |n: u64| limiter.take(source(1), start + Duration::from_micros(n * 100), stranger);
+        let ask = |n: u64| {
+            limiter.take(source(1), start + Duration::from_micros(n * 100), unknown_source)
+        };
         let verdicts: Vec<Verdict> = (0..100_000).map(ask).collect();
         let n_of = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
         assert_eq!(n_of(Verdict::First), 1);
@@ -227,18 +239,18 @@ mod tests {
     }
 
     #[test]
-    fn places_are_bounded_for_one_source_and_for_all() {
-        let mut under_way = UnderWay::new(2, 3);
-        assert!(under_way.enter(source(1), true));
-        assert!(under_way.enter(source(1), true));
-        assert!(!under_way.enter(source(1), true), "third place of one source");
-        assert!(!under_way.enter(source(2), false), "third place of all, for a stranger");
-        assert!(under_way.enter(source(2), true));
-        assert!(!under_way.enter(source(3), true), "fourth place of all");
-        under_way.leave(source(1));
-        assert!(under_way.enter(source(3), true));
+    fn concurrency_is_limited_per_source_and_in_total() {
+        let mut under_way = ConcurrencyLimiter::new(2, 3);
+        assert!(under_way.acquire(source(1), true));
+        assert!(under_way.acquire(source(1), true));
+        assert!(!under_way.acquire(source(1), true), "third place of one source");
+        assert!(!under_way.acquire(source(2), false), "third place of all, for a stranger");
+        assert!(under_way.acquire(source(2), true));
+        assert!(!under_way.acquire(source(3), true), "fourth place of all");
+        under_way.release(source(1));
+        assert!(under_way.acquire(source(3), true));
         for gone in [1, 2, 3] {
-            under_way.leave(source(gone));
+            under_way.release(source(gone));
         }
         assert_eq!((under_way.total, under_way.sources.len()), (0, 0));
     }

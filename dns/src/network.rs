@@ -117,12 +117,12 @@ mod tests {
     }
 
     #[track_caller]
-    fn refuse(text: &str, message: &str) {
+    fn check_rejected(text: &str, message: &str) {
         assert_eq!(text.parse::<Network>().unwrap_err().to_string(), message);
     }
 
     #[test]
-    fn a_block_holds_the_addresses_that_share_its_prefix() {
+    fn network_contains_addresses_with_its_prefix() {
         check("10.208.0.0/12", "10.208.0.0", true);
         check("10.208.0.0/12", "10.223.255.255", true);
         check("10.208.0.0/12", "10.224.0.0", false);
@@ -135,16 +135,19 @@ mod tests {
     }
 
     #[test]
-    fn families_stay_apart_except_for_mapped_addresses() {
+    fn other_family_matches_only_if_ipv4_mapped() {
         check("0.0.0.0/0", "fd00::1", false);
         check("::/0", "10.0.0.1", false);
         check("10.0.0.0/8", "::ffff:10.1.2.3", true);
     }
 
     #[test]
-    fn bad_text_is_refused_with_the_reason() {
-        refuse("10.0.0.0/33", "prefix /33 is too long for 10.0.0.0");
-        refuse("10.0.0/8", "`10.0.0/8` is not an address block such as `10.208.0.0/12`");
-        refuse("10.0.0.0/x", "`10.0.0.0/x` is not an address block such as `10.208.0.0/12`");
+    fn invalid_network_is_rejected_with_the_reason() {
+        check_rejected("10.0.0.0/33", "prefix /33 is too long for 10.0.0.0");
+        check_rejected("10.0.0/8", "`10.0.0/8` is not an address block such as `10.208.0.0/12`");
+        check_rejected(
+            "10.0.0.0/x",
+            "`10.0.0.0/x` is not an address block such as `10.208.0.0/12`",
+        );
     }
 }

@@ -26,10 +26,10 @@ use crate::zone::Zone;
 use crate::{tcp, udp};
 
 /// Time for pending responses to complete when the server stops.
-const STOP_GRACE: Duration = Duration::from_secs(1);
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Maximum number of attempts to find a port that is free for both UDP and TCP.
-const PORT_TRIES_MAX: u32 = 16;
+const BIND_ATTEMPTS_MAX: u32 = 16;
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
@@ -151,7 +151,7 @@ impl Server {
         // An error means that every task has already ended.
         let _ = stopping.send(true);
         let ended = async { while tasks.join_next().await.is_some() {} };
-        if tokio::time::timeout(STOP_GRACE, ended).await.is_err() {
+        if tokio::time::timeout(STOP_GRACE_PERIOD, ended).await.is_err() {
             tracing::debug!("cancelling pending responses");
             tasks.shutdown().await;
         }
@@ -209,11 +209,11 @@ async fn bind_both(address: SocketAddr) -> Result<(UdpSocket, TcpListener, Socke
         let bound = socket.local_addr().map_err(fail(Transport::Udp))?;
         match TcpListener::bind(bound).await {
             Ok(tcp) => {
-                udp::widen_queue(&socket);
+                udp::grow_recv_buffer(&socket);
                 return Ok((socket, tcp, bound));
             }
             // The port that the system chose for UDP may be in use for TCP.
-            Err(_) if address.port() == 0 && tries < PORT_TRIES_MAX => {}
+            Err(_) if address.port() == 0 && tries < BIND_ATTEMPTS_MAX => {}
             Err(source) => return Err(fail(Transport::Tcp)(source)),
         }
     }

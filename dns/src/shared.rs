@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::answer::{Answer, Refusal, answer};
 use crate::forwarders::Forwarders;
-use crate::limit::{Limiter, UnderWay, Verdict};
+use crate::limit::{ConcurrencyLimiter, Limiter, Verdict};
 use crate::network::Network;
 use crate::wire::{Reply, Request};
 use crate::zone::Zone;
@@ -81,7 +81,7 @@ pub struct Counts {
 
 /// The atomic version of [`Counts`].
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct AtomicCounts {
     pub(crate) questions: AtomicU64,
     pub(crate) records: AtomicU64,
     pub(crate) negative: AtomicU64,
@@ -93,7 +93,7 @@ pub(crate) struct Tally {
     pub(crate) truncated: AtomicU64,
 }
 
-impl Tally {
+impl AtomicCounts {
     pub(crate) fn read(&self) -> Counts {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         Counts {
@@ -111,7 +111,7 @@ impl Tally {
 }
 
 /// Increments a counter.
-pub(crate) fn count(counter: &AtomicU64) {
+pub(crate) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
@@ -125,22 +125,22 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) forwarders: Forwarders,
     limiter: Mutex<Limiter>,
-    connections: Mutex<UnderWay>,
-    forwards: Mutex<UnderWay>,
+    connections: Mutex<ConcurrencyLimiter>,
+    forwards: Mutex<ConcurrencyLimiter>,
     rotation: AtomicU64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: AtomicCounts,
 }
 
 /// A reserved slot, which is released on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Permit {
     shared: Arc<Shared>,
-    kind: PlaceKind,
+    kind: PermitKind,
     source: IpAddr,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum PlaceKind {
+enum PermitKind {
     Connection,
     Forward,
 }
@@ -149,9 +149,9 @@ enum PlaceKind {
 pub(crate) enum Step {
     Reply(Reply),
     /// Forward it; holds the slot for that.
-    Forward(Place),
+    Forward(Permit),
     /// Wait until the zone contains the client; holds the slot for that.
-    Wait(Place),
+    Wait(Permit),
 }
 
 impl Shared {
@@ -168,10 +168,13 @@ impl Shared {
             allowed,
             forwarders,
             limiter: Mutex::new(Limiter::new(limits.rate, limits.burst)),
-            connections: Mutex::new(UnderWay::new(limits.connections_each, limits.connections)),
-            forwards: Mutex::new(UnderWay::new(limits.forwards_each, limits.forwards)),
+            connections: Mutex::new(ConcurrencyLimiter::new(
+                limits.connections_each,
+                limits.connections,
+            )),
+            forwards: Mutex::new(ConcurrencyLimiter::new(limits.forwards_each, limits.forwards)),
             rotation: AtomicU64::new(0),
-            tally: Tally::default(),
+            tally: AtomicCounts::default(),
             limits,
         }
     }
@@ -188,8 +191,8 @@ impl Shared {
     }
 
     /// Returns true if queries of `source` can be forwarded.
-    pub(crate) fn forwards(&self, source: IpAddr) -> bool {
-        self.forwarders.has_common() || self.forwarders.of(&self.zone(), source).is_some()
+    pub(crate) fn can_forward(&self, source: IpAddr) -> bool {
+        self.forwarders.has_default() || self.forwarders.for_source(&self.zone(), source).is_some()
     }
 
     pub(crate) fn allows(&self, source: IpAddr) -> bool {
@@ -212,22 +215,22 @@ impl Shared {
             ),
             Verdict::Over => {}
         }
-        count(&self.tally.limited);
+        increment(&self.tally.limited);
         false
     }
 
-    pub(crate) fn connect(self: &Arc<Self>, source: IpAddr) -> Option<Place> {
-        self.place(PlaceKind::Connection, source)
+    pub(crate) fn connect(self: &Arc<Self>, source: IpAddr) -> Option<Permit> {
+        self.try_acquire(PermitKind::Connection, source)
     }
 
     /// Decides how to process a query: answer it, forward it, or wait.
     pub(crate) fn step(self: &Arc<Self>, request: &Request, source: IpAddr) -> Step {
-        count(&self.tally.questions);
-        self.judge(request, source, !self.limits.newcomer.is_zero())
+        increment(&self.tally.questions);
+        self.decide(request, source, !self.limits.newcomer.is_zero())
     }
 
     /// Waits until the zone contains the client or the time is up, then returns the response.
-    pub(crate) async fn reply_to_newcomer(
+    pub(crate) async fn reply_when_known(
         self: &Arc<Self>,
         request: &Request,
         source: IpAddr,
@@ -240,37 +243,37 @@ impl Shared {
             }
         };
         let _ = timeout(self.limits.newcomer, known).await;
-        match self.judge(request, source, false) {
+        match self.decide(request, source, false) {
             Step::Reply(reply) => reply,
             Step::Forward(_) | Step::Wait(_) => self.forward(request, source).await,
         }
     }
 
-    fn judge(self: &Arc<Self>, request: &Request, source: IpAddr, may_wait: bool) -> Step {
+    fn decide(self: &Arc<Self>, request: &Request, source: IpAddr, may_wait: bool) -> Step {
         let rotation = self.rotation.fetch_add(1, Ordering::Relaxed);
         let answer = answer(&self.zone(), source, &request.query, rotation);
         if may_wait
             && matches!(answer, Answer::Refused(Refusal::NoView))
-            && let Some(place) = self.place(PlaceKind::Forward, source)
+            && let Some(place) = self.try_acquire(PermitKind::Forward, source)
         {
             return Step::Wait(place);
         }
         match &answer {
-            Answer::Records { .. } => count(&self.tally.records),
-            Answer::NoData { .. } | Answer::NxDomain { .. } => count(&self.tally.negative),
+            Answer::Records { .. } => increment(&self.tally.records),
+            Answer::NoData { .. } | Answer::NxDomain { .. } => increment(&self.tally.negative),
             Answer::Refused(reason) => {
                 tracing::debug!(%source, name = %request.query.name, %reason, "refused");
-                count(&self.tally.refused);
+                increment(&self.tally.refused);
             }
-            Answer::Forward if self.forwards(source) && request.wants_recursion() => {
-                if let Some(place) = self.place(PlaceKind::Forward, source) {
-                    count(&self.tally.forwarded);
+            Answer::Forward if self.can_forward(source) && request.wants_recursion() => {
+                if let Some(place) = self.try_acquire(PermitKind::Forward, source) {
+                    increment(&self.tally.forwarded);
                     return Step::Forward(place);
                 }
-                count(&self.tally.failed);
+                increment(&self.tally.failed);
                 return Step::Reply(Reply::Code(ResponseCode::ServFail));
             }
-            Answer::Forward => count(&self.tally.refused),
+            Answer::Forward => increment(&self.tally.refused),
         }
         Step::Reply(Reply::Own(answer))
     }
@@ -278,19 +281,19 @@ impl Shared {
     /// Forwards a query. Takes at most [`ForwardOptions::total`](crate::ForwardOptions::total), or twice as long if the
     /// resolvers are replaced in the meantime.
     pub(crate) async fn forward(&self, request: &Request, source: IpAddr) -> Reply {
-        let whom = || self.forwarders.of(&self.zone(), source);
+        let whom = || self.forwarders.for_source(&self.zone(), source);
         let Some(forwarder) = whom() else {
             return Reply::Code(ResponseCode::Refused);
         };
         let failed = |reply: &Reply| matches!(reply, Reply::Code(ResponseCode::ServFail));
-        let mut reply = forwarder.ask(&request.query).await;
+        let mut reply = forwarder.resolve(&request.query).await;
         if failed(&reply)
             && let Some(other) = whom().filter(|other| !Arc::ptr_eq(other, &forwarder))
         {
-            reply = other.ask(&request.query).await;
+            reply = other.resolve(&request.query).await;
         }
         if failed(&reply) {
-            count(&self.tally.failed);
+            increment(&self.tally.failed);
         }
         reply
     }
@@ -299,23 +302,23 @@ impl Shared {
         self.limiter.lock().unwrap_or_else(PoisonError::into_inner).n_sources()
     }
 
-    fn place(self: &Arc<Self>, kind: PlaceKind, source: IpAddr) -> Option<Place> {
+    fn try_acquire(self: &Arc<Self>, kind: PermitKind, source: IpAddr) -> Option<Permit> {
         let is_known = self.zone().knows(source);
-        let mut under_way = self.under_way(kind).lock().unwrap_or_else(PoisonError::into_inner);
-        under_way.enter(source, is_known).then(|| Place { shared: self.clone(), kind, source })
+        let mut under_way = self.limiter_for(kind).lock().unwrap_or_else(PoisonError::into_inner);
+        under_way.acquire(source, is_known).then(|| Permit { shared: self.clone(), kind, source })
     }
 
-    fn under_way(&self, kind: PlaceKind) -> &Mutex<UnderWay> {
+    fn limiter_for(&self, kind: PermitKind) -> &Mutex<ConcurrencyLimiter> {
         match kind {
-            PlaceKind::Connection => &self.connections,
-            PlaceKind::Forward => &self.forwards,
+            PermitKind::Connection => &self.connections,
+            PermitKind::Forward => &self.forwards,
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let under_way = self.shared.under_way(self.kind);
-        under_way.lock().unwrap_or_else(PoisonError::into_inner).leave(self.source);
+        let under_way = self.shared.limiter_for(self.kind);
+        under_way.lock().unwrap_or_else(PoisonError::into_inner).release(self.source);
     }
 }

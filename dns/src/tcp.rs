@@ -11,11 +11,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::shared::{Shared, Step, count};
-use crate::wire::{self, Incoming, QUESTION_MAX};
+use crate::shared::{Shared, Step, increment};
+use crate::wire::{self, Incoming, QUERY_SIZE_MAX};
 
 /// Pause after a failed accept, for example because there are no free file descriptors.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 enum Event {
     Connection(TcpStream, IpAddr),
@@ -46,23 +46,23 @@ pub(crate) async fn serve(
         match event {
             Event::Connection(stream, source) => {
                 if !shared.allows(source) {
-                    count(&shared.tally.refused);
+                    increment(&shared.tally.refused);
                     continue;
                 }
                 let Some(place) = shared.connect(source) else {
                     tracing::debug!(%source, "too many connections");
-                    count(&shared.tally.limited);
+                    increment(&shared.tally.limited);
                     continue;
                 };
                 let (shared, stops) = (shared.clone(), stops.clone());
                 connections.spawn(async move {
-                    converse(stream, source, &shared, stops).await;
+                    serve_connection(stream, source, &shared, stops).await;
                     drop(place);
                 });
             }
             Event::Failed(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
-                tokio::time::sleep(ERROR_PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
             }
             Event::Closed => {}
             Event::Stop => break,
@@ -72,7 +72,7 @@ pub(crate) async fn serve(
 }
 
 /// Answers queries in order until the client closes the connection, is idle, sends invalid data, or exceeds its limit.
-async fn converse(
+async fn serve_connection(
     mut stream: TcpStream,
     source: IpAddr,
     shared: &Arc<Shared>,
@@ -83,7 +83,7 @@ async fn converse(
         let question = tokio::select! {
             biased;
             _ = stopped.wait_for(|stopped| *stopped) => None,
-            question = timeout(idle, read_question(&mut stream)) => question.ok().flatten(),
+            question = timeout(idle, read_query(&mut stream)) => question.ok().flatten(),
         };
         // Not cancel-safe: if interrupted while reading a query, the connection is closed.
         let Some(question) = question else { return };
@@ -99,9 +99,9 @@ async fn converse(
 }
 
 /// Reads a query without its length prefix. Returns `None` if the client closed the connection or sent invalid data.
-async fn read_question(stream: &mut TcpStream) -> Option<Vec<u8>> {
+async fn read_query(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let length = usize::from(stream.read_u16().await.ok()?);
-    if length > QUESTION_MAX {
+    if length > QUERY_SIZE_MAX {
         return None;
     }
     let mut question = vec![0; length];
@@ -113,11 +113,11 @@ async fn read_question(stream: &mut TcpStream) -> Option<Vec<u8>> {
 async fn reply(question: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<Vec<u8>> {
     let message = match wire::read(question) {
         Incoming::Ignore => {
-            count(&shared.tally.malformed);
+            increment(&shared.tally.malformed);
             return None;
         }
         Incoming::Reply(message) => {
-            count(&shared.tally.malformed);
+            increment(&shared.tally.malformed);
             *message
         }
         Incoming::Ask(request) => {
@@ -129,17 +129,17 @@ async fn reply(question: &[u8], source: IpAddr, shared: &Arc<Shared>) -> Option<
                     reply
                 }
                 Step::Wait(place) => {
-                    let reply = shared.reply_to_newcomer(&request, source).await;
+                    let reply = shared.reply_when_known(&request, source).await;
                     drop(place);
                     reply
                 }
             };
-            request.reply(reply, shared.forwards(source))
+            request.reply(reply, shared.can_forward(source))
         }
     };
     let encoded = wire::encode(message, u16::MAX)?;
     if encoded.truncated {
-        count(&shared.tally.truncated);
+        increment(&shared.tally.truncated);
     }
     let length = u16::try_from(encoded.bytes.len()).expect("encode respects its limit");
     let mut bytes = Vec::with_capacity(encoded.bytes.len() + 2);

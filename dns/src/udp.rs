@@ -11,16 +11,16 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::shared::{Shared, Step, count};
-use crate::wire::{self, Incoming, QUESTION_MAX, Reply, Request};
+use crate::shared::{Shared, Step, increment};
+use crate::wire::{self, Incoming, QUERY_SIZE_MAX, Reply, Request};
 
 /// Pause after a socket error, which might otherwise repeat in a tight loop.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// Size of the receive buffer. The kernel doubles it and counts its own overhead, which leaves about 2700 queries, or
 /// 30 ms of work. The default of about 250 overflows during a flood if the CPU is busy, and a client repeats a lost
 /// query only after 5 s.
-const QUEUE: usize = 1024 * 1024;
+const RECV_BUFFER_SIZE: usize = 1024 * 1024;
 
 enum Event {
     Packet(usize, SocketAddr),
@@ -30,11 +30,11 @@ enum Event {
 }
 
 /// Enlarges the receive buffer of `socket`.
-pub(crate) fn widen_queue(socket: &UdpSocket) {
+pub(crate) fn grow_recv_buffer(socket: &UdpSocket) {
     // Exceeds the system-wide limit, which requires root.
-    if sockopt::set_socket_recv_buffer_size_force(socket, QUEUE).is_err() {
+    if sockopt::set_socket_recv_buffer_size_force(socket, RECV_BUFFER_SIZE).is_err() {
         // Without root, the system-wide limit applies.
-        let _ = sockopt::set_socket_recv_buffer_size(socket, QUEUE);
+        let _ = sockopt::set_socket_recv_buffer_size(socket, RECV_BUFFER_SIZE);
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn serve(
 ) {
     let mut forwards = JoinSet::new();
     // One byte more than the maximum, to detect queries that are too long.
-    let mut buffer = vec![0; QUESTION_MAX + 1];
+    let mut buffer = vec![0; QUERY_SIZE_MAX + 1];
     loop {
         let event = tokio::select! {
             biased;
@@ -61,14 +61,14 @@ pub(crate) async fn serve(
         match event {
             Event::Packet(length, from) => {
                 if let Some(message) =
-                    take(&buffer[..length], from, &socket, &shared, &mut forwards)
+                    handle_packet(&buffer[..length], from, &socket, &shared, &mut forwards)
                 {
                     send(&socket, &shared, message, from).await;
                 }
             }
             Event::Failed(error) => {
                 tracing::warn!(%error, "failed to receive");
-                tokio::time::sleep(ERROR_PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
             }
             Event::Forwarded => {}
             Event::Stop => break,
@@ -78,43 +78,43 @@ pub(crate) async fn serve(
 }
 
 /// A message and the maximum size of its encoding.
-type Sized = (Message, u16);
+type SizedMessage = (Message, u16);
 
 /// Processes a packet: returns an immediate response, starts a forward, or drops it.
-fn take(
+fn handle_packet(
     packet: &[u8],
     from: SocketAddr,
     socket: &Arc<UdpSocket>,
     shared: &Arc<Shared>,
     forwards: &mut JoinSet<()>,
-) -> Option<Sized> {
+) -> Option<SizedMessage> {
     let source = from.ip().to_canonical();
     let is_allowed = shared.allows(source);
     if from.port() == 0 || !shared.within_rate(source, is_allowed) {
         return None;
     }
-    let incoming = match packet.len() > QUESTION_MAX {
+    let incoming = match packet.len() > QUERY_SIZE_MAX {
         true => Incoming::Ignore,
         false => wire::read(packet),
     };
     let request = match incoming {
         Incoming::Ask(request) => request,
         Incoming::Reply(message) if is_allowed => {
-            count(&shared.tally.malformed);
+            increment(&shared.tally.malformed);
             return Some((*message, wire::UDP_MAX));
         }
         Incoming::Reply(_) | Incoming::Ignore => {
-            count(&shared.tally.malformed);
+            increment(&shared.tally.malformed);
             return None;
         }
     };
     let max = request.udp_max();
     if !is_allowed {
-        count(&shared.tally.refused);
+        increment(&shared.tally.refused);
         return Some((request.reply(Reply::Code(ResponseCode::Refused), false), max));
     }
     match shared.step(&request, source) {
-        Step::Reply(reply) => Some((request.reply(reply, shared.forwards(source)), max)),
+        Step::Reply(reply) => Some((request.reply(reply, shared.can_forward(source)), max)),
         Step::Forward(place) => {
             let (socket, shared) = (socket.clone(), shared.clone());
             forwards.spawn(async move {
@@ -126,8 +126,8 @@ fn take(
         Step::Wait(place) => {
             let (socket, shared) = (socket.clone(), shared.clone());
             forwards.spawn(async move {
-                let reply = shared.reply_to_newcomer(&request, source).await;
-                let message = request.reply(reply, shared.forwards(source));
+                let reply = shared.reply_when_known(&request, source).await;
+                let message = request.reply(reply, shared.can_forward(source));
                 send(&socket, &shared, (message, request.udp_max()), from).await;
                 drop(place);
             });
@@ -141,14 +141,14 @@ async fn forward(request: &Request, socket: &UdpSocket, shared: &Shared, to: Soc
     send(socket, shared, (request.reply(reply, true), request.udp_max()), to).await;
 }
 
-async fn send(socket: &UdpSocket, shared: &Shared, (message, max): Sized, to: SocketAddr) {
+async fn send(socket: &UdpSocket, shared: &Shared, (message, max): SizedMessage, to: SocketAddr) {
     let id = message.metadata.id;
     let Some(encoded) = wire::encode(message, max) else {
         tracing::warn!(%to, id, "failed to encode a response");
         return;
     };
     if encoded.truncated {
-        count(&shared.tally.truncated);
+        increment(&shared.tally.truncated);
     }
     // If the client is still there, it repeats its query.
     if let Err(error) = socket.send_to(&encoded.bytes, to).await {

@@ -16,7 +16,7 @@ pub(crate) const UDP_MAX: u16 = 1232;
 const UDP_PLAIN_MAX: u16 = 512;
 
 /// Maximum size of a query. A name has at most 255 bytes; the rest is for options.
-pub(crate) const QUESTION_MAX: usize = 4096;
+pub(crate) const QUERY_SIZE_MAX: usize = 4096;
 
 /// Maximum number of additional records in a query: one OPT, one signature, and some reserve.
 const ADDITIONALS_MAX: u16 = 4;
@@ -167,7 +167,7 @@ pub(crate) fn encode(mut message: Message, max: u16) -> Option<Encoded> {
     }
     message.authorities.clear();
     let room = max - if message.edns.is_some() { OPT_LENGTH } else { 0 };
-    let n_fitting = fitting(&message, room)?;
+    let n_fitting = count_fitting(&message, room)?;
     message.answers.truncate(n_fitting);
     message.metadata.truncation = true;
     let bytes = message.to_vec().ok()?;
@@ -176,7 +176,7 @@ pub(crate) fn encode(mut message: Message, max: u16) -> Option<Encoded> {
 }
 
 /// Returns how many answers fit into `room` bytes besides header and question.
-fn fitting(message: &Message, room: u16) -> Option<usize> {
+fn count_fitting(message: &Message, room: u16) -> Option<usize> {
     let mut bytes = Vec::with_capacity(usize::from(room));
     let mut encoder = BinEncoder::new(&mut bytes);
     encoder.set_max_size(room);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_read_and_what_is_none_is_ignored_or_refused() {
+    fn queries_are_parsed_and_other_messages_ignored_or_refused() {
         check(|_| {}, "ask tasks.web. IN A");
         check(|bytes| bytes.clear(), "ignore");
         check(|bytes| bytes.truncate(11), "ignore");
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn no_change_of_two_bytes_makes_reading_panic() {
+    fn parser_never_panics_on_two_byte_mutations() {
         let bytes = question(Some(1400)).to_vec().unwrap();
         for at in 0..bytes.len() {
             for value in 0..=u8::MAX {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_keep_to_the_size_the_asker_takes() {
+    fn response_respects_the_client_size_limit() {
         // 12 bytes for the header, 15 for the question, 16 per address, and 11 for EDNS.
         sizes(None, 30, 0, (30, false));
         sizes(None, 31, 0, (30, true));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn additional_records_go_before_answers_do() {
+    fn truncation_drops_additional_records_first() {
         sizes(Some(1232), 74, 40, (74, false));
         sizes(Some(1232), 75, 40, (74, true));
     }

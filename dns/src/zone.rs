@@ -206,7 +206,7 @@ impl Zone {
     }
 
     /// Returns the name without the search domain, or `None` if `name` is not below it.
-    pub(crate) fn searched(&self, name: &LowerName) -> Option<LowerName> {
+    pub(crate) fn strip_search_domain(&self, name: &LowerName) -> Option<LowerName> {
         let domain = self.search.as_ref().filter(|domain| domain.zone_of(name))?;
         let n_labels = usize::from(name.num_labels() - domain.num_labels());
         let name = Name::from_labels(name.iter().take(n_labels)).ok()?;
@@ -322,8 +322,8 @@ impl ZoneBuilder {
         let Some(entry) = self.entry(view, name) else { return self };
         for address in addresses {
             match address.to_canonical() {
-                IpAddr::V4(address) => push_new(&mut entry.a, address),
-                IpAddr::V6(address) => push_new(&mut entry.aaaa, address),
+                IpAddr::V4(address) => push_unique(&mut entry.a, address),
+                IpAddr::V6(address) => push_unique(&mut entry.aaaa, address),
             }
         }
         self
@@ -334,7 +334,7 @@ impl ZoneBuilder {
         let Srv { priority, weight, port, target } = srv;
         let Some(target) = self.name(&target) else { return self };
         if let Some(entry) = self.entry(view, name) {
-            push_new(&mut entry.srv, SRV::new(priority, weight, port, target));
+            push_unique(&mut entry.srv, SRV::new(priority, weight, port, target));
         }
         self
     }
@@ -343,7 +343,7 @@ impl ZoneBuilder {
     pub fn ptr(&mut self, view: &ViewId, address: IpAddr, name: &str) -> &mut Self {
         let Some(name) = self.name(name) else { return self };
         let reverse = LowerName::from(Name::from(address.to_canonical()));
-        push_new(&mut self.view_mut(view).names.entry(reverse).or_default().ptr, name);
+        push_unique(&mut self.view_mut(view).names.entry(reverse).or_default().ptr, name);
         self
     }
 
@@ -359,7 +359,7 @@ impl ZoneBuilder {
             text => text.as_bytes().chunks(TXT_STRING_MAX).collect(),
         };
         if let Some(entry) = self.entry(view, name) {
-            push_new(&mut entry.txt, TXT::from_bytes(strings));
+            push_unique(&mut entry.txt, TXT::from_bytes(strings));
         }
         self
     }
@@ -408,7 +408,7 @@ impl ZoneBuilder {
     }
 }
 
-fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+fn push_unique<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }

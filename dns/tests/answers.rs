@@ -13,7 +13,7 @@ use muster_dns::{Answer, Srv, ViewId, Zone, ZoneBuilder, answer};
 const SHOP: &str = "10.208.0.5";
 const SHOP_TWIN: &str = "10.208.0.6";
 const BLOG: &str = "10.208.1.5";
-const NOBODY: &str = "10.208.9.9";
+const UNKNOWN_CLIENT: &str = "10.208.9.9";
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -90,7 +90,7 @@ fn check(asker: &str, question: &str, expected: &str) {
 }
 
 #[test]
-fn a_service_answers_under_each_of_its_names() {
+fn service_resolves_under_all_its_names() {
     check(SHOP, "redis. A", "redis. 1 A 10.223.0.1");
     check(SHOP, "redis.shop. A", "redis.shop. 1 A 10.223.0.1");
     check(SHOP, "redis.shop.internal. A", "redis.shop.internal. 1 A 10.223.0.1");
@@ -100,7 +100,7 @@ fn a_service_answers_under_each_of_its_names() {
 }
 
 #[test]
-fn a_version_is_a_text_beside_whatever_else_has_its_name() {
+fn version_txt_record_coexists_with_other_records() {
     let mut zone = builder();
     let (shop, blog) = (ViewId::new("shop"), ViewId::new("blog"));
     // A project may have the same name as the program, with a service `version`.
@@ -117,11 +117,16 @@ fn a_version_is_a_text_beside_whatever_else_has_its_name() {
     check_in(&zone, SHOP, "version.muster.internal. A", address);
     check_in(&zone, BLOG, "version.muster.internal. A", "no data, internal. 1");
     check_in(&zone, BLOG, "muster.internal. TXT", "no data, internal. 1");
-    check_in(&zone, NOBODY, "version.muster.internal. TXT", "refused: the client has no view");
+    check_in(
+        &zone,
+        UNKNOWN_CLIENT,
+        "version.muster.internal. TXT",
+        "refused: the client has no view",
+    );
 }
 
 #[test]
-fn tasks_give_every_replica() {
+fn tasks_name_resolves_to_all_replicas() {
     check(
         SHOP,
         "tasks.web. A",
@@ -130,13 +135,13 @@ fn tasks_give_every_replica() {
 }
 
 #[test]
-fn both_address_families_answer() {
+fn both_address_families_resolve() {
     check(SHOP, "dual. A", "dual. 1 A 10.223.0.3");
     check(SHOP, "dual. AAAA", "dual. 1 AAAA fd00::3");
 }
 
 #[test]
-fn the_answer_depends_on_who_asks() {
+fn answer_depends_on_the_client_view() {
     check(SHOP_TWIN, "redis. A", "redis. 1 A 10.223.0.1");
     check(BLOG, "redis. A", "redis. 1 A 10.223.1.1");
     check(BLOG, "redis.shop. A", "no name, shop. 1");
@@ -145,7 +150,7 @@ fn the_answer_depends_on_who_asks() {
 }
 
 #[test]
-fn the_case_of_a_name_does_not_matter_and_is_echoed() {
+fn lookup_is_case_insensitive_and_preserves_case() {
     check(SHOP, "ReDiS.Shop. A", "ReDiS.Shop. 1 A 10.223.0.1");
     check(SHOP, "NOSUCH.Shop. A", "no name, shop. 1");
     let mut zone = ZoneBuilder::new(5);
@@ -155,7 +160,7 @@ fn the_case_of_a_name_does_not_matter_and_is_echoed() {
 }
 
 #[test]
-fn every_name_of_a_view_is_found_below_the_search_domain() {
+fn all_names_resolve_under_the_search_domain() {
     let mut zone = builder();
     zone.search("names.internal");
     let zone = zone.build().0;
@@ -171,7 +176,7 @@ fn every_name_of_a_view_is_found_below_the_search_domain() {
 }
 
 #[test]
-fn a_known_name_without_that_type_has_no_data() {
+fn missing_record_type_returns_nodata() {
     check(SHOP, "redis. AAAA", "no data, . 1");
     check(SHOP, "redis.shop.internal. MX", "no data, internal. 1");
     check(SHOP, "redis. TYPE65280", "no data, . 1");
@@ -180,7 +185,7 @@ fn a_known_name_without_that_type_has_no_data() {
 }
 
 #[test]
-fn a_name_above_a_known_name_has_no_data() {
+fn empty_non_terminal_returns_nodata() {
     check(SHOP, "shop.internal. A", "no data, internal. 1");
     check(SHOP, "internal. A", "no data, internal. 1");
     check(SHOP, "web. A", "no data, . 1");
@@ -189,7 +194,7 @@ fn a_name_above_a_known_name_has_no_data() {
 }
 
 #[test]
-fn an_unknown_name_of_ours_does_not_exist() {
+fn unknown_internal_name_returns_nxdomain() {
     check(SHOP, "nosuch. A", "no name, . 1");
     check(SHOP, "nosuch.shop. A", "no name, shop. 1");
     check(SHOP, "a.b.c.internal. AAAA", "no name, internal. 1");
@@ -197,7 +202,7 @@ fn an_unknown_name_of_ours_does_not_exist() {
 }
 
 #[test]
-fn numbers_and_underscores_below_a_service_are_ours() {
+fn numeric_and_underscore_subdomains_are_not_forwarded() {
     check(SHOP, "2.redis. A", "no name, redis. 1");
     check(SHOP, "_http._udp.redis. SRV", "no name, redis. 1");
     check(SHOP, "www.redis. A", "forward");
@@ -206,17 +211,17 @@ fn numbers_and_underscores_below_a_service_are_ours() {
 }
 
 #[test]
-fn the_rest_is_forwarded() {
+fn external_names_are_forwarded() {
     check(SHOP, "example.org. A", "forward");
     check(SHOP, "example.com. A", "forward");
     check(SHOP, "notinternal.example. A", "forward");
     check(SHOP, "internal.example. A", "forward");
     check(SHOP, ". NS", "forward");
-    check(NOBODY, "example.org. A", "forward");
+    check(UNKNOWN_CLIENT, "example.org. A", "forward");
 }
 
 #[test]
-fn an_alias_in_a_foreign_domain_is_ours_alone() {
+fn alias_in_an_external_domain_shadows_only_that_name() {
     check(SHOP, "api.example.com. A", "api.example.com. 1 A 10.223.0.9");
     check(SHOP, "api.example.com. AAAA", "no data, api.example.com. 1");
     check(BLOG, "api.example.com. A", "forward");
@@ -224,7 +229,7 @@ fn an_alias_in_a_foreign_domain_is_ours_alone() {
 }
 
 #[test]
-fn srv_brings_the_addresses_of_its_target() {
+fn srv_answer_includes_target_addresses() {
     check(
         SHOP,
         "_redis._tcp.redis. SRV",
@@ -233,7 +238,7 @@ fn srv_brings_the_addresses_of_its_target() {
 }
 
 #[test]
-fn reverse_names_of_our_networks_stay_here() {
+fn reverse_lookups_of_cluster_networks_are_not_forwarded() {
     check(
         SHOP,
         "7.0.208.10.in-addr.arpa. PTR",
@@ -250,26 +255,26 @@ fn reverse_names_of_our_networks_stay_here() {
 }
 
 #[test]
-fn the_apex_of_a_suffix_has_a_soa_record() {
+fn suffix_apex_has_a_soa_record() {
     let soa = "ns.internal. hostmaster.internal. 1 3600 3600 86400 1";
     check(SHOP, "internal. SOA", &format!("internal. 1 SOA {soa}"));
     check(SHOP, "redis.shop.internal. SOA", "no data, internal. 1");
 }
 
 #[test]
-fn an_asker_without_a_view_is_refused_our_names_but_not_denied_them() {
-    check(NOBODY, "redis. A", "refused: the client has no view");
-    check(NOBODY, "x.internal. A", "refused: the client has no view");
+fn client_without_a_view_gets_refused_not_nxdomain() {
+    check(UNKNOWN_CLIENT, "redis. A", "refused: the client has no view");
+    check(UNKNOWN_CLIENT, "x.internal. A", "refused: the client has no view");
     let mut zone = builder();
     zone.default_view(&ViewId::new("blog"));
     let (zone, _) = zone.build();
-    check_in(&zone, NOBODY, "redis. A", "redis. 1 A 10.223.1.1");
+    check_in(&zone, UNKNOWN_CLIENT, "redis. A", "redis. 1 A 10.223.1.1");
     check_in(&zone, SHOP, "redis. A", "redis. 1 A 10.223.0.1");
     check_in(&Zone::default(), SHOP, "redis. A", "refused: the client has no view");
 }
 
 #[test]
-fn questions_that_are_not_for_records_are_refused() {
+fn non_record_queries_are_refused() {
     check(SHOP, "internal. AXFR", "refused: zone transfers are refused");
     check(SHOP, "internal. TYPE251", "refused: zone transfers are refused");
     check(SHOP, "redis. TYPE41", "refused: this type cannot be queried");
@@ -282,14 +287,14 @@ fn questions_that_are_not_for_records_are_refused() {
 }
 
 #[test]
-fn any_gets_the_least_answer() {
+fn any_query_gets_a_minimal_answer() {
     check(SHOP, "redis. ANY", "redis. 1 HINFO RFC8482 ");
 }
 
 #[test]
-fn localhost_is_the_asker_itself() {
+fn localhost_resolves_to_loopback() {
     check(SHOP, "localhost. A", "localhost. 1 A 127.0.0.1");
-    check(NOBODY, "www.localhost. AAAA", "www.localhost. 1 AAAA ::1");
+    check(UNKNOWN_CLIENT, "www.localhost. AAAA", "www.localhost. 1 AAAA ::1");
     check(SHOP, "localhost. MX", "no data, . 1");
 }
 
@@ -301,7 +306,7 @@ fn addresses(zone: &Zone, rotation: u64) -> Vec<String> {
 }
 
 #[test]
-fn equal_rotations_give_equal_orders() {
+fn same_rotation_gives_the_same_order() {
     let zone = zone();
     for rotation in [0, 1, 77, u64::MAX] {
         assert_eq!(addresses(&zone, rotation), addresses(&zone, rotation));
@@ -320,7 +325,7 @@ fn rotations_put_every_address_first_equally_often() {
 }
 
 #[test]
-fn an_answer_is_bounded_and_its_selection_changes() {
+fn large_answer_is_capped_and_rotates_its_records() {
     let view = ViewId::new("v");
     let mut zone = ZoneBuilder::new(1);
     let many = (0..2000u32).map(|n| IpAddr::V4((0x0a00_0000 + n).into()));
@@ -345,7 +350,7 @@ fn problem(build: impl FnOnce(&mut ZoneBuilder, &ViewId), expected: &str) {
 }
 
 #[test]
-fn what_cannot_be_a_record_is_listed_and_costs_nothing_else() {
+fn invalid_records_are_reported_and_skipped() {
     let long = "a".repeat(64);
     problem(
         |zone, view| _ = zone.address(view, &long, []),
@@ -375,7 +380,7 @@ fn what_cannot_be_a_record_is_listed_and_costs_nothing_else() {
 }
 
 #[test]
-fn a_long_text_is_cut_into_strings() {
+fn long_txt_record_is_split_into_strings() {
     let view = ViewId::new("v");
     let mut zone = ZoneBuilder::new(1);
     zone.default_view(&view).txt(&view, "t", &"x".repeat(300)).txt(&view, "empty", "");
@@ -393,7 +398,7 @@ fn a_long_text_is_cut_into_strings() {
 }
 
 #[test]
-fn equal_inputs_build_equal_zones() {
+fn zone_build_is_deterministic() {
     assert_eq!(zone(), zone());
     assert_ne!(zone(), Zone::default());
 }

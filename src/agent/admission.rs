@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::ask::alive;
+use super::ask::live_members;
 use super::cluster::Cluster;
 use super::rpc::encode;
 use crate::docker::Engine;
@@ -19,7 +19,7 @@ use crate::swarm::{JoinHello, JoinRefused};
 
 /// Data for an admitted host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Welcome {
+pub(super) struct JoinResponse {
     /// The cluster's address pool.
     pub(super) pool: Ipv4Net,
     /// The new host's subnet.
@@ -45,7 +45,7 @@ pub(super) async fn admit<E: Engine>(
     let JoinHello { host, name, agent_version } = hello;
     let name = name.unwrap_or_else(|| host.to_string());
     let (asked_host, asked_name) = (host.clone(), name.clone());
-    let look = cluster.core.look(move |core| {
+    let look = cluster.core.query(move |core| {
         let view = core.view();
         let others = view.hosts.iter().filter(|(id, _)| **id != &asked_host);
         let namesake = others
@@ -56,7 +56,7 @@ pub(super) async fn admit<E: Engine>(
         let members = members.filter_map(|id| Some((id.clone(), core.membership().address(id)?)));
         let removed = core.state().is_removed(&asked_host);
         let namesake = namesake.map(|(id, _)| (*id).clone());
-        (removed, namesake, used, members.collect::<Vec<_>>(), alive(core))
+        (removed, namesake, used, members.collect::<Vec<_>>(), live_members(core))
     });
     let (removed, namesake, used, members, alive) =
         look.await.map_err(|error| JoinRefused { message: error.message, hint: error.hint })?;
@@ -74,7 +74,7 @@ pub(super) async fn admit<E: Engine>(
     }
     let pool = cluster.settings.pool;
     let subnet =
-        cluster.given.give((&cluster.host, &alive), pool, &host, &used).ok_or_else(|| {
+        cluster.given.reserve((&cluster.host, &alive), pool, &host, &used).ok_or_else(|| {
             JoinRefused {
                 message: format!(
                     "the pool {pool} is exhausted: every subnet is assigned to a host"
@@ -85,5 +85,5 @@ pub(super) async fn admit<E: Engine>(
     cluster.core.event(Event::Joined(host.clone(), address)).await;
     tracing::info!(%host, name, %address, %subnet, agent_version, "admitting a host");
     let overlay = cluster.settings.overlay;
-    Ok(encode(&Welcome { pool, subnet, overlay, members }))
+    Ok(encode(&JoinResponse { pool, subnet, overlay, members }))
 }

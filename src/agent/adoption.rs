@@ -30,13 +30,13 @@ use crate::swarm::write_private;
 
 const FILE: &str = "adoptions.json";
 /// Suffix for the names of old containers that are no longer needed.
-const KEPT: &str = ".before-muster";
+const RETIRED_SUFFIX: &str = ".before-muster";
 /// Number of permits: more than the containers that a host starts at the same time.
-const TURNS: u32 = 1000;
+const N_PERMITS: u32 = 1000;
 /// How often the services of a project are checked.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-type All = BTreeMap<AppName, Adoption>;
+type AdoptionMap = BTreeMap<AppName, Adoption>;
 type Ports = BTreeSet<(u16, Protocol)>;
 
 /// The projects that muster takes over. Each leaves the list once it is certain who runs it.
@@ -44,7 +44,7 @@ type Ports = BTreeSet<(u16, Protocol)>;
 pub(super) struct Adoptions<E> {
     engine: Arc<E>,
     file: PathBuf,
-    all: Mutex<All>,
+    all: Mutex<AdoptionMap>,
     /// Replacing a container needs one permit, and giving a project back all.
     turns: Semaphore,
     changed: Notify,
@@ -59,26 +59,27 @@ impl<E: Engine> Adoptions<E> {
         let all = match std::fs::read(&file) {
             Ok(text) => serde_json::from_slice(&text).unwrap_or_else(|error| {
                 tracing::error!(%error, file = %file.display(), "cannot read the adopted projects");
-                All::new()
+                AdoptionMap::new()
             }),
-            Err(_) => All::new(),
+            Err(_) => AdoptionMap::new(),
         };
-        let (lent, turns) = (watch::Sender::new(lent(&all)), Semaphore::new(TURNS as usize));
+        let (lent, turns) =
+            (watch::Sender::new(reclaimed_ports(&all)), Semaphore::new(N_PERMITS as usize));
         Arc::new(Self { engine, file, all: Mutex::new(all), turns, changed: Notify::new(), lent })
     }
 
-    fn all(&self) -> MutexGuard<'_, All> {
+    fn all(&self) -> MutexGuard<'_, AdoptionMap> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn of(&self, app: &AppName) -> Option<Adoption> {
+    fn get(&self, app: &AppName) -> Option<Adoption> {
         self.all().get(app).cloned()
     }
 
     /// Changes the list. Returns once the change is on disk.
-    async fn change<T: Send + 'static>(
+    async fn update<T: Send + 'static>(
         self: &Arc<Self>,
-        change: impl FnOnce(&mut All) -> T + Send + 'static,
+        change: impl FnOnce(&mut AdoptionMap) -> T + Send + 'static,
     ) -> Result<T, Failure> {
         let this = Arc::clone(self);
         let write = move || -> io::Result<T> {
@@ -88,7 +89,7 @@ impl<E: Engine> Adoptions<E> {
             if changed != *all {
                 let text = serde_json::to_vec(&changed)?;
                 write_private(&this.file.with_extension("new"), &this.file, &text)?;
-                this.lent.send_replace(lent(&changed));
+                this.lent.send_replace(reclaimed_ports(&changed));
                 *all = changed;
             }
             Ok(result)
@@ -101,7 +102,7 @@ impl<E: Engine> Adoptions<E> {
     }
 
     /// Returns the published ports that old containers are using again.
-    pub(super) fn lent(&self) -> watch::Receiver<Ports> {
+    pub(super) fn reclaimed_ports(&self) -> watch::Receiver<Ports> {
         self.lent.subscribe()
     }
 
@@ -118,7 +119,7 @@ impl<E: Engine> Adoptions<E> {
     /// # Errors
     ///
     /// If an old container may still need its data.
-    pub(super) fn let_go(&self, volume: &str) -> Result<(), Failure> {
+    pub(super) fn check_removal(&self, volume: &str) -> Result<(), Failure> {
         let all = self.all();
         let is_over = |one: &&Adoption| matches!(one.stage, AdoptionStage::Returned(_));
         let mut old = all.values().filter(|one| !is_over(one)).flat_map(|one| &one.containers);
@@ -134,7 +135,7 @@ impl<E: Engine> Adoptions<E> {
     ///
     /// If the old containers run again.
     pub(super) async fn replaces(&self, app: &AppName) -> Result<bool, Failure> {
-        let Some(adoption) = self.of(app) else { return Ok(false) };
+        let Some(adoption) = self.get(app) else { return Ok(false) };
         let (reason, may_run) = match &adoption.stage {
             AdoptionStage::Trying => return Ok(true),
             AdoptionStage::Returning(reason) => (reason, true),
@@ -164,12 +165,12 @@ impl<E: Engine> Adoptions<E> {
         let paths = own.iter().filter_map(|one| Some((own_path(one)?, &one.spec.name)));
         let paths: Vec<(String, String)> =
             paths.map(|(path, name)| (path.to_owned(), name.clone())).collect();
-        let adoption = self.of(&replica.app);
+        let adoption = self.get(&replica.app);
         let volumes = adoption.map(|adoption| inherited(&adoption, &replica, &paths));
         let volumes = volumes.unwrap_or_default();
-        leave_empty(&mut container, &volumes);
+        set_nocopy(&mut container, &volumes);
         let id = self.engine.create(&container).await?;
-        let started = match self.take(&replica, volumes).await {
+        let started = match self.take_over(&replica, volumes).await {
             Ok(_turn) => self.engine.start(&id).await.map_err(Failure::from),
             Err(failure) => Err(failure),
         };
@@ -181,8 +182,8 @@ impl<E: Engine> Adoptions<E> {
         started
     }
 
-    /// Like [`Self::take`], for an existing container that is about to start.
-    pub(super) async fn take_for(
+    /// Like [`Self::take_over`], for an existing container that is about to start.
+    pub(super) async fn take_over_for(
         self: &Arc<Self>,
         container: &str,
     ) -> Result<Option<SemaphorePermit<'_>>, Failure> {
@@ -191,19 +192,19 @@ impl<E: Engine> Adoptions<E> {
         }
         let found = self.engine.containers().await?.into_iter().find(|one| one.id == container);
         let Some(replica) = found.map(|found| found.replica) else { return Ok(None) };
-        let adoption = self.of(&replica.app).filter(|one| one.stage == AdoptionStage::Trying);
+        let adoption = self.get(&replica.app).filter(|one| one.stage == AdoptionStage::Trying);
         let mut old = adoption.iter().flat_map(|one| &one.containers);
         if old.any(|one| one.replica == replica && !one.taken) {
             // The agent was stopped between creating and starting it.
             self.engine.remove(container).await?;
             return Err("it was not created completely".to_owned().into());
         }
-        self.take(&replica, BTreeMap::new()).await
+        self.take_over(&replica, BTreeMap::new()).await
     }
 
     /// Stops the old containers of a replica, and moves their data to `volumes`. Returns `None` if there is nothing to
     /// take over. Hold the permit until the new container has started: it keeps the project from being given back.
-    async fn take(
+    async fn take_over(
         self: &Arc<Self>,
         replica: &ReplicaId,
         volumes: BTreeMap<String, String>,
@@ -213,7 +214,7 @@ impl<E: Engine> Adoptions<E> {
             return Ok(None);
         }
         let mine = replica.clone();
-        self.change(move |all| {
+        self.update(move |all| {
             let old = all.get_mut(&mine.app).into_iter().flat_map(|one| &mut one.containers);
             for one in old.filter(|one| one.replica == mine) {
                 one.taken = true;
@@ -224,7 +225,7 @@ impl<E: Engine> Adoptions<E> {
             }
         })
         .await?;
-        let old = self.of(&replica.app).map(|one| one.containers).unwrap_or_default();
+        let old = self.get(&replica.app).map(|one| one.containers).unwrap_or_default();
         for one in old.iter().filter(|one| one.replica == *replica) {
             let id = &one.container.id;
             // First, so that Docker does not start it after a power failure.
@@ -258,7 +259,7 @@ impl<E: Engine> Adoptions<E> {
     /// Requests that the old containers of a project are started again.
     async fn fail(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
         let app = app.clone();
-        self.change(move |all| {
+        self.update(move |all| {
             let trying = all.get_mut(&app).filter(|one| one.stage == AdoptionStage::Trying);
             if let Some(adoption) = trying {
                 adoption.stage = AdoptionStage::Returning(reason);
@@ -268,11 +269,12 @@ impl<E: Engine> Adoptions<E> {
     }
 
     /// Stops muster's containers of a project, and starts the old ones.
-    async fn give_back(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
-        let _turns = self.turns.acquire_many(TURNS).await.expect("the semaphore is never closed");
+    async fn roll_back(self: &Arc<Self>, app: &AppName, reason: String) -> Result<(), Failure> {
+        let _turns =
+            self.turns.acquire_many(N_PERMITS).await.expect("the semaphore is never closed");
         // From now on, muster starts none of its containers.
         self.fail(app, reason.clone()).await?;
-        let Some(adoption) = self.of(app) else { return Ok(()) };
+        let Some(adoption) = self.get(app) else { return Ok(()) };
         let ours = self.engine.containers().await?.into_iter();
         for one in ours.filter(|one| one.replica.app == *app) {
             self.engine.stop(&one.id).await?;
@@ -293,7 +295,7 @@ impl<E: Engine> Adoptions<E> {
         }
         tracing::warn!(%app, reason, "the containers of Docker Compose run again");
         let name = app.clone();
-        self.change(move |all| {
+        self.update(move |all| {
             if let Some(adoption) = all.get_mut(&name) {
                 adoption.stage = AdoptionStage::Returned(reason);
             }
@@ -302,9 +304,9 @@ impl<E: Engine> Adoptions<E> {
     }
 
     /// Renames the old containers, which stay stopped, and keeps Docker Compose from starting them by mistake.
-    async fn keep(self: &Arc<Self>, app: &AppName, adoption: &Adoption) -> Result<(), Failure> {
+    async fn retire(self: &Arc<Self>, app: &AppName, adoption: &Adoption) -> Result<(), Failure> {
         for old in &adoption.containers {
-            let name = format!("{}{KEPT}", old.container.name);
+            let name = format!("{}{RETIRED_SUFFIX}", old.container.name);
             self.engine.alter(&old.container.id, &Alteration::Rename(name)).await?;
         }
         if let Err(error) = self.engine.remove_compose_networks(app.as_str()).await {
@@ -315,7 +317,7 @@ impl<E: Engine> Adoptions<E> {
 
     async fn forget(self: &Arc<Self>, app: &AppName) -> Result<(), Failure> {
         let app = app.clone();
-        self.change(move |all| drop(all.remove(&app))).await
+        self.update(move |all| drop(all.remove(&app))).await
     }
 
     /// Checks the services of all projects until it is certain who runs them.
@@ -329,33 +331,34 @@ impl<E: Engine> Adoptions<E> {
             for (app, adoption) in all {
                 let name = app.clone();
                 // Fails if the agent is stopping.
-                let Ok((runs, statuses)) = core.look(move |core| look(core, &name)).await else {
+                let Ok((runs, statuses)) = core.query(move |core| app_status(core, &name)).await
+                else {
                     return;
                 };
                 let step = next(&adoption, runs, &statuses, core.now().wall);
                 let result = match step {
                     Next::Wait => continue,
-                    Next::Keep => self.keep(&app, &adoption).await,
-                    Next::Return(reason) => self.give_back(&app, reason).await,
+                    Next::Keep => self.retire(&app, &adoption).await,
+                    Next::Return(reason) => self.roll_back(&app, reason).await,
                     Next::Forget => self.forget(&app).await,
                 };
                 if let Err(failure) = result {
                     tracing::warn!(%app, reason = failure.reason, "cannot go on; trying again");
                 }
-                observer.look().await;
+                observer.observe().await;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn lent(all: &All) -> Ports {
+fn reclaimed_ports(all: &AdoptionMap) -> Ports {
     let over = all.values().filter(|one| one.stage != AdoptionStage::Trying);
     over.flat_map(|one| &one.containers).flat_map(|one| one.container.ports.clone()).collect()
 }
 
 /// Returns whether an app should run, and the status of its replicas on this host.
-fn look(core: &Core, app: &AppName) -> (bool, Vec<ReplicaStatus>) {
+fn app_status(core: &Core, app: &AppName) -> (bool, Vec<ReplicaStatus>) {
     let runs = core.state().winner(app).is_some_and(|winner| winner.intent == Intent::Run);
     let view = core.view();
     let mine = view.statuses_of(core.me()).filter(|status| status.replica.app == *app);
@@ -363,7 +366,7 @@ fn look(core: &Core, app: &AppName) -> (bool, Vec<ReplicaStatus>) {
 }
 
 /// Keeps Docker from copying files of the image to volumes that get other content.
-fn leave_empty(container: &mut CreateContainer, volumes: &BTreeMap<String, String>) {
+fn set_nocopy(container: &mut CreateContainer, volumes: &BTreeMap<String, String>) {
     for mount in &mut container.spec.mounts {
         if let MountSource::Volume { name, nocopy, .. } = &mut mount.source {
             *nocopy |= container.volumes.get(name).is_some_and(|name| volumes.contains_key(name));

@@ -14,12 +14,12 @@ use async_trait::async_trait;
 use super::cluster::Cluster;
 use super::destinations::check_local;
 use super::handle::Agent;
-use super::outbound::DELIVERY;
-use super::rpc::{Answer, Request};
+use super::outbound::DELIVERY_TIMEOUT;
+use super::rpc::{Request, Response};
 use super::stored::managed::read_all;
-use super::stored::unknown;
+use super::stored::not_found;
 use crate::api::{
-    AddChannel, Alerts, AlertsView, ApiError, Asker, ChannelTested, ChannelView, StoredChanged,
+    AddChannel, Alerts, AlertsView, ApiError, ChannelTested, ChannelView, Principal, StoredChanged,
 };
 use crate::docker::Engine;
 use crate::logic::alerts::Notice;
@@ -30,7 +30,7 @@ use crate::model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, S
 impl<E: Engine> Alerts for Agent<E> {
     async fn alerts(&self) -> Result<AlertsView, ApiError> {
         let cluster = self.cluster()?;
-        let (channels, open) = cluster.core.look(rounds::stored).await?;
+        let (channels, open) = cluster.core.query(rounds::load).await?;
         let failures = self.delivery_failures(&cluster).await?;
         let view = |(name, channel): (String, Channel)| {
             let (kind, target) = send::describe(&channel.receiver);
@@ -45,7 +45,7 @@ impl<E: Engine> Alerts for Agent<E> {
 
     async fn add_channel(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddChannel,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -65,7 +65,11 @@ impl<E: Engine> Alerts for Agent<E> {
         self.add_destination(asker, StoredName::new(StoredKind::Channel, &name), checked).await
     }
 
-    async fn remove_channel(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError> {
+    async fn remove_channel(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError> {
         self.remove_destination(asker, StoredName::new(StoredKind::Channel, name)).await
     }
 
@@ -74,9 +78,9 @@ impl<E: Engine> Alerts for Agent<E> {
         let name = StoredName::new(StoredKind::Channel, name);
         let find = move |core: &Core| {
             let found = read_all::<Channel>(core.state(), name.kind).remove(&name.name);
-            found.ok_or_else(|| unknown(core.state(), &name))
+            found.ok_or_else(|| not_found(core.state(), &name))
         };
-        self.send_test(&cluster, cluster.core.look(find).await??.receiver).await
+        self.send_test(&cluster, cluster.core.query(find).await??.receiver).await
     }
 }
 
@@ -91,12 +95,14 @@ impl<E: Engine> Agent<E> {
             let sender = rounds::sender(core);
             (core.view().host_name(&sender), sender)
         };
-        let (host, sender) = cluster.core.look(find).await?;
+        let (host, sender) = cluster.core.query(find).await?;
         if sender == cluster.host {
-            send_test_here(cluster, &receiver).await?;
+            send_test_local(cluster, &receiver).await?;
         } else {
             let request = Request::TestChannel(Box::new(receiver));
-            let Answer::Sent = self.ask(cluster, &sender, &request, 2 * DELIVERY).await? else {
+            let Response::Sent =
+                self.call(cluster, &sender, &request, 2 * DELIVERY_TIMEOUT).await?
+            else {
                 return Err(ApiError::cluster("unexpected type of response"));
             };
         }
@@ -105,7 +111,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Sends a test message from this host.
-pub(super) async fn send_test_here<E: Engine>(
+pub(super) async fn send_test_local<E: Engine>(
     cluster: &Cluster<E>,
     receiver: &Receiver,
 ) -> Result<(), ApiError> {

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::large_requests;
-use super::rpc::{Answer, Request, decode, encode};
+use super::rpc::{Request, Response, decode, encode};
 use crate::api::{ApiError, SilentHost};
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -16,11 +16,11 @@ use crate::model::{HostId, Liveness};
 use crate::swarm::TransportError;
 
 /// Timeout for storing a revision or checking ports.
-pub(super) const ASK: Duration = Duration::from_secs(3);
+pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AskError {
+pub(super) enum RpcError {
     /// No response. Another host or a retry may succeed.
     #[error("{0}")]
     Silent(ApiError),
@@ -29,33 +29,33 @@ pub(super) enum AskError {
     Refused(#[from] ApiError),
 }
 
-impl From<AskError> for ApiError {
-    fn from(error: AskError) -> Self {
+impl From<RpcError> for ApiError {
+    fn from(error: RpcError) -> Self {
         match error {
-            AskError::Silent(error) | AskError::Refused(error) => error,
+            RpcError::Silent(error) | RpcError::Refused(error) => error,
         }
     }
 }
 
 impl<E: Engine> Agent<E> {
     /// Sends a request to a member. Returns an error if the member rejects it.
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         cluster: &Cluster<E>,
         to: &HostId,
         request: &Request,
         limit: Duration,
-    ) -> Result<Answer, AskError> {
+    ) -> Result<Response, RpcError> {
         let host = to.clone();
         let found = cluster
             .core
-            .look(move |core| (core.membership().address(&host), core.view().host_name(&host)));
+            .query(move |core| (core.membership().address(&host), core.view().host_name(&host)));
         let (address, name) = found.await?;
         let address = address
             .ok_or_else(|| ApiError::cluster(format!("host `{name}` is not a known member")))?;
         let unreachable = |error: TransportError| {
             let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
-            AskError::Silent(silent.hint(
+            RpcError::Silent(silent.hint(
                 "run `muster nodes` to see its state, and try again once it is back or considered \
                  dead",
             ))
@@ -68,7 +68,7 @@ impl<E: Engine> Agent<E> {
                 "host `{name}` sent a response that this version does not support: {error}"
             ))
         })?;
-        if let Answer::Refused(error) = answer {
+        if let Response::Refused(error) = answer {
             return Err(error.into());
         }
         Ok(answer)
@@ -82,29 +82,29 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If `here` fails, or the agent is stopping.
-    pub(super) async fn ask_all<T>(
+    pub(super) async fn call_all<T>(
         &self,
         cluster: &Cluster<E>,
         here: impl Future<Output = Result<T, ApiError>>,
         request: &Request,
         limit: Duration,
-        read: impl Fn(Answer) -> Option<T>,
+        read: impl Fn(Response) -> Option<T>,
     ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
-        let there = self.ask_others(cluster, request, limit, read);
+        let there = self.call_others(cluster, request, limit, read);
         let (here, (mut told, silent)) = tokio::try_join!(here, there)?;
         told.push((cluster.settings.name.clone(), here));
         told.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok((told, silent))
     }
 
-    async fn ask_others<T>(
+    async fn call_others<T>(
         &self,
         cluster: &Cluster<E>,
         request: &Request,
         limit: Duration,
-        read: impl Fn(Answer) -> Option<T>,
+        read: impl Fn(Response) -> Option<T>,
     ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
-        let others = cluster.core.look(|core| {
+        let others = cluster.core.query(|core| {
             let (view, members) = (core.view(), core.membership().members().iter());
             let other = |(host, member): (&HostId, &Member)| {
                 (view.host_name(host), host.clone(), member.liveness)
@@ -115,7 +115,7 @@ impl<E: Engine> Agent<E> {
             if liveness == Liveness::Dead {
                 return (name, Err("it is considered dead".to_owned()));
             }
-            let answer = self.ask(cluster, &host, request, limit).await;
+            let answer = self.call(cluster, &host, request, limit).await;
             (name, answer.map_err(|error| ApiError::from(error).message))
         });
         let (mut told, mut silent) = (Vec::new(), Vec::new());
@@ -132,7 +132,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns the live members, with this host first.
-pub(super) fn alive(core: &Core) -> Vec<HostId> {
+pub(super) fn live_members(core: &Core) -> Vec<HostId> {
     let members = core.membership().members().iter();
     let others = members.filter(|(_, m)| m.liveness == Liveness::Alive).map(|(host, _)| host);
     std::iter::once(core.me()).chain(others).cloned().collect()

@@ -7,14 +7,14 @@ use super::handle::Agent;
 use crate::api::{ApiError, AuditEntry, AuditLog};
 use crate::docker::Engine;
 use crate::model::WallSeconds;
-use crate::swarm::{Audit, By, Checked, Entry, Mutation};
+use crate::swarm::{Actor, Audit, Entry, Mutation, VerifiedLog};
 
 /// Maximum number of lines in a response.
 const LINES_MAX: usize = 10_000;
 
 /// Description of a change.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Changed {
+pub(super) struct AuditChange {
     /// The operation.
     pub(super) what: String,
     /// The state before.
@@ -25,25 +25,30 @@ pub(super) struct Changed {
 
 impl<E: Engine> Agent<E> {
     /// Records a change, or why it was rejected.
-    pub(super) async fn note<T>(&self, by: &By, changed: Changed, result: &Result<T, ApiError>) {
-        let Changed { what, old, new } = changed;
-        let By { who, from } = by.clone();
+    pub(super) async fn audit_change<T>(
+        &self,
+        by: &Actor,
+        changed: AuditChange,
+        result: &Result<T, ApiError>,
+    ) {
+        let AuditChange { what, old, new } = changed;
+        let Actor { who, from } = by.clone();
         let result = match result {
             Ok(_) => "done".to_owned(),
             Err(error) => format!("refused: {error}"),
         };
         let mutation = Mutation { who, from, what, old, new, result };
-        let (audit, at) = (self.audit.clone(), wall());
+        let (audit, at) = (self.audit.clone(), wall_time());
         // This only fails because of a bug, which the supervisor logs.
         let _ = tokio::task::spawn_blocking(move || audit.record(at, mutation)).await;
     }
 
     /// Records a request that was denied.
-    pub(super) async fn note_refusal(&self, by: &By, what: &str, error: &ApiError) {
+    pub(super) async fn audit_denial(&self, by: &Actor, what: &str, error: &ApiError) {
         tracing::warn!(who = by.who, from = by.from, what, %error, "request refused");
-        if self.refusals.has_room(&by.who, wall()) {
-            let changed = Changed { what: what.to_owned(), ..Changed::default() };
-            self.note(by, changed, &Err::<(), _>(error.clone())).await;
+        if self.refusals.allow(&by.who, wall_time()) {
+            let changed = AuditChange { what: what.to_owned(), ..AuditChange::default() };
+            self.audit_change(by, changed, &Err::<(), _>(error.clone())).await;
         }
     }
 
@@ -52,18 +57,18 @@ impl<E: Engine> Agent<E> {
         let audit: Audit = self.audit.clone();
         let checked = tokio::task::spawn_blocking(move || audit.check(limit.min(LINES_MAX))).await;
         let checked = checked.map_err(|error| ApiError::cluster(error.to_string()))?;
-        let Checked { entries, head, broken } = checked
+        let VerifiedLog { entries, head, broken } = checked
             .map_err(|error| ApiError::cluster(format!("cannot read the audit log: {error}")))?;
-        Ok(AuditLog { entries: entries.into_iter().map(shown).collect(), head, broken })
+        Ok(AuditLog { entries: entries.into_iter().map(entry_view).collect(), head, broken })
     }
 }
 
-fn shown(entry: Entry) -> AuditEntry {
+fn entry_view(entry: Entry) -> AuditEntry {
     let Entry { number, at, mutation, previous: _ } = entry;
     let Mutation { who, from, what, old, new, result } = mutation;
     AuditEntry { number, at: at.0, who, from, what, old, new, result }
 }
 
-fn wall() -> WallSeconds {
+fn wall_time() -> WallSeconds {
     Clock::new().now().wall
 }

@@ -6,22 +6,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ask::ASK;
-use super::audit::Changed;
+use super::ask::RPC_TIMEOUT;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use crate::api::{ApiError, Authority, AuthorityHost};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::{AuthorityId, HostId, Liveness};
-use crate::swarm::{By, Succession, WallClock};
+use crate::swarm::{Actor, Succession, WallClock};
 
 /// Interval between checks for members with an older authority.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns all known keys that were not removed: members including this host, and operators.
-fn known(core: &Core) -> BTreeSet<HostId> {
+fn known_keys(core: &Core) -> BTreeSet<HostId> {
     let members = core.membership().members().keys().cloned();
     let operators = core.state().operators().into_keys().cloned();
     let all = members.chain(operators).chain([core.me().clone()]);
@@ -29,7 +29,7 @@ fn known(core: &Core) -> BTreeSet<HostId> {
 }
 
 /// Returns the authority that each member reports; `None` if it has not reported any.
-fn of_hosts(core: &Core) -> Vec<(HostId, String, Liveness, Option<AuthorityId>)> {
+fn host_authorities(core: &Core) -> Vec<(HostId, String, Liveness, Option<AuthorityId>)> {
     let view = core.view();
     let hosts = view.hosts.iter().map(|(id, host)| {
         let name = host.facts.name.clone();
@@ -47,24 +47,24 @@ impl<E: Engine> Agent<E> {
     pub(super) async fn rotate(
         &self,
         cluster: &Arc<Cluster<E>>,
-        by: &By,
+        by: &Actor,
     ) -> Result<Authority, ApiError> {
-        let known = cluster.core.look(known).await?;
+        let known = cluster.core.query(known_keys).await?;
         let now = WallClock::system().now();
         let old = cluster.transport.identity().authority_id();
-        let made = cluster.keys.change(move |identity| identity.rotated(known, now).map(Some));
+        let made = cluster.keys.update(move |identity| identity.rotated(known, now).map(Some));
         let made = made.await;
         let new = made.as_ref().map(|(identity, _)| identity.authority_id());
-        let changed = Changed {
+        let changed = AuditChange {
             what: "ca rotate".to_owned(),
             old: old.fingerprint,
             new: new.map(|new| new.fingerprint).unwrap_or_default(),
         };
-        self.note(by, changed, &made).await;
+        self.audit_change(by, changed, &made).await;
         made?;
         tracing::warn!("using a new authority; sending it to the other members");
-        let handed = self.hand_to_all(cluster).await?;
-        self.authority_here(cluster, &handed).await
+        let handed = self.distribute(cluster).await?;
+        self.authority_status(cluster, &handed).await
     }
 
     /// Returns the authority and which hosts use it. Those in `handed` have just confirmed it.
@@ -72,14 +72,14 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// When the agent is stopping.
-    pub(super) async fn authority_here(
+    pub(super) async fn authority_status(
         &self,
         cluster: &Cluster<E>,
         handed: &BTreeSet<HostId>,
     ) -> Result<Authority, ApiError> {
         let identity = cluster.transport.identity();
         let mine = identity.authority_id();
-        let hosts = cluster.core.look(of_hosts).await?.into_iter();
+        let hosts = cluster.core.query(host_authorities).await?.into_iter();
         let hosts = hosts.map(|(id, name, liveness, says)| {
             let has_it = id == cluster.host || handed.contains(&id) || says.as_ref() == Some(&mine);
             AuthorityHost { id, name, liveness, has_it }
@@ -92,7 +92,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Sends this host's authority to every live member that reports an older one. Returns the members that adopted it.
-    pub(super) async fn hand_to_all(
+    pub(super) async fn distribute(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<BTreeSet<HostId>, ApiError> {
@@ -102,7 +102,7 @@ impl<E: Engine> Agent<E> {
             // Every host has the first authority.
             return Ok(BTreeSet::new());
         }
-        let hosts = cluster.core.look(of_hosts).await?.into_iter();
+        let hosts = cluster.core.query(host_authorities).await?.into_iter();
         let behind = hosts.filter(|(id, _, liveness, says)| {
             *id != cluster.host && *liveness == Liveness::Alive && says.as_ref() < Some(&mine)
         });
@@ -110,7 +110,7 @@ impl<E: Engine> Agent<E> {
         let asked = behind.map(|(id, name, ..)| {
             let request = &request;
             async move {
-                match self.ask(cluster, &id, request, ASK).await {
+                match self.call(cluster, &id, request, RPC_TIMEOUT).await {
                     Ok(_) => Some(id),
                     Err(error) => {
                         tracing::warn!(
@@ -132,39 +132,39 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         from: &HostId,
         succession: Succession,
-    ) -> Answer {
-        let known = match cluster.core.look(known).await {
+    ) -> Response {
+        let known = match cluster.core.query(known_keys).await {
             Ok(known) => known,
-            Err(error) => return Answer::Refused(error),
+            Err(error) => return Response::Refused(error),
         };
         let now = WallClock::system().now();
         let old = cluster.transport.identity().authority_id();
         let change =
             move |identity: &crate::swarm::Identity| identity.adopting(&succession, known, now);
-        let adopted = cluster.keys.change(change).await;
+        let adopted = cluster.keys.update(change).await;
         if !matches!(&adopted, Ok((_, false))) {
             let new = adopted.as_ref().map(|(identity, _)| identity.authority_id().fingerprint);
             let (what, new) = ("ca adopt".to_owned(), new.unwrap_or_default());
-            let changed = Changed { what, old: old.fingerprint, new };
-            self.note(&By::host(from), changed, &adopted).await;
+            let changed = AuditChange { what, old: old.fingerprint, new };
+            self.audit_change(&Actor::host(from), changed, &adopted).await;
         }
         match adopted {
             Ok((_, is_new)) => {
                 if is_new {
                     tracing::warn!(%from, "adopted a new authority");
                 }
-                Answer::Stored
+                Response::Stored
             }
-            Err(error) => Answer::Refused(error),
+            Err(error) => Response::Refused(error),
         }
     }
 }
 
 /// Sends this host's authority to members that come back with an older one, until the agent stops.
-pub(super) async fn hand_on<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(super) async fn keep_distributing<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     loop {
-        tokio::time::sleep(LOOK).await;
-        match agent.hand_to_all(&cluster).await {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match agent.distribute(&cluster).await {
             Ok(handed) if handed.is_empty() => {}
             Ok(handed) => tracing::info!(
                 hosts = handed.len(),

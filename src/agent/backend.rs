@@ -7,19 +7,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::audit::Changed;
-use super::cluster::MEETING;
+use super::audit::AuditChange;
+use super::cluster::PEER_DISCOVERY_TIMEOUT;
 use super::handle::Agent;
 use super::projects::confine;
 use super::{history, hosts, networks, operators, setup, tokens, views};
 use crate::api::{
-    ApiError, AppDetail, AppStats, AppSummary, Asker, AuditLog, Authority, AutoscaleView, Backend,
-    Difference, EventsQuery, Happening, HostChange, HostChanged, HostDetail, HostPlan, ImageKnown,
-    InitRequest, JoinRequest, LeaveRequest, Left, LogLine, LogsQuery, NetworkReport, NetworkView,
-    Node, OperatorRemoved, OperatorRequest, OperatorToken, OperatorView, PeerReport, PlanPreview,
-    PlanQuery, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest,
-    RenewRequest, Renewal, ResolverReport, RevisionView, Status, SubmitRequest, Submitted, Token,
-    TokenRequest, Told,
+    ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
+    ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged, HostDetail,
+    HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse, LogLine,
+    LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest, OperatorToken,
+    OperatorView, PeerReport, PlanPreview, PlanQuery, Principal, RebootPlan, RebootRequest,
+    Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport,
+    RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest,
 };
 use crate::docker::{BoxStream, BuildEvent, BuildImage, Engine};
 use crate::logic::core::Core;
@@ -29,22 +29,26 @@ use crate::swarm::{Caller, Purpose};
 #[async_trait]
 impl<E: Engine> Backend for Agent<E> {
     async fn status(&self) -> Result<Status, ApiError> {
-        self.status_here().await
+        self.local_status().await
     }
 
     async fn init(&self, request: InitRequest) -> Result<Status, ApiError> {
-        self.enter("init", setup::init(self, request), Duration::ZERO).await
+        self.enter_cluster("init", setup::init(self, request), Duration::ZERO).await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<Status, ApiError> {
-        self.enter("join", setup::join(self, request), MEETING).await
+        self.enter_cluster("join", setup::join(self, request), PEER_DISCOVERY_TIMEOUT).await
     }
 
-    async fn leave(&self, request: LeaveRequest) -> Result<Left, ApiError> {
-        self.leave_alone(request).await
+    async fn leave(&self, request: LeaveRequest) -> Result<LeaveResponse, ApiError> {
+        self.dissolve_cluster(request).await
     }
 
-    async fn create_token(&self, asker: &Asker, request: TokenRequest) -> Result<Token, ApiError> {
+    async fn create_token(
+        &self,
+        asker: &Principal,
+        request: TokenRequest,
+    ) -> Result<Token, ApiError> {
         let cluster = self.cluster()?;
         let TokenRequest { ttl_seconds, uses } = request;
         if uses == 0 || ttl_seconds == 0 {
@@ -58,12 +62,12 @@ impl<E: Engine> Backend for Agent<E> {
     }
 
     async fn operators(&self) -> Result<Vec<OperatorView>, ApiError> {
-        self.cluster()?.core.look(operators::all).await
+        self.cluster()?.core.query(operators::all).await
     }
 
     async fn create_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: OperatorRequest,
     ) -> Result<OperatorToken, ApiError> {
         operators::invite(&*self.cluster()?, asker, request).await
@@ -71,32 +75,32 @@ impl<E: Engine> Backend for Agent<E> {
 
     async fn remove_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError> {
         let cluster = self.cluster()?;
-        self.remove_person(&cluster, asker, &request.operator).await
+        self.handle_remove_operator(&cluster, asker, &request.operator).await
     }
 
     async fn authority(&self) -> Result<Authority, ApiError> {
         let cluster = self.cluster()?;
         // Reports of other hosts arrive with a delay, so hosts that seem outdated are asked directly.
-        let handed = self.hand_to_all(&cluster).await?;
-        self.authority_here(&cluster, &handed).await
+        let handed = self.distribute(&cluster).await?;
+        self.authority_status(&cluster, &handed).await
     }
 
-    async fn rotate_authority(&self, asker: &Asker) -> Result<Authority, ApiError> {
+    async fn rotate_authority(&self, asker: &Principal) -> Result<Authority, ApiError> {
         let cluster = self.cluster()?;
         self.rotate(&cluster, &asker.by()).await
     }
 
     async fn renew(&self, caller: &Caller, request: RenewRequest) -> Result<Renewal, ApiError> {
         let cluster = self.cluster()?;
-        self.renew_person(&cluster, caller, request).await
+        self.handle_renew_operator(&cluster, caller, request).await
     }
 
-    async fn note_refused(&self, asker: &Asker, what: &str, error: &ApiError) {
-        self.note_refusal(&asker.by(), what, error).await;
+    async fn note_refused(&self, asker: &Principal, what: &str, error: &ApiError) {
+        self.audit_denial(&asker.by(), what, error).await;
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
@@ -107,17 +111,17 @@ impl<E: Engine> Backend for Agent<E> {
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
         let cluster = self.cluster()?;
-        self.look_at_peers(&cluster).await
+        self.probe_peers(&cluster).await
     }
 
     async fn network_report(&self) -> Result<NetworkReport, ApiError> {
         let cluster = self.cluster()?;
-        self.look_at_network(&cluster).await
+        self.probe_network(&cluster).await
     }
 
     async fn resolver(&self) -> Result<ResolverReport, ApiError> {
         let cluster = self.cluster()?;
-        Ok(self.look_at_resolver(&cluster).await)
+        Ok(self.probe_resolver(&cluster).await)
     }
 
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
@@ -127,7 +131,7 @@ impl<E: Engine> Backend for Agent<E> {
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
         let app = app.clone();
-        self.cluster()?.core.look(move |core| views::autoscale(core, &app)).await?
+        self.cluster()?.core.query(move |core| views::autoscale(core, &app)).await?
     }
 
     async fn metrics(&self) -> Result<String, ApiError> {
@@ -136,13 +140,13 @@ impl<E: Engine> Backend for Agent<E> {
     }
 
     async fn networks(&self) -> Result<Vec<NetworkView>, ApiError> {
-        self.cluster()?.core.look(networks::networks).await
+        self.cluster()?.core.query(networks::networks).await
     }
 
     async fn host(&self, host: &str) -> Result<HostDetail, ApiError> {
         let cluster = self.cluster()?;
         let (host, wall) = (host.to_owned(), cluster.core.now().wall);
-        cluster.core.look(move |core| hosts::host_detail(core, &host, wall)).await?
+        cluster.core.query(move |core| hosts::host_detail(core, &host, wall)).await?
     }
 
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError> {
@@ -151,16 +155,16 @@ impl<E: Engine> Backend for Agent<E> {
 
     async fn change_host(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
         let cluster = self.cluster()?;
-        self.change_host_from_here(&cluster, &asker.by(), change).await
+        self.handle_host_change(&cluster, &asker.by(), change).await
     }
 
     async fn reboot_host(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RebootRequest,
     ) -> Result<RebootPlan, ApiError> {
         self.reboot(&*self.cluster()?, &asker.by(), request).await
@@ -168,7 +172,7 @@ impl<E: Engine> Backend for Agent<E> {
 
     async fn remove_node(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let cluster = self.cluster()?;
@@ -176,8 +180,9 @@ impl<E: Engine> Backend for Agent<E> {
         let removal = self.remove_from(&cluster, request).await;
         if !dry_run {
             let id = removal.as_ref().map(|removal| removal.id.to_string());
-            let changed = Changed { what, old: id.unwrap_or_default(), ..Changed::default() };
-            self.note(&asker.by(), changed, &removal).await;
+            let changed =
+                AuditChange { what, old: id.unwrap_or_default(), ..AuditChange::default() };
+            self.audit_change(&asker.by(), changed, &removal).await;
         }
         removal
     }
@@ -187,31 +192,31 @@ impl<E: Engine> Backend for Agent<E> {
     }
 
     async fn apps(&self) -> Result<Vec<AppSummary>, ApiError> {
-        self.cluster()?.core.look(views::apps).await
+        self.cluster()?.core.query(views::apps).await
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
         let cluster = self.cluster()?;
         let wall: WallSeconds = cluster.core.now().wall;
         let app = app.clone();
-        cluster.core.look(move |core| views::app(core, &app, wall)).await?
+        cluster.core.query(move |core| views::app(core, &app, wall)).await?
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
         let cluster = self.cluster()?;
         let name = app.clone();
-        cluster.core.look(move |core| views::revision(core.state(), &name)).await?
+        cluster.core.query(move |core| views::revision(core.state(), &name)).await?
     }
 
     async fn history(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
         let app = app.clone();
-        self.cluster()?.core.look(move |core| history::history(core, &app)).await?
+        self.cluster()?.core.query(move |core| history::history(core, &app)).await?
     }
 
     async fn revision_at(&self, app: &AppName, which: &str) -> Result<SealedRevision, ApiError> {
         let (app, which) = (app.clone(), which.to_owned());
         let look = move |core: &Core| history::find(core.state(), &app, &which).cloned();
-        self.cluster()?.core.look(look).await?
+        self.cluster()?.core.query(look).await?
     }
 
     async fn diff(&self, app: &AppName, from: &str, to: &str) -> Result<Vec<Difference>, ApiError> {
@@ -220,28 +225,32 @@ impl<E: Engine> Backend for Agent<E> {
             let from = history::find(core.state(), &app, &from)?;
             Ok(history::differences(Some(from), history::find(core.state(), &app, &to)?))
         };
-        self.cluster()?.core.look(look).await?
+        self.cluster()?.core.query(look).await?
     }
 
     async fn plan(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
         let cluster = self.cluster()?;
-        self.plan_from_here(&cluster, asker, revision, query).await
+        self.handle_plan(&cluster, asker, revision, query).await
     }
 
-    async fn submit(&self, asker: &Asker, request: SubmitRequest) -> Result<Submitted, ApiError> {
+    async fn submit(
+        &self,
+        asker: &Principal,
+        request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
         let cluster = self.cluster()?;
-        self.submit_from_here(&cluster, asker, request).await
+        self.handle_submit(&cluster, asker, request).await
     }
 
     async fn logs(
         &self,
         query: LogsQuery,
-    ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError> {
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
         let cluster = self.cluster()?;
         self.merged_logs(&cluster, query).await
     }
@@ -249,14 +258,14 @@ impl<E: Engine> Backend for Agent<E> {
     async fn events(
         &self,
         query: EventsQuery,
-    ) -> Result<BoxStream<Result<Told<Happening>, ApiError>>, ApiError> {
+    ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
         let cluster = self.cluster()?;
         self.merged_events(&cluster, query).await
     }
 
     async fn build(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         build: BuildImage,
         host: Option<HostId>,
         context: BoxStream<Bytes>,
@@ -267,13 +276,14 @@ impl<E: Engine> Backend for Agent<E> {
             self.cluster()?.confine(asker, check).await?;
         }
         let what = format!("build {}", build.reference);
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &Ok(())).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
+            .await;
         if let (Some(host), Ok(cluster)) = (host, self.cluster())
             && host != cluster.host
         {
-            return self.build_there(&cluster, host, build, context).await;
+            return self.build_remote(&cluster, host, build, context).await;
         }
-        self.build_here(build, context).await
+        self.build_local(build, context).await
     }
 
     async fn image_known(&self, reference: &str) -> Result<ImageKnown, ApiError> {

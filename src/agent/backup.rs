@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::{Cluster, Settings};
 use super::handle::Agent;
-use super::setup::{self, Known};
+use super::setup::{self, InitialState};
 use crate::api::{ApiError, Backups, RestoreRequest, Status};
 use crate::docker::Engine;
 use crate::logic::Delta;
 use crate::logic::addresses::subnet_for;
 use crate::logic::backup::{Contents, UnknownHost, saved};
 use crate::model::{BACKUP_FORMAT, Backup, RecordBody};
-use crate::swarm::{self, By, Identity, SavedKeys, WallClock};
+use crate::swarm::{self, Actor, Identity, SavedKeys, WallClock};
 use crate::telemetry::chain;
 
 #[async_trait]
@@ -24,18 +24,18 @@ impl<E: Engine> Backups for Agent<E> {
     async fn backup(&self) -> Result<Backup, ApiError> {
         let cluster = self.cluster()?;
         let made = backup(&cluster).await;
-        let changed = Changed { what: "cluster backup".to_owned(), ..Changed::default() };
-        self.note(&By::local(), changed, &made).await;
+        let changed = AuditChange { what: "cluster backup".to_owned(), ..AuditChange::default() };
+        self.audit_change(&Actor::local(), changed, &made).await;
         made
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<Status, ApiError> {
-        self.enter("cluster restore", restore(self, request), Duration::ZERO).await
+        self.enter_cluster("cluster restore", restore(self, request), Duration::ZERO).await
     }
 }
 
 async fn backup<E: Engine>(cluster: &Cluster<E>) -> Result<Backup, ApiError> {
-    let Delta { records, revisions } = cluster.core.look(|core| saved(core.state())).await?;
+    let Delta { records, revisions } = cluster.core.query(|core| saved(core.state())).await?;
     let identity = cluster.transport.identity();
     Ok(Backup {
         format: BACKUP_FORMAT,
@@ -57,21 +57,21 @@ async fn restore<E: Engine>(
     request: RestoreRequest,
 ) -> Result<Arc<Cluster<E>>, ApiError> {
     let RestoreRequest { name, advertise, labels, without, backup } = request;
-    let name = setup::checked_name(name)?;
+    let name = setup::validate_name(name)?;
     setup::preflight(backup.pool, backup.overlay)?;
     let broken = || ApiError::user("the backup contains invalid keys").hint("use another backup");
     let keys: SavedKeys = backup.authority.read().ok_or_else(broken)?;
     let identity = Identity::restored(&keys, WallClock::system().now()).map_err(|_| broken())?;
     let contents = Contents::of(&backup);
-    let founding = contents.found(identity.host(), &without).map_err(unknown)?;
-    let living = swarm::answering(&identity, &founding.members).await;
+    let founding = contents.found(identity.host(), &without).map_err(unknown_host)?;
+    let living = swarm::reachable_members(&identity, &founding.members).await;
     let living = living.map_err(|error| ApiError::cluster(chain(&error)))?;
     if let Some((_, host)) = contents.hosts().iter().find(|(id, _)| living.contains(id)) {
-        let words = format!(
+        let message = format!(
             "cluster `{}` is still running: host `{}` responds at {}",
             backup.cluster, host.name, host.address
         );
-        return Err(ApiError::user(words).hint(
+        return Err(ApiError::user(message).hint(
             "to add this host to it, run `muster token create` there; to restore an app, run \
              `muster cluster restore FILE --app NAME` there; to replace the cluster, first stop \
              muster on its hosts",
@@ -83,7 +83,7 @@ async fn restore<E: Engine>(
             .hint("leave out a host that is gone for good with `--without HOST`")
     })?;
     let advertised = advertise.iter().map(ToString::to_string).collect();
-    let advertise = advertise.unwrap_or_else(|| setup::own_address(agent));
+    let advertise = advertise.unwrap_or_else(|| setup::local_address(agent));
     let labels = if labels.is_empty() { contents.labels(&name) } else { labels };
     let (overlay, members) = (backup.overlay, founding.members);
     let former_subnets = Vec::new();
@@ -98,11 +98,11 @@ async fn restore<E: Engine>(
         labels,
         members,
     };
-    let known = Known { records: founding.records, revisions: backup.revisions };
+    let known = InitialState { records: founding.records, revisions: backup.revisions };
     setup::become_member(agent, identity, settings, known).await
 }
 
-fn unknown(error: UnknownHost) -> ApiError {
+fn unknown_host(error: UnknownHost) -> ApiError {
     let known = error.known.join("`, `");
     ApiError::user(error.to_string()).hint(format!("known hosts: `{known}`"))
 }

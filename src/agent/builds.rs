@@ -8,39 +8,39 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::io::ReaderStream;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::logins;
-use super::rpc::{Header, encode};
+use super::rpc::{StreamHeader, encode};
 use crate::api::builds::{BuildLine, decode_answers, follow, serve};
 use crate::api::wire::{decode_items, encode_item, lines};
-use crate::api::{ApiError, Told};
+use crate::api::{ApiError, FollowItem};
 use crate::docker::{
-    Answer, BoxStream, BuildAsk, BuildEvent, BuildImage, Engine, Wanted, generate,
+    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, Engine, generate,
 };
 use crate::model::{HostId, normal_reference};
-use crate::swarm::{By, RecvStream, SendStream};
+use crate::swarm::{Actor, RecvStream, SendStream};
 use crate::telemetry::chain;
 
 /// Read buffer size.
-const PIECE: usize = 64 * 1024;
+const CHUNK_SIZE: usize = 64 * 1024;
 /// Number of buffered frames for the other host.
-const FRAMES: usize = 2;
+const FRAME_QUEUE_SIZE: usize = 2;
 
 type Events = BoxStream<Result<BuildEvent, ApiError>>;
 
 impl<E: Engine> Agent<E> {
     /// Builds with this host's engine and the cluster's registry logins.
-    pub(super) async fn build_here(
+    pub(super) async fn build_local(
         &self,
         build: BuildImage,
         context: BoxStream<Bytes>,
     ) -> Result<Events, ApiError> {
         let logins = match self.cluster() {
             Ok(cluster) => {
-                cluster.managed.note(&normal_reference(&build.reference)).await;
-                cluster.core.look(|core| logins::all(core.state())).await?
+                cluster.managed.record(&normal_reference(&build.reference)).await;
+                cluster.core.query(|core| logins::all(core.state())).await?
             }
             Err(_) => Vec::new(),
         };
@@ -50,7 +50,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Builds on another host, and forwards its requests to the client.
-    pub(super) async fn build_there(
+    pub(super) async fn build_remote(
         &self,
         cluster: &Cluster<E>,
         host: HostId,
@@ -62,16 +62,16 @@ impl<E: Engine> Agent<E> {
                 .hint("run `muster nodes` to see whether it is reachable")
         };
         let asked = host.clone();
-        let address = cluster.core.look(move |core| core.membership().address(&asked)).await?;
+        let address = cluster.core.query(move |core| core.membership().address(&asked)).await?;
         let address = address.ok_or_else(|| {
             ApiError::user(format!("no host has the id `{host}`"))
                 .hint("use the ids that `muster nodes --json` shows")
         })?;
-        let header = encode(&Header::Build(Box::new(build)));
+        let header = encode(&StreamHeader::Build(Box::new(build)));
         let opened = cluster.transport.open(&host, address, header).await;
         let (to, from) = opened.map_err(|error| unreachable(chain(&error)))?;
-        let (frames, outbox) = mpsc::channel(FRAMES);
-        let events = follow::events(lines(decode_items(pieces(from))), frames);
+        let (frames, outbox) = mpsc::channel(FRAME_QUEUE_SIZE);
+        let events = follow::events(lines(decode_items(read_chunks(from))), frames);
         Ok(generate(|out| async move {
             tokio::select! {
                 () = forward(events, context, out) => {}
@@ -90,15 +90,21 @@ impl<E: Engine> Agent<E> {
     ) {
         let what = format!("build {}", build.reference);
         let new = cluster.settings.name.clone();
-        self.note(&By::host(&from), Changed { what, new, ..Changed::default() }, &Ok(())).await;
+        self.audit_change(
+            &Actor::host(&from),
+            AuditChange { what, new, ..AuditChange::default() },
+            &Ok(()),
+        )
+        .await;
         let (context, output) = serve::context(&build);
-        let events = match self.build_here(build, context).await {
+        let events = match self.build_local(build, context).await {
             Ok(events) => events,
             Err(error) => Box::pin(stream::iter([Err(error)])),
         };
-        let mut lines = serve::lines(events, decode_answers(pieces(receive)), output);
+        let mut lines = serve::lines(events, decode_answers(read_chunks(receive)), output);
         while let Some(line) = lines.next().await {
-            if send.write_all(&encode_item::<BuildLine>(Ok(Told::Line(line)))).await.is_err() {
+            if send.write_all(&encode_item::<BuildLine>(Ok(FollowItem::Line(line)))).await.is_err()
+            {
                 return;
             }
         }
@@ -107,10 +113,10 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-fn pieces(
+fn read_chunks(
     from: RecvStream,
 ) -> impl futures_util::Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
-    let pieces = ReaderStream::with_capacity(from, PIECE);
+    let pieces = ReaderStream::with_capacity(from, CHUNK_SIZE);
     pieces.map(|piece| piece.map_err(|error| chain(&error)))
 }
 
@@ -136,7 +142,11 @@ async fn forward(
     let forward = async {
         while let Some(event) = events.next().await {
             match event {
-                Ok(BuildEvent::Ask(BuildAsk { wanted: Wanted::BuildContext, output, .. })) => {
+                Ok(BuildEvent::Ask(BuildInputRequest {
+                    wanted: BuildInput::BuildContext,
+                    output,
+                    ..
+                })) => {
                     // The other host requests the context only once.
                     let _ = asked.take().map(|asked| asked.send(output));
                 }

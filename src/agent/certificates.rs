@@ -25,11 +25,11 @@ pub(super) use self::views::{expiries, view};
 
 use async_trait::async_trait;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::handle::Agent;
 use crate::api::{
-    AcmeView, AddCertificate, ApiError, Asker, CertificateAdded, LocalAuthorityRotated,
-    LocalAuthorityView, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
+    AcmeView, AddCertificate, ApiError, CertificateAdded, LocalAuthorityRotated,
+    LocalAuthorityView, Principal, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
     WebAddresses, WebAddressesView,
 };
 use crate::docker::Engine;
@@ -46,53 +46,54 @@ impl<E: Engine> WebAddresses for Agent<E> {
 
     async fn rotate_local_authority(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
         let cluster = self.cluster()?;
         let result = local::rotate(self, &cluster, request).await;
         let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
         let what = "ingress ca rotate".to_owned();
-        let changed = Changed { what, new: new.unwrap_or_default(), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         let (authority, stored) = result?;
         let authority = views::authority_view(&cluster, authority).await?;
         Ok(LocalAuthorityRotated { authority, stored })
     }
 
-    async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError> {
+    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.set_acme_here(&cluster, asker, request).await;
+        let result = self.update_acme(&cluster, asker, request).await;
         let new = result.as_ref().ok().and_then(|view| view.directory.clone());
         let what = "ingress set".to_owned();
-        let changed = Changed { what, new: new.unwrap_or_default(), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 
     async fn add_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.add_certificate_here(&cluster, request).await;
+        let result = self.store_certificate(&cluster, request).await;
         let new = result.as_ref().map(|added| added.certificate.name.clone());
         let what = "ingress certificate add".to_owned();
-        let changed = Changed { what, new: new.unwrap_or_default(), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 
     async fn remove_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("ingress certificate rm {}", request.name);
-        let result = self.remove_certificate_here(&cluster, request).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        let result = self.delete_certificate(&cluster, request).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }

@@ -19,7 +19,7 @@ pub(super) type Draft<T> = (Option<Event>, T);
 
 /// Applies changes.
 #[derive(Debug, Clone)]
-pub(super) struct Changes {
+pub(super) struct ChangeWriter {
     core: CoreHandle,
     store: Store,
     supervisor: Supervisor,
@@ -27,7 +27,7 @@ pub(super) struct Changes {
     turn: Arc<Semaphore>,
 }
 
-impl Changes {
+impl ChangeWriter {
     /// Applies changes to `core` and `store`.
     pub(super) fn new(core: CoreHandle, store: Store, supervisor: Supervisor) -> Self {
         Self { core, store, supervisor, turn: Arc::new(Semaphore::new(1)) }
@@ -38,8 +38,8 @@ impl Changes {
     /// # Errors
     ///
     /// If it cannot be written; then nothing has changed.
-    pub(super) async fn make(&self, change: Event) -> Result<Delta, ApiError> {
-        Ok(self.draft(move |_| Ok((Some(change), ()))).await?.1)
+    pub(super) async fn apply(&self, change: Event) -> Result<Delta, ApiError> {
+        Ok(self.apply_with(move |_| Ok((Some(change), ()))).await?.1)
     }
 
     /// Applies the change that `draft` returns. Returns the data that other hosts have to store.
@@ -47,21 +47,21 @@ impl Changes {
     /// # Errors
     ///
     /// The error of `draft`, or if the change cannot be written; then nothing has changed.
-    pub(super) async fn draft<T: Send + 'static>(
+    pub(super) async fn apply_with<T: Send + 'static>(
         &self,
         draft: impl FnOnce(&Core) -> Result<Draft<T>, ApiError> + Send + 'static,
     ) -> Result<(T, Delta), ApiError> {
         // In a separate task, so that a disconnecting client cannot interrupt a change halfway.
-        let change = self.supervisor.spawn("change", self.clone().make_whole(draft));
+        let change = self.supervisor.spawn("change", self.clone().apply_inner(draft));
         change.await.map_err(|error| ApiError::cluster(format!("bug: a change failed: {error}")))?
     }
 
-    async fn make_whole<T: Send + 'static>(
+    async fn apply_inner<T: Send + 'static>(
         self,
         draft: impl FnOnce(&Core) -> Result<Draft<T>, ApiError> + Send + 'static,
     ) -> Result<(T, Delta), ApiError> {
         let _turn = self.turn.acquire().await.map_err(|_| stopping())?;
-        let drafted = self.core.look(move |core| {
+        let drafted = self.core.query(move |core| {
             let (event, told) = draft(core)?;
             let writes = event.as_ref().map(|event| core.draft(event)).unwrap_or_default();
             Ok::<_, ApiError>((event, writes, told))
@@ -73,7 +73,7 @@ impl Changes {
             self.write(writes).await?;
         }
         self.core.event(event).await;
-        let delta = self.core.look(move |core| core.state().supply(&names)).await?;
+        let delta = self.core.query(move |core| core.state().supply(&names)).await?;
         Ok((told, delta))
     }
 

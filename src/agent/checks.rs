@@ -9,32 +9,33 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::alerts::problems::describe;
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::boot;
 use super::cluster::Cluster;
 use super::dashboard::stored::Settings;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
-use crate::api::{ApiError, Asker, Checks, Finding, SilentHost, Verdict};
+use super::rpc::{Request, Response};
+use crate::api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use crate::docker::Engine;
-use crate::doctor::{self, Port, Standing, Subject};
+use crate::doctor::{self, AgentState, Port, Subject};
 use crate::logic::alerts::standbys::{Overdue, overdue, without_failover};
 use crate::logic::standby::{MEMBERS_MAX, MEMBERS_MIN};
 use crate::model::StoredName;
 use crate::supervisor::TaskState;
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
-const CHECK: Duration = Duration::from_secs(45);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[async_trait]
 impl<E: Engine> Checks for Agent<E> {
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
-        let mut all = self.on_all(&cluster, self.check_here(&cluster), &Request::Check).await?;
+        let mut all =
+            self.check_all_hosts(&cluster, self.check_local(&cluster), &Request::Check).await?;
         let now = cluster.core.now().wall;
-        let late = cluster.core.look(move |core| overdue(&core.view(), now)).await?;
+        let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
-        for volume in cluster.core.look(|core| without_failover(&core.view())).await? {
+        for volume in cluster.core.query(|core| without_failover(&core.view())).await? {
             let found =
                 format!("volume `{volume}` has `failover: auto`, but no host can take over");
             let remedy = format!(
@@ -46,32 +47,37 @@ impl<E: Engine> Checks for Agent<E> {
         Ok(all)
     }
 
-    async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError> {
+    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.on_all(&cluster, self.fix_here(&cluster), &Request::Fix).await;
+        let result = self.check_all_hosts(&cluster, self.fix_local(&cluster), &Request::Fix).await;
         let fixed = result.iter().flatten().filter(|one| one.verdict == Verdict::Ok);
         let fixed =
             fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
         let (what, new) = ("doctor --fix".to_owned(), fixed.collect::<Vec<_>>().join("; "));
-        self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
         result
     }
 }
 
 impl<E: Engine> Agent<E> {
     /// Returns the findings of all hosts.
-    async fn on_all(
+    async fn check_all_hosts(
         &self,
         cluster: &Cluster<E>,
         here: impl Future<Output = Vec<Finding>>,
         request: &Request,
     ) -> Result<Vec<Finding>, ApiError> {
         let read = |answer| match answer {
-            Answer::Findings(findings) => Some(findings),
+            Response::Findings(findings) => Some(findings),
             _ => None,
         };
         let here = async { Ok(here.await) };
-        let (hosts, silent) = self.ask_all(cluster, here, request, CHECK, read).await?;
+        let (hosts, silent) = self.call_all(cluster, here, request, CHECK_TIMEOUT, read).await?;
         let found = hosts.into_iter().flat_map(|(host, findings)| {
             findings.into_iter().map(move |finding| finding.on(&host))
         });
@@ -83,24 +89,24 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Checks this host.
-    pub(super) async fn check_here(&self, cluster: &Cluster<E>) -> Vec<Finding> {
+    pub(super) async fn check_local(&self, cluster: &Cluster<E>) -> Vec<Finding> {
         let subject = Subject {
             data_dir: self.config.data_dir.clone(),
             docker: self.config.docker.clone(),
             listen: self.config.listen,
             pool: cluster.settings.pool,
             overlay: cluster.settings.overlay,
-            agent: Standing::Member,
+            agent: AgentState::Member,
         };
         let (mut findings, resolver, traffic) = tokio::join!(
             doctor::examine(&subject),
-            self.look_at_resolver(cluster),
-            traffic::examine(cluster)
+            self.probe_resolver(cluster),
+            traffic::check_traffic(cluster)
         );
-        findings.extend(doctor::examine_ports(web_ports(cluster).await).await);
+        findings.extend(doctor::check_ports(web_ports(cluster).await).await);
         findings.extend(doctor::judge_resolver(None, &resolver));
         findings.extend(traffic);
-        findings.extend(judge_tasks(&cluster.supervisor.task_states()));
+        findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
             let remedy = format!("run `muster node reboot {}`", cluster.settings.name);
             findings.push(Finding::warning("reboot", "installed updates need a reboot", remedy));
@@ -110,22 +116,22 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Repairs what `doctor --fix` can repair on this host.
-    pub(super) async fn fix_here(&self, cluster: &Cluster<E>) -> Vec<Finding> {
-        let mut ports = Port::of_agent(self.config.listen.port()).to_vec();
+    pub(super) async fn fix_local(&self, cluster: &Cluster<E>) -> Vec<Finding> {
+        let mut ports = Port::for_agent(self.config.listen.port()).to_vec();
         ports.extend(web_ports(cluster).await);
-        [doctor::fix(Standing::Member).await, doctor::open_ports(ports).await].concat()
+        [doctor::fix(AgentState::Member).await, doctor::open_ports(ports).await].concat()
     }
 }
 
 /// Returns the ports of the ingress and the dashboard, if they are in use.
 async fn web_ports<E: Engine>(cluster: &Cluster<E>) -> Vec<Port> {
     let has_ingress = cluster.ingress.report().await.is_some_and(|report| report.is_listening);
-    let dashboard = cluster.core.look(|core| Settings::of(core.state())).await.ok().flatten();
-    let ingress = has_ingress.then(Port::of_ingress).into_iter().flatten();
-    ingress.chain(dashboard.map(|settings| Port::of_dashboard(settings.served.port))).collect()
+    let dashboard = cluster.core.query(|core| Settings::of(core.state())).await.ok().flatten();
+    let ingress = has_ingress.then(Port::for_ingress).into_iter().flatten();
+    ingress.chain(dashboard.map(|settings| Port::for_dashboard(settings.served.port))).collect()
 }
 
-fn judge_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
+fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
     let failed = tasks.iter().filter(|(_, state)| state.failures > 0);
     let finding = |(name, TaskState { failures, is_running }): (&&str, &TaskState)| {
         let found = |state| format!("the background task `{name}` {state}; failures: {failures}");
@@ -162,11 +168,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_task_is_a_problem_until_it_runs_again() {
+    fn failed_task_is_reported_until_it_restarts() {
         for (failures, is_running, expected) in
             [(0, true, Verdict::Ok), (1, false, Verdict::Problem), (1, true, Verdict::Warning)]
         {
-            let findings = judge_tasks(&[("git", TaskState { failures, is_running })].into());
+            let findings = check_tasks(&[("git", TaskState { failures, is_running })].into());
             assert_eq!(Vec::from_iter(findings.iter().map(|one| one.verdict)), [expected]);
         }
     }

@@ -9,12 +9,12 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use super::admission::given::Given;
+use super::admission::given::ReservedSubnets;
 use super::adoption::Adoptions;
-use super::certificates::held::Certificates;
-use super::changes::Changes;
+use super::certificates::held::CertificateCache;
+use super::changes::ChangeWriter;
 use super::core_handle::CoreHandle;
-use super::counts::Counts;
+use super::counts::GossipCounters;
 use super::events::Events;
 use super::failures::Failures;
 use super::images::ImageFetcher;
@@ -22,13 +22,13 @@ use super::images::cleanup::ManagedImages;
 use super::images::rate::RateLimit;
 use super::ingress::Ingress;
 use super::logs::archive::Archive;
-use super::measures::Measures;
+use super::measures::UsageMonitor;
 use super::observer::ObserverHandle;
 use super::renewal::Keys;
 use super::resolver::Resolver;
-use super::standby::pauses::Pauses;
+use super::standby::pauses::PausedContainers;
 use super::trends::shared::SharedTrends;
-use super::volume_backups::together::Together;
+use super::volume_backups::together::BackupCoordinator;
 use super::volumes::Mover;
 use crate::api::ApiError;
 use crate::docker::Engine;
@@ -38,13 +38,13 @@ use crate::model::{HostId, Liveness, Overlay, PublishedPort, Subnets};
 use crate::network;
 use crate::overlay::Tunnels;
 use crate::supervisor::Supervisor;
-use crate::swarm::{By, Dependencies, Identity, Purpose, Store, Terms, Tokens, Transport};
+use crate::swarm::{Actor, Dependencies, Identity, Purpose, Store, TokenLimits, Tokens, Transport};
 use crate::telemetry::chain;
 
 /// Maximum time that other members get to respond after this host has joined or its agent has started.
-pub(super) const MEETING: Duration = Duration::from_secs(3);
+pub(super) const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Polling interval for that.
-pub(super) const MEETING_LOOK: Duration = Duration::from_millis(20);
+pub(super) const PEER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Settings chosen by `init` or `join`, stored on disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +97,7 @@ pub(super) struct Cluster<E> {
     /// The core, which has the cluster's state and makes all decisions.
     pub(super) core: CoreHandle,
     /// Applies changes requested by users.
-    pub(super) changes: Changes,
+    pub(super) changes: ChangeWriter,
     /// Observes the engine.
     pub(super) observer: ObserverHandle,
     /// Limits the rate at which images are sent to other hosts.
@@ -109,7 +109,7 @@ pub(super) struct Cluster<E> {
     /// Copies volumes to this host.
     pub(super) mover: Arc<Mover<E>>,
     /// Containers that are paused while another host copies their volumes.
-    pub(super) pauses: Arc<Pauses>,
+    pub(super) pauses: Arc<PausedContainers>,
     /// Takes over projects of Docker Compose on this host.
     pub(super) adoptions: Arc<Adoptions<E>>,
     /// Recent events.
@@ -119,11 +119,11 @@ pub(super) struct Cluster<E> {
     /// Why alerts or logs cannot be delivered.
     pub(super) failures: Failures,
     /// Resource usage of containers.
-    pub(super) measures: Measures,
+    pub(super) measures: UsageMonitor,
     /// Resource usage over the last day.
     pub(super) trends: SharedTrends,
     /// Statistics of the agent.
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<GossipCounters>,
     /// The store on disk.
     pub(super) store: Store,
     /// The DNS resolver for containers.
@@ -131,11 +131,11 @@ pub(super) struct Cluster<E> {
     /// Serves web addresses.
     pub(super) ingress: Ingress,
     /// Certificates of web addresses.
-    pub(super) certificates: Certificates,
+    pub(super) certificates: CertificateCache,
     /// Allows one backup or restore at a time, so that no volume is copied twice.
     pub(super) backing_up: Semaphore,
     /// Coordinates backups and restores of several hosts.
-    pub(super) together: Together,
+    pub(super) together: BackupCoordinator,
     /// Limits concurrent tests of the network paths to other hosts.
     pub(super) tries: Semaphore,
     /// Connections to other hosts.
@@ -147,7 +147,7 @@ pub(super) struct Cluster<E> {
     /// Tunnels to other hosts, or `None` with the direct overlay.
     pub(super) tunnels: Option<Tunnels>,
     /// Subnets reserved for hosts that joined here.
-    pub(super) given: Given,
+    pub(super) given: ReservedSubnets,
     /// Whether this host was removed from the cluster.
     pub(super) removed: watch::Receiver<bool>,
     /// Supervises its tasks.
@@ -165,15 +165,16 @@ impl<E: Engine> Cluster<E> {
             let mut members = core.membership().members().values();
             members.any(|member| member.liveness == Liveness::Dead && !member.gone)
         };
-        while self.started.elapsed() < MEETING && self.core.look(are_silent).await.unwrap_or(false)
+        while self.started.elapsed() < PEER_DISCOVERY_TIMEOUT
+            && self.core.query(are_silent).await.unwrap_or(false)
         {
-            tokio::time::sleep(MEETING_LOOK).await;
+            tokio::time::sleep(PEER_POLL_INTERVAL).await;
         }
     }
 
     /// Returns those of `ports` that are unavailable here, each with a description of the program that uses it. Ignores
     /// containers that muster replaces.
-    pub(super) fn ports_taken(&self, ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
+    pub(super) fn ports_in_use(&self, ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
         let mut taken = network::ports_taken(ports);
         taken.retain(|(port, _)| !self.adoptions.publishes((port.published, port.protocol)));
         taken
@@ -189,13 +190,13 @@ impl<E: Engine> Cluster<E> {
         lifetime: Duration,
         purpose: Purpose,
         uses: u32,
-        by: By,
+        by: Actor,
         dependencies: Dependencies,
     ) -> Result<String, ApiError> {
         let (tokens, identity) =
-            (self.tokens.depending_on(dependencies), self.transport.identity());
-        let terms = Terms { now: self.core.now().wall, lifetime, uses };
-        let main = self.core.look(|core| core.facts().address).await?;
+            (self.tokens.with_dependencies(dependencies), self.transport.identity());
+        let terms = TokenLimits { now: self.core.now().wall, lifetime, uses };
+        let main = self.core.query(|core| core.facts().address).await?;
         let advertised = self.addresses.borrow().advertised.clone();
         let others = advertised.into_iter().filter(|address| *address != main);
         let issuer: Vec<SocketAddr> = std::iter::once(main).chain(others).collect();

@@ -16,43 +16,43 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-use self::copies::{Carry, Copying, carry};
-use self::fill::{Filling, fill};
-use self::forward::{Forwarding, forward};
-use self::place::{Need, Place, Sought};
+use self::copies::{CopyOperation, CopySession, run};
+use self::fill::{FillSession, fill};
+use self::forward::{ForwardSession, forward};
+use self::place::{ReplicaLocation, ReplicaSelector, RequiredState};
 use self::pump::{Pump, pump};
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::core_handle::CoreHandle;
 use super::handle::Agent;
 use super::jobs::not_found;
 use super::projects::confine;
-use super::rpc::{Order, Wish};
+use super::rpc::{ExecOperation, RemoteExec};
 use crate::api::{
-    ApiError, Asker, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
-    Frame, Frames, forbidden,
+    ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
+    Frames, Principal, forbidden,
 };
 use crate::docker::{Console, Engine, EngineError, Program, stream_of};
 use crate::logic::core::Core;
 use crate::model::{AppName, Container, ContainerState, Hook, ProjectRole, ReplicaId, ServiceName};
 
 /// Capacity of channels between two tasks, in frames.
-const FRAMES: usize = 4;
+const FRAME_QUEUE_SIZE: usize = 4;
 /// Time within which a container that the coordinator knows becomes visible on its own host.
-const SEEING: Duration = Duration::from_secs(10);
+const CONTAINER_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum length of a program name in logs, in bytes. Users may type something else by mistake.
 const NAME_MAX: usize = 64;
 
 /// A started operation.
-enum Begun {
+enum StartedOperation {
     /// It is already complete.
     Said(Vec<Frame>),
     /// A program.
     Console(Console),
     /// A file copy.
-    Copy(Copying),
+    Copy(CopyOperation),
     /// Files for a new volume.
     Fill(FillVolume),
     /// Connections to a replica.
@@ -67,7 +67,7 @@ enum Begun {
 impl<E: Engine> Consoles for Agent<E> {
     async fn exec(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ExecRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -84,28 +84,28 @@ impl<E: Engine> Consoles for Agent<E> {
             }
         }
         let (place, replica) =
-            find(&cluster, asker, (&app, &service, index), Need::Running).await?;
-        let what = format!("exec {app} {replica} {}", name_of(&hook));
-        let wish = Wish::Exec { hook, terminal, detach };
-        self.sit_down(&cluster, asker, (place, wish, Some(what)), input).await
+            find(&cluster, asker, (&app, &service, index), RequiredState::Running).await?;
+        let what = format!("exec {app} {replica} {}", program_name(&hook));
+        let wish = ExecOperation::Exec { hook, terminal, detach };
+        self.open_session(&cluster, asker, (place, wish, Some(what)), input).await
     }
 
     async fn attach(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AttachRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let cluster = self.cluster()?;
-        may_enter(&cluster, asker, &request.app, &request.name).await?;
+        authorize_exec(&cluster, asker, &request.app, &request.name).await?;
         let what = format!("attach {} {}/{}", request.app, request.name, request.run);
-        let place = cluster.core.look(move |core| place::of_run(&core.view(), &request)).await?;
-        self.sit_down(&cluster, asker, (place, Wish::Attach, Some(what)), input).await
+        let place = cluster.core.query(move |core| place::find_run(&core.view(), &request)).await?;
+        self.open_session(&cluster, asker, (place, ExecOperation::Attach, Some(what)), input).await
     }
 
     async fn copy(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -113,14 +113,14 @@ impl<E: Engine> Consoles for Agent<E> {
         let CopyRequest { app, service, index, step } = request;
         step.check()?;
         let (place, replica) =
-            find(&cluster, asker, (&app, &service, index), Need::Container).await?;
-        let what = copies::what(&step, app.as_str(), &replica);
-        self.sit_down(&cluster, asker, (place, Wish::Copy(step), what), input).await
+            find(&cluster, asker, (&app, &service, index), RequiredState::Container).await?;
+        let what = copies::audit_description(&step, app.as_str(), &replica);
+        self.open_session(&cluster, asker, (place, ExecOperation::Copy(step), what), input).await
     }
 
     async fn fill(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: FillVolume,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -129,14 +129,15 @@ impl<E: Engine> Consoles for Agent<E> {
         let (of, volume) = (app.clone(), name.clone());
         cluster.confine(asker, move |state, _| confine::check_volume(state, &of, &volume)).await?;
         let replica = ReplicaId { app, service, index: 1 };
-        let place = cluster.core.look(move |core| place::on_host(&core.view(), &host, replica));
+        let place = cluster.core.query(move |core| place::on_host(&core.view(), &host, replica));
         let (place, what) = (place.await?, format!("create volume {name}"));
-        self.sit_down(&cluster, asker, (place, Wish::Fill(request), Some(what)), input).await
+        self.open_session(&cluster, asker, (place, ExecOperation::Fill(request), Some(what)), input)
+            .await
     }
 
     async fn forward(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ForwardRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -144,17 +145,23 @@ impl<E: Engine> Consoles for Agent<E> {
         let ForwardRequest { app, service, index } = request;
         // The user may want to debug a replica that is not ready.
         let ready = index.is_none();
-        let need = if ready { Need::Ready } else { Need::Running };
+        let need = if ready { RequiredState::Ready } else { RequiredState::Running };
         let (place, replica) = find(&cluster, asker, (&app, &service, index), need).await?;
         let what = format!("forward {app} {replica}");
-        self.sit_down(&cluster, asker, (place, Wish::Forward { ready }, Some(what)), input).await
+        self.open_session(
+            &cluster,
+            asker,
+            (place, ExecOperation::Forward { ready }, Some(what)),
+            input,
+        )
+        .await
     }
 }
 
 /// Refuses members for containers with access to their host.
-async fn may_enter<E>(
+async fn authorize_exec<E>(
     cluster: &Cluster<E>,
-    asker: &Asker,
+    asker: &Principal,
     app: &AppName,
     name: &ServiceName,
 ) -> Result<(), ApiError> {
@@ -165,16 +172,17 @@ async fn may_enter<E>(
 /// Returns the host of a replica, and the description for logs.
 async fn find<E: Engine>(
     cluster: &Cluster<E>,
-    asker: &Asker,
+    asker: &Principal,
     (app, service, index): (&AppName, &ServiceName, Option<u32>),
-    need: Need,
-) -> Result<(Result<Place, ApiError>, String), ApiError> {
-    may_enter(cluster, asker, app, service).await?;
+    need: RequiredState,
+) -> Result<(Result<ReplicaLocation, ApiError>, String), ApiError> {
+    authorize_exec(cluster, asker, app, service).await?;
     // Remote operators are connected to an arbitrary host, so do not prefer its replicas.
-    let is_near = *asker == Asker::Local;
-    let sought = Sought { app: app.clone(), service: service.clone(), index, is_near, need };
-    let find = move |core: &Core| place::of_replica(&core.view(), &sought);
-    let place = cluster.core.look(find).await?;
+    let is_near = *asker == Principal::Local;
+    let sought =
+        ReplicaSelector { app: app.clone(), service: service.clone(), index, is_near, need };
+    let find = move |core: &Core| place::find_replica(&core.view(), &sought);
+    let place = cluster.core.query(find).await?;
     let replica = match &place {
         Ok(place) => format!("{service}/{}", place.replica.index),
         Err(_) => service.to_string(),
@@ -183,81 +191,85 @@ async fn find<E: Engine>(
 }
 
 /// Returns the first word of a command. The arguments may contain secrets.
-fn name_of(hook: &Hook) -> String {
+fn program_name(hook: &Hook) -> String {
     let word = hook.command.first().map(String::as_str).unwrap_or_default();
     let end = (0..=NAME_MAX.min(word.len())).rev().find(|at| word.is_char_boundary(*at));
     word[..end.unwrap_or_default()].to_owned()
 }
 
 impl<E: Engine> Agent<E> {
-    async fn sit_down(
+    async fn open_session(
         &self,
         cluster: &Arc<Cluster<E>>,
-        asker: &Asker,
-        (place, wish, what): (Result<Place, ApiError>, Wish, Option<String>),
+        asker: &Principal,
+        (place, wish, what): (Result<ReplicaLocation, ApiError>, ExecOperation, Option<String>),
         input: Frames,
     ) -> Result<Frames, ApiError> {
         let name = place.as_ref().map(|place| place.name.clone()).unwrap_or_default();
         let frames = match place {
             Ok(place) => {
                 let by = match asker {
-                    Asker::Local => None,
-                    Asker::Operator(_) => Some(asker.by()),
+                    Principal::Local => None,
+                    Principal::Operator(_) => Some(asker.by()),
                 };
-                let order = Order { by, replica: place.replica.clone(), wish };
+                let order = RemoteExec { by, replica: place.replica.clone(), wish };
                 if place.host == cluster.host {
-                    self.sit_here(cluster, &order, input).await
+                    self.open_local_session(cluster, &order, input).await
                 } else {
-                    self.sit_there(cluster, &place, &order, input).await
+                    self.open_remote_session(cluster, &place, &order, input).await
                 }
             }
             Err(error) => Err(error),
         };
         if let Some(what) = what {
-            let changed = Changed { what, new: name, ..Changed::default() };
+            let changed = AuditChange { what, new: name, ..AuditChange::default() };
             let result = frames.as_ref().map(|_| ()).map_err(Clone::clone);
-            self.note(&asker.by(), changed, &result).await;
+            self.audit_change(&asker.by(), changed, &result).await;
         }
         frames
     }
 
     /// Connects a user to a program on this host.
-    async fn sit_here(
+    async fn open_local_session(
         &self,
         cluster: &Cluster<E>,
-        order: &Order,
+        order: &RemoteExec,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let seat = self.seats.here()?;
-        let begun = begin(cluster, order).await?;
-        Ok(stream_of(self.go_on(cluster, (begun, seat), input)))
+        let seat = self.seats.acquire_local()?;
+        let begun = start_operation(cluster, order).await?;
+        Ok(stream_of(self.run_session(cluster, (begun, seat), input)))
     }
 
     /// Runs a session to its end, and returns its output.
-    fn go_on(
+    fn run_session(
         &self,
         cluster: &Cluster<E>,
-        (begun, seat): (Begun, OwnedSemaphorePermit),
+        (begun, seat): (StartedOperation, OwnedSemaphorePermit),
         input: Frames,
     ) -> mpsc::Receiver<Result<Frame, ApiError>> {
-        let (output, inbox) = mpsc::channel(FRAMES);
+        let (output, inbox) = mpsc::channel(FRAME_QUEUE_SIZE);
         let (engine, stop) = (Arc::clone(&self.engine), cluster.supervisor.stop_token());
         let (core, mover) = (cluster.core.clone(), Arc::clone(&cluster.mover));
         cluster.supervisor.spawn("console", async move {
             match begun {
-                Begun::Said(frames) => {
+                StartedOperation::Said(frames) => {
                     for frame in frames {
                         // The user may have disconnected.
                         let _ = output.send(Ok(frame)).await;
                     }
                 }
-                Begun::Console(console) => {
+                StartedOperation::Console(console) => {
                     pump(Pump { engine, console, input, output, stop }).await;
                 }
-                Begun::Fill(request) => fill(Filling { mover, request, input, output, stop }).await,
-                Begun::Copy(copy) => carry(Carry { engine, copy, input, output, stop }).await,
-                Begun::Forward { replica, ready } => {
-                    forward(Forwarding { core, replica, ready, input, output, stop }).await;
+                StartedOperation::Fill(request) => {
+                    fill(FillSession { mover, request, input, output, stop }).await
+                }
+                StartedOperation::Copy(copy) => {
+                    run(CopySession { engine, copy, input, output, stop }).await
+                }
+                StartedOperation::Forward { replica, ready } => {
+                    forward(ForwardSession { core, replica, ready, input, output, stop }).await;
                 }
             }
             drop(seat);
@@ -267,50 +279,62 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Starts the requested operation in a replica on this host.
-async fn begin<E: Engine>(cluster: &Cluster<E>, order: &Order) -> Result<Begun, ApiError> {
+async fn start_operation<E: Engine>(
+    cluster: &Cluster<E>,
+    order: &RemoteExec,
+) -> Result<StartedOperation, ApiError> {
     let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());
     let ReplicaId { service, index, .. } = &order.replica;
     match &order.wish {
-        Wish::Copy(step) => copies::begin(engine, core, host, (&order.replica, step)).await,
-        Wish::Fill(request) => Ok(Begun::Fill(request.clone())),
-        Wish::Forward { ready } => {
-            Ok(Begun::Forward { replica: order.replica.clone(), ready: *ready })
+        ExecOperation::Copy(step) => {
+            copies::start(engine, core, host, (&order.replica, step)).await
         }
-        Wish::Exec { hook, terminal, detach } => {
+        ExecOperation::Fill(request) => Ok(StartedOperation::Fill(request.clone())),
+        ExecOperation::Forward { ready } => {
+            Ok(StartedOperation::Forward { replica: order.replica.clone(), ready: *ready })
+        }
+        ExecOperation::Exec { hook, terminal, detach } => {
             let container = containers(core, &order.replica).await?.into_iter();
             let mut running = container.filter(|one| one.state == ContainerState::Running);
             let container = running.next().ok_or_else(|| {
-                let words = format!("replica {index} of `{service}` is not running on `{host}`");
-                ApiError::user(words).hint(format!("run `muster ps {service}` to see where it is"))
+                let message = format!("replica {index} of `{service}` is not running on `{host}`");
+                ApiError::user(message)
+                    .hint(format!("run `muster ps {service}` to see where it is"))
             })?;
             // Docker refuses while the update of a standby copy has paused the container.
             let _turn = cluster.pauses.turn.read().await;
             if *detach {
-                engine.launch(&container.id, hook).await.map_err(refused)?;
-                return Ok(Begun::Said(vec![Frame::Begun, Frame::Ended(0)]));
+                engine.launch(&container.id, hook).await.map_err(api_error)?;
+                return Ok(StartedOperation::Said(vec![Frame::Begun, Frame::Ended(0)]));
             }
             let program = Program { hook: hook.clone(), terminal: *terminal };
-            engine.open(&container.id, &program).await.map(Begun::Console).map_err(refused)
+            engine
+                .open(&container.id, &program)
+                .await
+                .map(StartedOperation::Console)
+                .map_err(api_error)
         }
-        Wish::Attach => {
+        ExecOperation::Attach => {
             let seen = async {
                 loop {
                     if let Some(newest) = containers(core, &order.replica).await?.into_iter().next()
                     {
                         return Ok::<_, ApiError>(newest);
                     }
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             };
             let nobody = || {
-                let words =
+                let message =
                     format!("run {index} of `{service}` on `{host}` no longer accepts a terminal");
                 let hint = format!("`muster job logs {service} {index}` prints its output");
-                not_found(words, hint)
+                not_found(message, hint)
             };
-            let container = tokio::time::timeout(SEEING, seen).await.map_err(|_| nobody())??;
-            let console = engine.attach(&container.id).await.map_err(refused)?;
-            console.map(Begun::Console).ok_or_else(nobody)
+            let container = tokio::time::timeout(CONTAINER_VISIBLE_TIMEOUT, seen)
+                .await
+                .map_err(|_| nobody())??;
+            let console = engine.attach(&container.id).await.map_err(api_error)?;
+            console.map(StartedOperation::Console).ok_or_else(nobody)
         }
     }
 }
@@ -324,10 +348,10 @@ async fn containers(core: &CoreHandle, replica: &ReplicaId) -> Result<Vec<Contai
         all.sort_by_key(|one| std::cmp::Reverse(one.generation));
         all
     };
-    core.look(look).await
+    core.query(look).await
 }
 
-fn refused(error: EngineError) -> ApiError {
+fn api_error(error: EngineError) -> ApiError {
     match error {
         // The container was removed, or the command does not exist there.
         EngineError::Refused { .. } => ApiError::user(error.sentence()),

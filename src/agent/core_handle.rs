@@ -9,19 +9,19 @@ use crate::api::ApiError;
 use crate::logic::core::{Core, Event, Now};
 
 /// Capacity of the core's queue. When it is full, senders wait.
-const QUEUE: usize = 1024;
+const QUEUE_SIZE: usize = 1024;
 /// Maximum number of concurrent snapshots. Each takes a thread and the memory for a plan.
 const SNAPSHOTS_MAX: usize = 4;
 
 /// A function that reads the core.
-pub(super) type Look = Box<dyn FnOnce(&Core) + Send>;
+pub(super) type Query = Box<dyn FnOnce(&Core) + Send>;
 
 /// A request to the task that owns the core.
 pub(super) enum Command {
     /// Process an event.
     Event(Event),
     /// Read the core's state.
-    Look(Look),
+    Look(Query),
     /// Process an event, and respond once its records are on disk.
     Keep(Event, oneshot::Sender<Result<(), String>>),
 }
@@ -43,7 +43,7 @@ impl std::fmt::Debug for CoreHandle {
 impl CoreHandle {
     /// Returns a handle, and the receiver for the task.
     pub(super) fn new(clock: Clock) -> (Self, mpsc::Receiver<Command>) {
-        let (commands, inbox) = mpsc::channel(QUEUE);
+        let (commands, inbox) = mpsc::channel(QUEUE_SIZE);
         (Self { commands, clock, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }, inbox)
     }
 
@@ -64,12 +64,12 @@ impl CoreHandle {
     /// # Errors
     ///
     /// If the agent is stopping, or `look` panics.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn query<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Core) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let (reply, answer) = oneshot::channel();
-        let look: Look = Box::new(move |core| {
+        let look: Query = Box::new(move |core| {
             // The requester may be gone.
             let _ = reply.send(look(core));
         });
@@ -80,7 +80,7 @@ impl CoreHandle {
         })
     }
 
-    /// Like [`Self::look`], but reads a copy of the core on another thread. For work whose duration depends on a request,
+    /// Like [`Self::query`], but reads a copy of the core on another thread. For work whose duration depends on a request,
     /// such as a preview: the core keeps processing events in the meantime.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ impl CoreHandle {
         work: impl FnOnce(&Core) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let turn = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
-        let snapshot = self.look(Core::clone).await?;
+        let snapshot = self.query(Core::clone).await?;
         // The work continues if the client disconnects, so it holds the permit.
         let work = move || {
             let _turn = turn;
@@ -105,7 +105,7 @@ impl CoreHandle {
     /// # Errors
     ///
     /// If they cannot be stored.
-    pub(super) async fn keep(&self, event: Event) -> Result<(), ApiError> {
+    pub(super) async fn commit(&self, event: Event) -> Result<(), ApiError> {
         let (reply, answer) = oneshot::channel();
         let command = Command::Keep(event, reply);
         self.commands.send(command).await.map_err(|_| stopping())?;

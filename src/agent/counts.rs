@@ -4,23 +4,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Messages between the cores of agents, and their bytes.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct GossipCounters {
     /// Membership probes sent.
-    pub(super) probes_sent: Count,
+    pub(super) probes_sent: MessageCounter,
     /// Other messages sent.
-    pub(super) messages_sent: Count,
+    pub(super) messages_sent: MessageCounter,
     /// Messages received, including probes.
-    pub(super) received: Count,
+    pub(super) received: MessageCounter,
 }
 
 /// Number of messages and bytes.
 #[derive(Debug, Default)]
-pub(super) struct Count {
+pub(super) struct MessageCounter {
     n: AtomicU64,
     bytes: AtomicU64,
 }
 
-impl Count {
+impl MessageCounter {
     /// Counts a message.
     pub(super) fn add(&self, bytes: usize) {
         self.n.fetch_add(1, Ordering::Relaxed);

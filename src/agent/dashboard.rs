@@ -12,12 +12,12 @@ use async_trait::async_trait;
 
 pub(super) use self::serving::start;
 use self::stored::{Session, Settings};
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::certificates::local;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use crate::api::{
-    ApiError, Asker, Dashboard, DashboardSettings, DashboardView, ErrorKind, Link, LinkRequest,
+    ApiError, Dashboard, DashboardSettings, DashboardView, ErrorKind, Link, LinkRequest, Principal,
     SessionView, StoredChanged,
 };
 use crate::dashboard::secret;
@@ -31,7 +31,7 @@ impl<E: Engine> Dashboard for Agent<E> {
         let cluster = self.cluster()?;
         let now = cluster.core.now().wall;
         let read = move |core: &Core| (Settings::of(core.state()), Session::all(core.state(), now));
-        let (settings, sessions) = cluster.core.look(read).await?;
+        let (settings, sessions) = cluster.core.query(read).await?;
         let view = |Session { name, role, invited_by, from, expires, .. }| SessionView {
             name,
             role,
@@ -46,7 +46,7 @@ impl<E: Engine> Dashboard for Agent<E> {
 
     async fn set_dashboard(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         settings: Option<DashboardSettings>,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -61,32 +61,42 @@ impl<E: Engine> Dashboard for Agent<E> {
                 ("dashboard disable", String::new(), removed)
             }
         };
-        let changed = Changed { what: what.to_owned(), new, ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed = AuditChange { what: what.to_owned(), new, ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 
-    async fn create_link(&self, asker: &Asker, request: LinkRequest) -> Result<Link, ApiError> {
+    async fn create_link(&self, asker: &Principal, request: LinkRequest) -> Result<Link, ApiError> {
         let cluster = self.cluster()?;
         let result = links::create(self, &cluster, asker, request).await;
         let what = "dashboard link".to_owned();
         match &result {
             Ok(link) => {
                 let new = format!("{} as {}", link.name, link.role);
-                self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+                self.audit_change(
+                    &asker.by(),
+                    AuditChange { what, new, ..AuditChange::default() },
+                    &result,
+                )
+                .await;
             }
             // The access check records it.
             Err(error) if error.kind == ErrorKind::Forbidden => {}
-            Err(error) => self.note_refusal(&asker.by(), &what, error).await,
+            Err(error) => self.audit_denial(&asker.by(), &what, error).await,
         }
         result
     }
 
-    async fn revoke_sessions(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError> {
+    async fn revoke_sessions(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let result = revoke(self, &cluster, name).await;
-        let changed = Changed { what: format!("dashboard revoke {name}"), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed =
+            AuditChange { what: format!("dashboard revoke {name}"), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 }
@@ -105,7 +115,7 @@ async fn enable<E: Engine>(
     if served.port == 0 {
         return Err(ApiError::user("invalid port `0`").hint("use a port from 1 to 65535"));
     }
-    let old = cluster.core.look(|core| Settings::of(core.state())).await?;
+    let old = cluster.core.query(|core| Settings::of(core.state())).await?;
     if old.as_ref().is_none_or(|old| old.served.port != served.port) {
         serving::await_port(served.port).await?;
     }

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use super::ask::{ASK, alive};
+use super::ask::{RPC_TIMEOUT, live_members};
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::preview::opened;
-use super::rpc::{Answer, Request};
-use crate::api::{Action, Advice, ApiError, Asker, Change, PlanPreview, Refusal};
+use super::preview::unseal;
+use super::rpc::{Request, Response};
+use crate::api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
 use crate::docker::{Engine, VolumeInfo};
 use crate::logic::core::Core;
-use crate::logic::locate::{self, Located, Note, Question, Unplaced};
+use crate::logic::locate::{self, LocateError, LocateInput, Located, Note};
 use crate::logic::standby;
 use crate::logic::volumes::admission::{Admitted, admit};
 use crate::model::{
@@ -26,11 +26,11 @@ use crate::model::{
 };
 use crate::swarm::Caller;
 
-/// Time limit for reading content to compare. A host has to respond within [`ASK`].
-const READ: Duration = Duration::from_secs(2);
+/// Time limit for reading content to compare. A host has to respond within [`RPC_TIMEOUT`].
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Which host's files a command refers to, and whether hosts may be queried.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Typed {
+pub(super) enum PathOrigin {
     /// Those of the host on which the command is run.
     On {
         /// The host.
@@ -44,29 +44,29 @@ pub(super) enum Typed {
     Unseen,
 }
 
-impl Typed {
+impl PathOrigin {
     /// Returns the meaning for a command received by `host`. Existing services keep their data where it is.
     pub(super) fn new(
         host: &HostId,
-        asker: &Asker,
+        asker: &Principal,
         revision: &Revision,
         folder: Option<String>,
     ) -> Self {
         match asker {
-            Asker::Local if revision.origin.host.as_str().is_empty() => {
+            Principal::Local if revision.origin.host.as_str().is_empty() => {
                 Self::On { host: host.clone(), folder }
             }
-            Asker::Operator(Caller { role: Role::Viewer, .. }) => Self::Unseen,
-            Asker::Local | Asker::Operator(_) => Self::Elsewhere,
+            Principal::Operator(Caller { role: Role::Viewer, .. }) => Self::Unseen,
+            Principal::Local | Principal::Operator(_) => Self::Elsewhere,
         }
     }
 }
 
 /// The result of locating a revision's data.
 #[derive(Debug, Clone)]
-pub(super) struct WithData(pub(super) Admitted);
+pub(super) struct LocatedData(pub(super) Admitted);
 
-impl WithData {
+impl LocatedData {
     /// Returns why the app cannot run.
     pub(super) fn refusals(&self) -> impl Iterator<Item = Refusal> {
         let unplaced = self.0.located.unplaced.iter().map(|one| (one.to_string(), one.hint()));
@@ -86,7 +86,7 @@ impl WithData {
         let service = |change: &Change| change.subject.split('/').next().map(ServiceName::new);
         // Without a query, there are no locations to explain.
         let undecided: BTreeSet<&ServiceName> =
-            unplaced.iter().flat_map(Unplaced::services).collect();
+            unplaced.iter().flat_map(LocateError::services).collect();
         preview.changes.retain(|one| service(one).is_none_or(|one| !undecided.contains(&one)));
         for change in &mut preview.changes {
             let begins = matches!(change.action, Action::Create | Action::Replace | Action::Move)
@@ -132,47 +132,50 @@ impl<E: Engine> Agent<E> {
         &self,
         cluster: &Cluster<E>,
         revision: &SealedRevision,
-        typed: Typed,
-    ) -> Result<WithData, ApiError> {
+        typed: PathOrigin,
+    ) -> Result<LocatedData, ApiError> {
         let asked = revision.clone();
         let names =
             cluster.core.on_snapshot(move |core| locate::names(&core.view(), &asked)).await?;
         if names.is_empty() && revision.intent != Intent::RemoveWithVolumes {
-            return Ok(WithData(Admitted::unchanged(revision.clone())));
+            return Ok(LocatedData(Admitted::unchanged(revision.clone())));
         }
         let found = match typed {
             _ if names.is_empty() => BTreeMap::new(),
-            Typed::On { .. } | Typed::Elsewhere => self.data_everywhere(cluster, names).await?,
-            Typed::Unseen => BTreeMap::new(),
+            PathOrigin::On { .. } | PathOrigin::Elsewhere => {
+                self.query_data(cluster, names).await?
+            }
+            PathOrigin::Unseen => BTreeMap::new(),
         };
         let asked = revision.clone();
-        let opened = opened(revision)?;
+        let opened = unseal(revision)?;
         let look = move |core: &Core| {
             let (here, folder) = match &typed {
-                Typed::On { host, folder } => (Some(host), folder.as_deref()),
-                Typed::Elsewhere | Typed::Unseen => (None, None),
+                PathOrigin::On { host, folder } => (Some(host), folder.as_deref()),
+                PathOrigin::Elsewhere | PathOrigin::Unseen => (None, None),
             };
             let view = core.view();
-            let question = Question { view: &view, revision: &asked, here, folder, found: &found };
-            WithData(admit(question, opened))
+            let question =
+                LocateInput { view: &view, revision: &asked, here, folder, found: &found };
+            LocatedData(admit(question, opened))
         };
         cluster.core.on_snapshot(look).await
     }
 
     /// Queries all live hosts for volumes and paths. Omits hosts that do not respond in time or are too old.
-    pub(super) async fn data_everywhere(
+    pub(super) async fn query_data(
         &self,
         cluster: &Cluster<E>,
         names: BTreeSet<String>,
     ) -> Result<BTreeMap<HostId, DataCopies>, ApiError> {
-        let peers = cluster.core.look(alive).await?;
+        let peers = cluster.core.query(live_members).await?;
         let request = Request::FindData(names.clone());
         let asked = peers.into_iter().map(|peer| async {
             let copies = if peer == cluster.host {
-                self.data_here(&names).await
+                self.local_data(&names).await
             } else {
-                match self.ask(cluster, &peer, &request, ASK).await {
-                    Ok(Answer::Data(copies)) => Ok(copies),
+                match self.call(cluster, &peer, &request, RPC_TIMEOUT).await {
+                    Ok(Response::Data(copies)) => Ok(copies),
                     Ok(_) => Err(ApiError::cluster("unexpected type of response")),
                     Err(error) => Err(ApiError::from(error)),
                 }
@@ -189,7 +192,10 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns the requested volumes and paths on this host.
-    pub(super) async fn data_here(&self, names: &BTreeSet<String>) -> Result<DataCopies, ApiError> {
+    pub(super) async fn local_data(
+        &self,
+        names: &BTreeSet<String>,
+    ) -> Result<DataCopies, ApiError> {
         let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
             names.iter().cloned().partition(|name| name.starts_with('/'));
         let mut found = Vec::new();
@@ -203,13 +209,13 @@ impl<E: Engine> Agent<E> {
             // The semaphore is never closed. An inspection holds its permit until the disk responds.
             let turn = Arc::clone(&self.looks).acquire_owned().await;
             let look = move || {
-                let copies = look_at(paths, found);
+                let copies = inspect_disk(paths, found);
                 drop(turn);
                 copies
             };
             tokio::task::spawn_blocking(look).await
         };
-        match tokio::time::timeout(ASK, looked).await {
+        match tokio::time::timeout(RPC_TIMEOUT, looked).await {
             Ok(Ok(copies)) => Ok(copies),
             Ok(Err(error)) => Err(ApiError::cluster(format!("bug: a task failed: {error}"))),
             Err(_) => Err(ApiError::cluster("the disk of this host does not respond")),
@@ -218,10 +224,10 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Inspects the disk. Blocks.
-fn look_at(paths: BTreeSet<String>, volumes: Vec<(String, VolumeInfo)>) -> DataCopies {
+fn inspect_disk(paths: BTreeSet<String>, volumes: Vec<(String, VolumeInfo)>) -> DataCopies {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let until = Instant::now() + READ;
-    let at_path = |path: &str| look::at_path(path, &mounts, until);
+    let until = Instant::now() + READ_TIMEOUT;
+    let at_path = |path: &str| look::inspect_path(path, &mounts, until);
     let paths = paths.into_iter().map(|path| (at_path(&path), path));
     let volumes = volumes.into_iter().map(|(name, volume)| {
         let VolumeInfo { driver, options, folder } = volume;
@@ -234,7 +240,7 @@ fn look_at(paths: BTreeSet<String>, volumes: Vec<(String, VolumeInfo)>) -> DataC
                 ..DataCopy::default()
             })),
             (Reach::Host | Reach::Memory, Some(path)) => at_path(&path),
-            (Reach::Host | Reach::Memory, None) => look::in_folder(&folder, until),
+            (Reach::Host | Reach::Memory, None) => look::inspect_volume(&folder, until),
         };
         // The volume exists, whatever it contains.
         (copy.map(|copy| Some(copy.unwrap_or_default())), name)

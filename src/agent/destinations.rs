@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 
-use super::ask::ASK;
-use super::audit::Changed;
+use super::ask::RPC_TIMEOUT;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
-use super::stored::{check_name, unknown};
-use crate::api::{ApiError, Asker, DeliveryFailure, StoredChanged};
+use super::rpc::{Request, Response};
+use super::stored::{check_name, not_found};
+use crate::api::{ApiError, DeliveryFailure, Principal, StoredChanged};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::StoredName;
@@ -17,7 +17,7 @@ impl<E: Engine> Agent<E> {
     /// Stores the destination that `checked` returns, and records that in the audit log.
     pub(super) async fn add_destination<T: Serialize + Sync>(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         name: StoredName,
         checked: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<StoredChanged, ApiError> {
@@ -28,14 +28,15 @@ impl<E: Engine> Agent<E> {
             self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
         };
         let result = add.await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
     /// Removes a destination, and records that in the audit log.
     pub(super) async fn remove_destination(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         name: StoredName,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -43,14 +44,15 @@ impl<E: Engine> Agent<E> {
         let asked = name.clone();
         let exists = move |core: &Core| match core.state().stored_info(&asked) {
             Some(_) => Ok(()),
-            None => Err(unknown(core.state(), &asked)),
+            None => Err(not_found(core.state(), &asked)),
         };
         let remove = async {
-            cluster.core.look(exists).await??;
+            cluster.core.query(exists).await??;
             self.write_stored::<()>(&cluster, name, None, |_| true).await
         };
         let result = remove.await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
@@ -61,11 +63,12 @@ impl<E: Engine> Agent<E> {
     ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<E>, ApiError> {
         let here = async { Ok(cluster.failures.all()) };
         let read = |answer| match answer {
-            Answer::Failures(failures) => Some(failures),
+            Response::Failures(failures) => Some(failures),
             _ => None,
         };
         // Hosts that do not respond deliver nothing, which `muster nodes` shows.
-        let (hosts, _) = self.ask_all(cluster, here, &Request::Failures, ASK, read).await?;
+        let (hosts, _) =
+            self.call_all(cluster, here, &Request::Failures, RPC_TIMEOUT, read).await?;
         Ok(move |name: &StoredName| {
             let of_hosts = hosts.iter().filter_map(|(host, failures)| {
                 let (_, reason) = failures.iter().find(|(one, _)| one == name)?;
@@ -81,7 +84,7 @@ fn command(name: &StoredName) -> &'static str {
 }
 
 /// Rejects operators, for settings that would give them root on every host.
-pub(super) fn check_local(asker: &Asker, what: &str) -> Result<(), ApiError> {
+pub(super) fn check_local(asker: &Principal, what: &str) -> Result<(), ApiError> {
     asker.require_local().map_err(|error| ApiError {
         message: format!("{what} can only be chosen on a host of the cluster"),
         ..error

@@ -13,9 +13,9 @@ use crate::docker::Offers;
 use crate::model::{Handover, HostDevice};
 
 /// Folder of NVIDIA's driver, with a subfolder per GPU named by PCI address.
-const NVIDIA: &str = "proc/driver/nvidia/gpus";
+const NVIDIA_FOLDER: &str = "proc/driver/nvidia/gpus";
 /// Programs that Docker's NVIDIA driver uses if no runtime of that name is configured.
-const HOOKS: [&str; 2] =
+const NVIDIA_HOOKS: [&str; 2] =
     ["usr/bin/nvidia-container-runtime-hook", "usr/local/bin/nvidia-container-runtime-hook"];
 /// Default folders of CDI files.
 const CDI_FOLDERS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
@@ -28,8 +28,8 @@ const VENDORS: [(&str, &str, Option<&str>); 2] =
 /// Returns the devices that this host's engine can assign, GPUs first.
 pub(super) fn find(root: &Path, offers: &Offers) -> Vec<HostDevice> {
     let mut cdi = cdi_names(root, offers);
-    let mut devices = nvidia(root, offers, &mut cdi);
-    devices.extend(rendering(root));
+    let mut devices = nvidia_gpus(root, offers, &mut cdi);
+    devices.extend(drm_gpus(root));
     // `all` stands for the other devices, and GPUs of these vendors are already found through their nodes.
     let known: BTreeSet<String> =
         devices.iter().map(|device| format!("{}.com/gpu", device.driver)).collect();
@@ -50,12 +50,12 @@ pub(super) fn find(root: &Path, offers: &Offers) -> Vec<HostDevice> {
 }
 
 /// Returns the NVIDIA GPUs that Docker can assign, through its own driver or CDI. Removes their names from `cdi`.
-fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostDevice> {
-    let has_driver =
-        offers.runtimes.contains("nvidia") || HOOKS.iter().any(|hook| root.join(hook).exists());
+fn nvidia_gpus(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostDevice> {
+    let has_driver = offers.runtimes.contains("nvidia")
+        || NVIDIA_HOOKS.iter().any(|hook| root.join(hook).exists());
     let mut found = Vec::new();
     // NVIDIA's tools number GPUs in PCI address order, which can differ from minor number order.
-    for (index, folder) in entries(&root.join(NVIDIA)).into_iter().enumerate() {
+    for (index, folder) in entries(&root.join(NVIDIA_FOLDER)).into_iter().enumerate() {
         let Ok(text) = fs::read_to_string(folder.join("information")) else { continue };
         let lines = text.lines().filter_map(|line| line.split_once(':'));
         let about: BTreeMap<&str, &str> =
@@ -97,7 +97,7 @@ fn nvidia(root: &Path, offers: &Offers, cdi: &mut BTreeSet<String>) -> Vec<HostD
 }
 
 /// Returns AMD and Intel GPUs: render nodes with the other nodes of the same device.
-fn rendering(root: &Path) -> Vec<HostDevice> {
+fn drm_gpus(root: &Path) -> Vec<HostDevice> {
     let mut found = Vec::new();
     for node in entries(&root.join("dev/dri")) {
         let Some(name) = node.file_name().and_then(|name| name.to_str()) else { continue };

@@ -11,30 +11,30 @@ use tokio::sync::{mpsc, watch};
 
 use super::clock::Clock;
 use super::core_handle::{Command, CoreHandle};
-use super::counts::Counts;
-use super::end::End;
+use super::counts::GossipCounters;
+use super::end::ExitReason;
 use super::events::Reporter;
 use super::executor::Executor;
-use super::ledger::{Disk, Kept, Ledger, Outlet};
+use super::ledger::{CommitAck, Disk, EffectQueue, EffectSink};
 use super::observer::ObserverHandle;
 use super::probes::Prober;
 use super::progress::Progress;
 use super::rpc::encode;
 use crate::docker::Engine;
 use crate::logic::core::{Core, Effect, Event};
-use crate::logic::host_autoscaler::{Ask, Reply};
+use crate::logic::host_autoscaler::{ProviderRequest, Reply};
 use crate::logic::operation::{Failure, Operation, OperationId};
 use crate::logic::quarantine::{self, Suspect, attempt};
 use crate::model::{HostId, NameTable, NetworkIntent, StoreWrite};
 use crate::supervisor::Supervisor;
-use crate::swarm::{Durability, Store, Transport, knock};
+use crate::swarm::{Durability, Store, Transport, tcp_probe};
 
 /// Maximum time that the start of a container waits for the first firewall rules.
 const FIREWALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The components that execute the core's effects.
 #[derive(Debug)]
-pub(super) struct Hands<E> {
+pub(super) struct EffectHandlers<E> {
     /// Executes operations.
     pub(super) executor: Arc<Executor<E>>,
     /// Probes replicas.
@@ -52,9 +52,9 @@ pub(super) struct Hands<E> {
     /// Id of this host.
     pub(super) host: HostId,
     /// Counts sent messages.
-    pub(super) counts: Arc<Counts>,
+    pub(super) counts: Arc<GossipCounters>,
     /// Runs the provider.
-    pub(super) provider: mpsc::Sender<Ask>,
+    pub(super) provider: mpsc::Sender<ProviderRequest>,
     /// Set when this host was removed from the cluster.
     pub(super) removed: watch::Sender<bool>,
     /// Supervises tasks.
@@ -68,23 +68,23 @@ pub(super) fn start<E: Engine>(
     clock: Clock,
     store: Store,
     reporter: Reporter,
-    hands: Hands<E>,
-    (end, is_wary): (watch::Sender<Option<End>>, bool),
+    hands: EffectHandlers<E>,
+    (end, is_wary): (watch::Sender<Option<ExitReason>>, bool),
 ) -> CoreHandle {
     let (handle, inbox) = CoreHandle::new(clock);
     let supervisor = hands.supervisor.clone();
     let core_handle = handle.clone();
     let host = hands.host.clone();
     let (writable, disk) = watch::channel(true);
-    supervisor.spawn_until_stop("disk state", tell_writable(disk, handle.clone()));
-    let outlet = Arc::new(CoreHands { hands, core: core_handle, writable });
-    let ledger = Ledger::start(host, Arc::new(store), outlet, &supervisor);
+    supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
+    let outlet = Arc::new(EffectDispatcher { hands, core: core_handle, writable });
+    let ledger = EffectQueue::start(host, Arc::new(store), outlet, &supervisor);
     let driver = Driver { core, is_wary, clock, reporter, ledger };
     supervisor.spawn_until_stop("core", async move {
         let ended = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
         // A panic elsewhere in this task also leaves the host without a core.
         if let Err(quarantine) = ended.unwrap_or_else(|_| Err(BTreeSet::new())) {
-            end.send_replace(Some(End::Panicked(quarantine)));
+            end.send_replace(Some(ExitReason::Panicked(quarantine)));
         }
     });
     handle
@@ -96,11 +96,11 @@ struct Driver {
     is_wary: bool,
     clock: Clock,
     reporter: Reporter,
-    ledger: Ledger,
+    ledger: EffectQueue,
 }
 
 /// Tells the core whether the disk accepts writes.
-async fn tell_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) {
+async fn report_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) {
     while writable.changed().await.is_ok() {
         let now = *writable.borrow_and_update();
         core.event(Event::Writable(now)).await;
@@ -108,15 +108,15 @@ async fn tell_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) {
 }
 
 /// Executes effects on behalf of the core.
-struct CoreHands<E> {
-    hands: Hands<E>,
+struct EffectDispatcher<E> {
+    hands: EffectHandlers<E>,
     core: CoreHandle,
     writable: watch::Sender<bool>,
 }
 
-impl<E: Engine> Outlet for CoreHands<E> {
+impl<E: Engine> EffectSink for EffectDispatcher<E> {
     fn carry_out(&self, effect: Effect) {
-        self.hands.carry_out(effect, &self.core);
+        self.hands.dispatch(effect, &self.core);
     }
 
     fn set_writable(&self, writable: bool) {
@@ -138,26 +138,30 @@ impl Driver {
                 () = tokio::time::sleep_until(deadline.into()) => Command::Event(Event::Timer),
             };
             match command {
-                Command::Event(event) => self.event(event, None).await?,
+                Command::Event(event) => self.handle_event(event, None).await?,
                 Command::Look(look) => {
                     // Reading changes nothing. The requester is notified when the reply is dropped.
                     let _ = attempt(|| look(&self.core));
                 }
-                Command::Keep(event, reply) => self.event(event, Some(reply)).await?,
+                Command::Keep(event, reply) => self.handle_event(event, Some(reply)).await?,
             }
         }
     }
 
     /// Processes an event. Its effects are executed in order, starting with writes to disk.
-    async fn event(&mut self, event: Event, kept: Option<Kept>) -> Result<(), BTreeSet<Suspect>> {
+    async fn handle_event(
+        &mut self,
+        event: Event,
+        kept: Option<CommitAck>,
+    ) -> Result<(), BTreeSet<Suspect>> {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let known = self.core.state().quarantine().clone();
         quarantine::handle(&mut self.core, now, event, &mut effects, Core::handle, self.is_wary)?;
         for suspect in self.core.state().quarantine().difference(&known) {
             tracing::error!("this agent {suspect}");
         }
-        self.reporter.look(&self.core, now.wall);
-        self.ledger.enter(effects, kept).await;
+        self.reporter.record(&self.core, now.wall);
+        self.ledger.push(effects, kept).await;
         Ok(())
     }
 }
@@ -168,8 +172,8 @@ impl Disk for Store {
     }
 }
 
-impl<E: Engine> Hands<E> {
-    fn carry_out(&self, effect: Effect, core: &CoreHandle) {
+impl<E: Engine> EffectHandlers<E> {
+    fn dispatch(&self, effect: Effect, core: &CoreHandle) {
         match effect {
             Effect::Send { to, address, message } => {
                 let bytes = encode(&message);
@@ -181,9 +185,9 @@ impl<E: Engine> Hands<E> {
                     self.transport.send(&to, address, bytes);
                 }
             }
-            Effect::Knock { to, address } => self.knock(to, address, core.clone()),
+            Effect::Knock { to, address } => self.tcp_probe(to, address, core.clone()),
             Effect::Execute(id, operation) => self.execute(id, operation, core.clone()),
-            Effect::Probe(probe) => self.prober.ask(probe, core.clone(), &self.supervisor),
+            Effect::Probe(probe) => self.prober.probe(probe, core.clone(), &self.supervisor),
             Effect::Network(intent) => {
                 self.network.send_replace(Some(intent));
             }
@@ -191,7 +195,7 @@ impl<E: Engine> Hands<E> {
                 self.names.send_replace(names);
             }
             Effect::Know(hosts) => self.transport.set_known(hosts),
-            Effect::Provide(ask) => self.provide(*ask, core.clone()),
+            Effect::Provide(ask) => self.call_provider(*ask, core.clone()),
             Effect::Refuse(hosts) => {
                 if hosts.contains(&self.host) && !self.removed.send_replace(true) {
                     tracing::warn!(
@@ -207,7 +211,7 @@ impl<E: Engine> Hands<E> {
         }
     }
 
-    fn provide(&self, ask: Ask, core: CoreHandle) {
+    fn call_provider(&self, ask: ProviderRequest, core: CoreHandle) {
         // The core sends one probe at a time per replica, so it needs a response even if the limit is reached.
         if let Err(refused) = self.provider.try_send(ask) {
             let ask = Box::new(refused.into_inner());
@@ -219,9 +223,9 @@ impl<E: Engine> Hands<E> {
         }
     }
 
-    fn knock(&self, host: HostId, address: SocketAddr, core: CoreHandle) {
+    fn tcp_probe(&self, host: HostId, address: SocketAddr, core: CoreHandle) {
         self.supervisor.spawn_until_stop("knock", async move {
-            let answered = knock(address).await;
+            let answered = tcp_probe(address).await;
             core.event(Event::Knocked { host, answered }).await;
         });
     }
@@ -242,8 +246,8 @@ impl<E: Engine> Hands<E> {
             }
             // Report the engine's current state first; otherwise the core would repeat the operation.
             match &result {
-                Err(failure) if failure.no_room => observer.out_of_room().await,
-                Ok(()) | Err(_) => observer.look().await,
+                Err(failure) if failure.no_room => observer.report_disk_full().await,
+                Ok(()) | Err(_) => observer.observe().await,
             }
             core.event(Event::Finished(id, result)).await;
         });

@@ -8,7 +8,7 @@ use crate::logic::quarantine::Suspect;
 
 /// Why an agent stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum ExitReason {
     /// It was asked to stop.
     Asked,
     /// It has to restart with another subnet.
@@ -18,8 +18,8 @@ pub(super) enum End {
 }
 
 /// Waits until the agent has to restart, and returns the reason.
-pub(super) async fn ended(end: &watch::Sender<Option<End>>) -> End {
+pub(super) async fn await_restart(end: &watch::Sender<Option<ExitReason>>) -> ExitReason {
     let mut end = end.subscribe();
     let told = end.wait_for(Option::is_some).await;
-    told.ok().and_then(|end| end.clone()).unwrap_or(End::Asked)
+    told.ok().and_then(|end| end.clone()).unwrap_or(ExitReason::Asked)
 }

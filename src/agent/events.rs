@@ -12,45 +12,45 @@ use tokio::time::Instant;
 
 use self::watcher::Watcher;
 use super::rpc::write_line;
-use crate::api::{ApiError, EventsQuery, Happening, HostNote, Told};
+use crate::api::{ApiError, ClusterEvent, EventsQuery, FollowItem, HostNote};
 use crate::logic::core::Core;
 use crate::model::WallSeconds;
 
 /// Number of events to keep: a busy day of a small cluster, in about 300 KB.
-const KEPT: usize = 1_000;
+const HISTORY_SIZE: usize = 1_000;
 /// Events buffered for a follower. One that falls further behind reads from the kept events.
-const BEHIND_MAX: usize = 512;
+const LAG_MAX: usize = 512;
 /// Capacity of the channel to a reader.
-pub(super) const LINES: usize = 256;
+pub(super) const QUEUE_SIZE: usize = 256;
 /// Timeout for a host's past events, after which the others are shown without them.
-const PATIENCE: Duration = Duration::from_secs(3);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Events of this host. Clones share the same list.
 #[derive(Debug, Clone)]
 pub(super) struct Events {
-    kept: Arc<Mutex<Kept>>,
-    live: broadcast::Sender<(u64, Happening)>,
+    kept: Arc<Mutex<EventBuffer>>,
+    live: broadcast::Sender<(u64, ClusterEvent)>,
 }
 
 /// The latest events, oldest first, numbered from 0.
 #[derive(Debug, Default)]
-struct Kept {
-    happenings: VecDeque<Happening>,
+struct EventBuffer {
+    happenings: VecDeque<ClusterEvent>,
     /// Number of the next event.
     next: u64,
 }
 
 /// Past events, and a receiver for new ones, without a gap in between.
-struct Since {
+struct Subscription {
     /// Each with its number.
-    history: Vec<(u64, Happening)>,
-    live: broadcast::Receiver<(u64, Happening)>,
+    history: Vec<(u64, ClusterEvent)>,
+    live: broadcast::Receiver<(u64, ClusterEvent)>,
 }
 
 /// An item from one of several hosts.
 pub(super) enum Item {
     /// An event.
-    Happened(Happening),
+    Happened(ClusterEvent),
     /// All past events were sent.
     CaughtUp,
     /// A host is missing or back.
@@ -73,7 +73,7 @@ pub(super) struct Reporter {
 impl Events {
     /// Creates an empty list.
     pub(super) fn new() -> Self {
-        let (live, _) = broadcast::channel(BEHIND_MAX);
+        let (live, _) = broadcast::channel(LAG_MAX);
         Self { kept: Arc::default(), live }
     }
 
@@ -83,17 +83,17 @@ impl Events {
     }
 
     /// Adds an event that does not follow from the core's state.
-    pub(super) fn report(&self, happening: Happening) {
+    pub(super) fn report(&self, happening: ClusterEvent) {
         self.add(vec![happening]);
     }
 
-    fn add(&self, happenings: Vec<Happening>) {
+    fn add(&self, happenings: Vec<ClusterEvent>) {
         if happenings.is_empty() {
             return;
         }
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         for happening in happenings {
-            if kept.happenings.len() == KEPT {
+            if kept.happenings.len() == HISTORY_SIZE {
                 kept.happenings.pop_front();
             }
             kept.happenings.push_back(happening.clone());
@@ -104,29 +104,29 @@ impl Events {
     }
 
     /// Returns the kept events from `number` on, and a receiver for new ones.
-    fn since(&self, number: u64) -> Since {
+    fn since(&self, number: u64) -> Subscription {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let first = kept.next - kept.happenings.len() as u64;
         let history = (first..).zip(kept.happenings.iter().cloned());
         let history = history.filter(|(one, _)| *one >= number).collect();
-        Since { history, live: self.live.subscribe() }
+        Subscription { history, live: self.live.subscribe() }
     }
 }
 
 impl Reporter {
     /// Records the changes after the core has processed an event.
-    pub(super) fn look(&mut self, core: &Core, wall: WallSeconds) {
-        self.events.add(self.watcher.look(core, wall));
+    pub(super) fn record(&mut self, core: &Core, wall: WallSeconds) {
+        self.events.add(self.watcher.diff(core, wall));
     }
 }
 
-fn is_asked_for(query: &EventsQuery, happening: &Happening) -> bool {
+fn matches_query(query: &EventsQuery, happening: &ClusterEvent) -> bool {
     query.since.is_none_or(|since| happening.at >= since)
         && query.app.as_ref().is_none_or(|app| happening.app.as_ref() == Some(app))
 }
 
 /// Sends the requested events to `to`, until the reader disconnects or there are no more.
-pub(super) async fn tell(
+pub(super) async fn send_to(
     events: Events,
     query: EventsQuery,
     to: mpsc::Sender<Result<Item, ApiError>>,
@@ -134,17 +134,17 @@ pub(super) async fn tell(
     let mut next = 0;
     let mut is_first = true;
     loop {
-        let Since { history, mut live } = events.since(next);
+        let Subscription { history, mut live } = events.since(next);
         let missed = history.first().map_or(0, |(number, _)| number - next);
         if missed > 0 && !is_first {
-            let words = format!("{missed} events were lost because there were too many at once");
+            let message = format!("{missed} events were lost because there were too many at once");
             // The reader may have disconnected.
-            let _ = to.send(Err(ApiError::cluster(words))).await;
+            let _ = to.send(Err(ApiError::cluster(message))).await;
             return;
         }
         for (number, happening) in history {
             next = number + 1;
-            let is_wanted = is_asked_for(&query, &happening);
+            let is_wanted = matches_query(&query, &happening);
             if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
                 return;
             }
@@ -169,7 +169,7 @@ pub(super) async fn tell(
                 Err(broadcast::error::RecvError::Lagged(_)) => break,
                 Err(broadcast::error::RecvError::Closed) => return,
             };
-            let is_wanted = is_asked_for(&query, &happening);
+            let is_wanted = matches_query(&query, &happening);
             if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
                 return;
             }
@@ -202,8 +202,8 @@ pub(super) async fn serve(
 }
 
 /// Parses a line from another host. Returns `None` for an event type that this version does not know.
-pub(super) fn read(line: &str) -> Option<Item> {
-    match serde_json::from_str::<Option<Happening>>(line) {
+pub(super) fn parse_line(line: &str) -> Option<Item> {
+    match serde_json::from_str::<Option<ClusterEvent>>(line) {
         Ok(Some(happening)) => Some(Item::Happened(happening)),
         Ok(None) => Some(Item::CaughtUp),
         Err(error) => {
@@ -218,10 +218,10 @@ pub(super) fn read(line: &str) -> Option<Item> {
 pub(super) async fn merge(
     n: usize,
     mut from: mpsc::Receiver<Result<Item, ApiError>>,
-    to: mpsc::Sender<Result<Told<Happening>, ApiError>>,
+    to: mpsc::Sender<Result<FollowItem<ClusterEvent>, ApiError>>,
     query: &EventsQuery,
 ) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + HISTORY_TIMEOUT;
     let (mut history, mut notes) = (Vec::new(), Vec::new());
     let mut heard = 0;
     let mut error = None;
@@ -239,8 +239,8 @@ pub(super) async fn merge(
     }
     // A stable sort keeps the order of events from the same host.
     history.sort_by_key(|happening| happening.at);
-    let notes = notes.into_iter().filter(|_| query.notes).map(Told::Host);
-    for told in notes.chain(history.into_iter().map(Told::Line)) {
+    let notes = notes.into_iter().filter(|_| query.notes).map(FollowItem::Host);
+    for told in notes.chain(history.into_iter().map(FollowItem::Line)) {
         if to.send(Ok(told)).await.is_err() {
             return;
         }
@@ -260,8 +260,8 @@ pub(super) async fn merge(
             item = from.recv() => item,
         };
         let told = match item {
-            Some(Ok(Item::Happened(happening))) => Ok(Told::Line(happening)),
-            Some(Ok(Item::Host(note))) if query.notes => Ok(Told::Host(note)),
+            Some(Ok(Item::Happened(happening))) => Ok(FollowItem::Line(happening)),
+            Some(Ok(Item::Host(note))) if query.notes => Ok(FollowItem::Host(note)),
             Some(Ok(Item::CaughtUp | Item::Host(_))) => continue,
             Some(Err(error)) => Err(error),
             None => return,

@@ -25,13 +25,13 @@ use crate::logic::core::Core;
 use crate::logic::operation::{Failure, Operation, RunReplica};
 use crate::logic::plan::runs::is_run_name;
 use crate::logic::vertical;
-use crate::model::{Farewell, Hook, Phase, Resize};
+use crate::model::{Hook, Phase, PreStopHooks, Resize};
 
 /// Timeout of a `post_start` hook. Longer work does not belong into the startup.
-const GREETING_MAX: Duration = Duration::from_secs(600);
+const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Maximum time until Docker no longer lists a stopped container as running.
-const RELEASE: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dependencies of operations.
 #[derive(Debug)]
@@ -68,22 +68,22 @@ impl<E: Engine> Executor<E> {
             Operation::Start { container, secrets } => {
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;
-                let _turn = self.adoptions.take_for(&container).await?;
+                let _turn = self.adoptions.take_over_for(&container).await?;
                 self.engine.write_secrets(&container, &secrets).await?;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
-            Operation::Greet { container, hooks } => self.greet(&container, hooks).await,
+            Operation::Greet { container, hooks } => self.run_post_start(&container, hooks).await,
             Operation::Restart { container, farewell, timeout } => {
-                progress.tell(Phase::Stopping).await;
-                self.take_leave(&container, farewell).await;
+                progress.report(Phase::Stopping).await;
+                self.run_pre_stop(&container, farewell).await;
                 self.engine.stop_within(&container, timeout).await?;
-                progress.tell(Phase::Starting).await;
+                progress.report(Phase::Starting).await;
                 check_restart(&progress.core, &container).await?;
                 let _starting = self.mover.starts.begin().await;
                 self.engine.start(&container).await.map_err(Failure::from)
             }
             Operation::Stop { container, farewell, timeout } => {
-                self.take_leave(&container, farewell).await;
+                self.run_pre_stop(&container, farewell).await;
                 self.engine.stop_within(&container, timeout).await.map_err(Failure::from)
             }
             Operation::Pause { container, paused } => {
@@ -100,7 +100,7 @@ impl<E: Engine> Executor<E> {
                 self.engine.reload(&container, &files).await.map_err(Failure::from)
             }
             Operation::Remove { container, farewell } => {
-                self.take_leave(&container, farewell).await;
+                self.run_pre_stop(&container, farewell).await;
                 self.engine.stop(&container).await?;
                 self.save_logs(&container, &progress.core).await;
                 self.engine.remove(&container).await.map_err(Failure::from)
@@ -109,11 +109,11 @@ impl<E: Engine> Executor<E> {
                 self.engine.remove_network(&name).await.map_err(Failure::from)
             }
             Operation::RemoveVolume { name } => {
-                self.adoptions.let_go(&name)?;
+                self.adoptions.check_removal(&name)?;
                 self.engine.remove_volume(&name).await.map_err(Failure::from)
             }
             Operation::SetVolumeAside { name, reason } => {
-                self.adoptions.let_go(&name)?;
+                self.adoptions.check_removal(&name)?;
                 set_aside(&*self.engine, &name, reason, progress.core.now().wall).await.map(drop)
             }
         }
@@ -129,7 +129,7 @@ impl<E: Engine> Executor<E> {
             let is_run = revision.is_some_and(|one| is_run_name(one, &found.replica.service));
             (!is_run).then(|| found.clone())
         };
-        if let Ok(Some(container)) = core.look(find).await {
+        if let Ok(Some(container)) = core.query(find).await {
             self.archive.save(Arc::clone(&self.engine), container).await;
         }
     }
@@ -145,16 +145,16 @@ impl<E: Engine> Executor<E> {
     }
 
     /// Runs the `post_start` hooks. If one fails, stops the container.
-    async fn greet(&self, container: &str, hooks: Vec<Hook>) -> Result<(), Failure> {
+    async fn run_post_start(&self, container: &str, hooks: Vec<Hook>) -> Result<(), Failure> {
         let count = hooks.len();
         for (index, hook) in hooks.into_iter().enumerate() {
-            let exec = Exec { hook, limit: GREETING_MAX };
+            let exec = Exec { hook, limit: POST_START_TIMEOUT };
             let result = self.engine.exec(container, &exec).await;
             // The container has exited, which its state reports.
             if matches!(result, Err(EngineError::Refused { status: 404 | 409, .. })) {
                 return Ok(());
             }
-            let Some(reason) = why_failed(result) else { continue };
+            let Some(reason) = failure_reason(result) else { continue };
             self.engine.stop(container).await?;
             let which = if count > 1 { format!(" {}", index + 1) } else { String::new() };
             return Err(Failure::from(format!("post_start{which} {reason}")));
@@ -163,7 +163,7 @@ impl<E: Engine> Executor<E> {
     }
 
     /// Runs the `pre_stop` hooks, at most for the grace period. The container is stopped regardless of the result.
-    async fn take_leave(&self, container: &str, farewell: Option<Farewell>) {
+    async fn run_pre_stop(&self, container: &str, farewell: Option<PreStopHooks>) {
         let Some(farewell) = farewell else { return };
         let deadline = Instant::now() + farewell.limit();
         for hook in farewell.hooks {
@@ -185,7 +185,7 @@ impl<E: Engine> Executor<E> {
     async fn run(&self, run: RunReplica, progress: &Progress) -> Result<(), Failure> {
         check_start(&progress.core, &run.replica, run.generation).await?;
         let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
-        progress.tell(Phase::Pulling).await;
+        progress.report(Phase::Pulling).await;
         let request = ImageRequest {
             reference: run.container.image.clone(),
             policy: run.container.pull_policy,
@@ -193,7 +193,7 @@ impl<E: Engine> Executor<E> {
             login: login(&progress.core, &run.container.image).await,
         };
         self.images.fetch(request, progress).await?;
-        progress.tell(Phase::Starting).await;
+        progress.report(Phase::Starting).await;
         for network in networks(&run) {
             let network = CreateNetwork { beside: is_adopted, ..network };
             self.engine.ensure_network(&network).await?;
@@ -240,7 +240,7 @@ impl<E: Engine> Executor<E> {
         let Some(image) = image else { return Ok(Vec::new()) };
         let own = keep_anonymous(container, &image);
         for volume in &own {
-            await_release(&*self.engine, &volume.spec.name, RELEASE).await?;
+            await_release(&*self.engine, &volume.spec.name, RELEASE_TIMEOUT).await?;
             self.engine.ensure_volume(volume).await?;
         }
         Ok(own)
@@ -248,7 +248,7 @@ impl<E: Engine> Executor<E> {
 }
 
 /// Returns why a command in a container failed, if it did.
-pub(super) fn why_failed(result: Result<ExecEnd, EngineError>) -> Option<String> {
+pub(super) fn failure_reason(result: Result<ExecEnd, EngineError>) -> Option<String> {
     match result {
         Ok(end) if end.code == 0 => None,
         Ok(end) => Some(format!("exited with code {}{}", end.code, tail(&end.output))),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::model::StoredName;
 
 /// First and longest pause before another attempt.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The last failure of each channel and sink, with the number of failures in a row.
 #[derive(Debug, Default)]
@@ -26,9 +26,9 @@ impl Failures {
         if *last != reason {
             tracing::warn!(reason, "cannot send to {name}");
         }
-        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(*count));
+        let pause = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(*count));
         (*last, *count) = (reason, count.saturating_add(1));
-        pause.min(PAUSE_MAX)
+        pause.min(BACKOFF_MAX)
     }
 
     /// Forgets the failures of those for which `is_over` returns true.
@@ -48,7 +48,7 @@ mod tests {
     use crate::model::StoredKind;
 
     #[test]
-    fn pauses_double_up_to_a_minute_until_a_delivery_succeeds() {
+    fn backoff_doubles_up_to_a_minute_and_resets_on_success() {
         let (failures, name) = (Failures::default(), StoredName::new(StoredKind::Sink, "loki"));
         let fail = || failures.add(&name, "refused".to_owned()).as_secs();
         let pauses: Vec<u64> = (0..40).map(|_| fail()).collect();

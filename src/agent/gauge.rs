@@ -4,21 +4,21 @@ use std::fs;
 
 /// The previous values of the kernel's counters.
 #[derive(Debug, Default)]
-pub(super) struct Gauge {
+pub(super) struct LoadSampler {
     /// Total and idle CPU time in ticks.
     before: Option<(u64, u64)>,
 }
 
-impl Gauge {
+impl LoadSampler {
     /// Returns the used fraction of the CPU since the last call or of the memory, whichever is higher. Returns `None`
     /// if the kernel does not report them.
-    pub(super) fn part_in_use(&mut self) -> Option<f64> {
+    pub(super) fn utilization(&mut self) -> Option<f64> {
         let stat = fs::read_to_string("/proc/stat").ok()?;
         let memory = fs::read_to_string("/proc/meminfo").ok()?;
-        self.of(&stat, &memory)
+        self.update(&stat, &memory)
     }
 
-    fn of(&mut self, stat: &str, memory: &str) -> Option<f64> {
+    fn update(&mut self, stat: &str, memory: &str) -> Option<f64> {
         let memory = memory_in_use(memory)?;
         let now = cpu_time(stat)?;
         let (all, idle) = self.before.replace(now).unwrap_or(now);
@@ -52,23 +52,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_more_in_use_counts() {
+    fn load_is_the_higher_of_cpu_and_memory() {
         let memory =
             |free| format!("MemTotal:  1000 kB\nMemFree: 1 kB\nMemAvailable:  {free} kB\n");
-        let mut gauge = Gauge::default();
-        let first = gauge.of("cpu  100 0 100 700 100 0 0 0 50 0\ncpu0 1 1\n", &memory(900));
+        let mut gauge = LoadSampler::default();
+        let first = gauge.update("cpu  100 0 100 700 100 0 0 0 50 0\ncpu0 1 1\n", &memory(900));
         assert!((first.unwrap() - 0.1).abs() < 1e-9, "no time has passed: {first:?}");
-        let busy = gauge.of("cpu  170 0 110 715 105 0 0 0 60 0\n", &memory(900));
+        let busy = gauge.update("cpu  170 0 110 715 105 0 0 0 60 0\n", &memory(900));
         assert!((busy.unwrap() - 0.8).abs() < 1e-9, "{busy:?}");
-        let full = gauge.of("cpu  170 0 110 815 105 0 0 0 60 0\n", &memory(50));
+        let full = gauge.update("cpu  170 0 110 815 105 0 0 0 60 0\n", &memory(50));
         assert!((full.unwrap() - 0.95).abs() < 1e-9, "{full:?}");
     }
 
     #[test]
-    fn this_kernel_says_so_and_a_strange_one_is_no_reason_to_panic() {
-        assert!(Gauge::default().part_in_use().is_some());
+    fn reads_real_counters_and_tolerates_malformed_ones() {
+        assert!(LoadSampler::default().utilization().is_some());
         for (stat, memory) in [("", ""), ("cpu  a b\n", "MemTotal: 1 kB"), ("cpu  1 2\n", "x")] {
-            assert_eq!(Gauge::default().of(stat, memory), None);
+            assert_eq!(LoadSampler::default().update(stat, memory), None);
         }
     }
 }

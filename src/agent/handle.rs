@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::audit::refusals::Refusals;
+use super::audit::refusals::DenialLimiter;
 use super::clock::wall_millis;
 use super::cluster::Cluster;
-use super::consoles::seats::Seats;
-use super::end::End;
-use super::git_deploys::local::Local;
-use super::images::registry::Lookups;
+use super::consoles::seats::ExecLimiter;
+use super::end::ExitReason;
+use super::git_deploys::local::PollerState;
+use super::images::registry::RegistryCache;
 use super::panics::Panics;
 use crate::api::{ApiError, ErrorKind};
 use crate::config::AgentConfig;
@@ -22,7 +22,7 @@ use crate::supervisor::Supervisor;
 use crate::swarm::{Audit, Encryption};
 
 /// Maximum number of concurrent disk inspections. One on an unreachable file server may never end.
-const LOOKS: usize = 4;
+const INSPECTIONS_MAX: usize = 4;
 
 /// The agent. Clones refer to the same agent.
 #[derive(Debug)]
@@ -38,21 +38,21 @@ pub struct Agent<E> {
     /// The audit log.
     pub(super) audit: Audit,
     /// Number of recently denied requests.
-    pub(super) refusals: Arc<Refusals>,
+    pub(super) refusals: Arc<DenialLimiter>,
     /// Limits interactive sessions.
-    pub(super) seats: Arc<Seats>,
+    pub(super) seats: Arc<ExecLimiter>,
     /// Limits disk inspections.
     pub(super) looks: Arc<Semaphore>,
     /// Cached responses of registries.
-    pub(super) lookups: Arc<Lookups>,
+    pub(super) lookups: Arc<RegistryCache>,
     /// Its state for apps that follow a Git branch.
-    pub(super) git: Arc<Local>,
+    pub(super) git: Arc<PollerState>,
     /// Start time in seconds since 1970.
     pub(super) started: f64,
     /// Its cluster, including one from which it was removed.
     pub(super) cluster: watch::Sender<Option<Arc<Cluster<E>>>>,
     /// Set when the agent has to restart, with the reason.
-    pub(super) end: watch::Sender<Option<End>>,
+    pub(super) end: watch::Sender<Option<ExitReason>>,
     /// Panics of the core since the process started.
     pub(super) panics: Panics,
     /// Allows one `init` or `join` at a time.
@@ -88,7 +88,7 @@ impl<E: Engine> Agent<E> {
         let (audit, setting_up) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
         let (refusals, seats) = (Arc::default(), Arc::default());
         let started = wall_millis() as f64 / 1000.0;
-        let looks = Arc::new(Semaphore::new(LOOKS));
+        let looks = Arc::new(Semaphore::new(INSPECTIONS_MAX));
         Self {
             config,
             encryption: Arc::default(),
@@ -100,7 +100,7 @@ impl<E: Engine> Agent<E> {
             looks,
             lookups: Arc::default(),
             // This path stays valid while an upgrade replaces the file.
-            git: Arc::new(Local::new("/proc/self/exe".into())),
+            git: Arc::new(PollerState::new("/proc/self/exe".into())),
             started,
             cluster,
             end: watch::channel(None).0,
@@ -112,7 +112,7 @@ impl<E: Engine> Agent<E> {
     /// Sets the path of the `muster` program, for an agent that runs in another program such as a test.
     #[must_use]
     pub fn with_program(self, program: PathBuf) -> Self {
-        Self { git: Arc::new(Local::new(program)), ..self }
+        Self { git: Arc::new(PollerState::new(program)), ..self }
     }
 
     /// Returns the encryption of the state on disk.
@@ -145,7 +145,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Queries the engine with a short timeout, so that a hanging engine does not block read-only requests.
-pub(super) async fn at_once<T>(answer: impl Future<Output = T>) -> Option<T> {
-    const LIMIT: Duration = Duration::from_secs(2);
-    tokio::time::timeout(LIMIT, answer).await.ok()
+pub(super) async fn with_short_timeout<T>(answer: impl Future<Output = T>) -> Option<T> {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    tokio::time::timeout(TIMEOUT, answer).await.ok()
 }

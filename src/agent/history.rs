@@ -14,7 +14,7 @@ use crate::model::{
 /// Name of the revision that `muster rollback` restores.
 const PREVIOUS: &str = "previous";
 /// Minimum number of digits to identify a revision by its id.
-const DIGITS: usize = 4;
+const ID_DIGITS_MIN: usize = 4;
 
 /// Returns every stored revision of an app, newest first.
 ///
@@ -69,7 +69,7 @@ pub fn find<'s>(
     }
     let sequence = which.parse::<u64>().ok();
     let is_meant = |revision: &&SealedRevision| {
-        let by_id = which.len() >= DIGITS && revision.id().as_str().starts_with(which);
+        let by_id = which.len() >= ID_DIGITS_MIN && revision.id().as_str().starts_with(which);
         by_id || sequence == Some(revision.sequence)
     };
     let found: Vec<_> = newest_first(state, app).into_iter().filter(is_meant).collect();
@@ -108,7 +108,7 @@ fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
 pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Difference> {
     let mut all = Vec::new();
     let from: Option<&Revision> = from.map(|from| &**from);
-    of_app(from, to, &mut all);
+    app_properties(from, to, &mut all);
     let before = from.into_iter().flat_map(Revision::all_deployments).map(|(name, _)| name);
     let names: BTreeSet<&ServiceName> =
         before.chain(to.all_deployments().map(|(name, _)| name)).collect();
@@ -128,8 +128,8 @@ pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Di
                 all.push(came_or_went(Some(old.container.image.clone()), None));
             }
             (Some(old), Some(new)) => {
-                let (old, new) = (flat(old), flat(new));
-                for (key, before, after) in differing(&old, &new) {
+                let (old, new) = (flatten_deployment(old), flatten_deployment(new));
+                for (key, before, after) in diff_keys(&old, &new) {
                     all.push(Difference { service: Some(name.clone()), key, before, after });
                 }
             }
@@ -140,7 +140,7 @@ pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Di
 }
 
 /// Returns the properties of the app as a whole.
-fn of_app(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
+fn app_properties(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
     let intent = |revision: &Revision| {
         match revision.intent {
             Intent::Run => "run",
@@ -159,13 +159,13 @@ fn of_app(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
         });
     }
     let Some(from) = from else { return };
-    for (key, before, after) in differing(&objects(from), &objects(to)) {
+    for (key, before, after) in diff_keys(&objects(from), &objects(to)) {
         all.push(Difference { service: None, key, before, after });
     }
 }
 
 /// Returns the networks, volumes and triggers of jobs as keys and values.
-fn objects(revision: &Revision) -> Flat {
+fn objects(revision: &Revision) -> KeyValues {
     let mut flat = BTreeMap::new();
     let parts = serde_json::json!({
         "networks": revision.networks,
@@ -179,7 +179,7 @@ fn objects(revision: &Revision) -> Flat {
 /// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
 pub(super) fn fingerprint(revision: &Revision) -> String {
     let services: BTreeMap<_, _> =
-        revision.all_deployments().map(|(name, one)| (name, flat(one))).collect();
+        revision.all_deployments().map(|(name, one)| (name, flatten_deployment(one))).collect();
     let all = serde_json::json!([revision.intent, objects(revision), services]);
     sha256_hex(all.to_string().as_bytes())
 }
@@ -196,24 +196,24 @@ fn triggers(job: &Job) -> Value {
     }})
 }
 
-type Flat = BTreeMap<String, String>;
+type KeyValues = BTreeMap<String, String>;
 
-fn differing(old: &Flat, new: &Flat) -> Vec<(String, Option<String>, Option<String>)> {
+fn diff_keys(old: &KeyValues, new: &KeyValues) -> Vec<(String, Option<String>, Option<String>)> {
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let differing = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
-    let shown = |value: Option<&String>| value.map(|value| hidden(value).to_owned());
+    let shown = |value: Option<&String>| value.map(|value| redact(value).to_owned());
     differing.map(|key| (key.clone(), shown(old.get(key)), shown(new.get(key)))).collect()
 }
 
 /// Marks values that must not be shown.
-const SECRET: &str = "\u{0}secret ";
+const SECRET_MARKER: &str = "\u{0}secret ";
 
-fn hidden(value: &str) -> &str {
-    if value.starts_with(SECRET) { "(secret)" } else { value }
+fn redact(value: &str) -> &str {
+    if value.starts_with(SECRET_MARKER) { "(secret)" } else { value }
 }
 
 /// Returns a deployment as keys and values, with keys similar to a Compose file.
-fn flat(deployment: &crate::model::Deployment) -> Flat {
+fn flatten_deployment(deployment: &crate::model::Deployment) -> KeyValues {
     let mut value = serde_json::to_value(deployment).unwrap_or_default();
     if let Value::Object(all) = &mut value {
         // Rollout state is not part of the user's configuration.
@@ -269,14 +269,14 @@ fn shorten(file: &mut Value) {
     let is_secret = file["secret"] == Value::Bool(true);
     let content = file["content"].as_str().unwrap_or_default();
     let hash = sha256_hex(content.as_bytes());
-    let words = match is_secret {
-        true => format!("{SECRET}{hash}"),
+    let message = match is_secret {
+        true => format!("{SECRET_MARKER}{hash}"),
         false => format!("(content {})", &hash[..12]),
     };
-    file["content"] = Value::String(words);
+    file["content"] = Value::String(message);
 }
 
-fn flatten(path: String, value: &Value, into: &mut Flat) {
+fn flatten(path: String, value: &Value, into: &mut KeyValues) {
     let below =
         |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
     match value {
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_told_by_service_and_key_and_secrets_are_not() {
+    fn diff_lists_services_and_keys_and_redacts_secrets() {
         let mut web = deployment("web:1", 2);
         web.container.environment.insert("A".to_owned(), "1".to_owned());
         let secret = |content: &str| FileSpec {
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_is_named_by_its_number_or_its_id() {
+    fn revision_is_found_by_number_or_id() {
         let with = |n: u64, image: &str| revision(n, &[("web", deployment(image, 1))]);
         let mut state = state(&[with(1, "a"), with(2, "b"), with(3, "b")]);
         let sequence = |which: &str| find(&state, &app(), which).map(|found| found.sequence);

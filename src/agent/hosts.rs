@@ -2,65 +2,65 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::{preview, views};
 use crate::api::{
-    Action, ApiError, Change, ErrorKind, HostChange, HostChanged, HostDetail, HostPlan, Stays,
-    did_you_mean,
+    Action, ApiError, Change, ErrorKind, HostChange, HostChanged, HostDetail, HostPlan,
+    PinnedReplica, did_you_mean,
 };
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
-use crate::logic::drain::{Fate, leavers};
+use crate::logic::drain::{DrainOutcome, drain_outcomes};
 use crate::logic::plan::plan;
 use crate::logic::view::{ClusterView, HostView};
 use crate::model::{
     Availability, HostId, HostWanted, Liveness, ReplicaId, WallSeconds, declared_resource,
 };
-use crate::swarm::By;
+use crate::swarm::Actor;
 
 impl<E: Engine> Agent<E> {
     /// Writes the desired state of a host to the disk of this host and another one.
-    pub(super) async fn change_host_from_here(
+    pub(super) async fn handle_host_change(
         &self,
         cluster: &Cluster<E>,
-        by: &By,
+        by: &Actor,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
-        let what = words(&change);
-        let result = self.take_change(cluster, change).await;
+        let what = audit_command(&change);
+        let result = self.apply_host_change(cluster, change).await;
         // Without an effect, it is not a mutation.
         if !result.as_ref().is_ok_and(|result| !result.changed) {
-            self.note(by, Changed { what, ..Changed::default() }, &result).await;
+            self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;
         }
         result
     }
 
-    async fn take_change(
+    async fn apply_host_change(
         &self,
         cluster: &Cluster<E>,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
         let asked = change.clone();
-        let written = cluster.changes.draft(move |core| {
-            let next = next_wanted(core, &change)?;
+        let written = cluster.changes.apply_with(move |core| {
+            let next = next_desired(core, &change)?;
             let changed = next.is_some();
             Ok((next.map(|(host, wanted)| Event::Wanted(host, wanted)), changed))
         });
         let (changed, delta) = written.await?;
-        let name = cluster.core.look(move |core| {
+        let name = cluster.core.query(move |core| {
             let view = core.view();
             find(&view, &asked.host).map(|(_, host)| host.facts.name.clone())
         });
         let host = name.await??;
-        let (stored, alive) = if changed { self.copy(cluster, delta).await? } else { (0, 0) };
+        let (stored, alive) = if changed { self.replicate(cluster, delta).await? } else { (0, 0) };
         Ok(HostChanged { host, changed, stored, alive })
     }
 }
 
 /// Returns the command for the audit log.
-fn words(change: &HostChange) -> String {
+fn audit_command(change: &HostChange) -> String {
     let HostChange { host, availability, labels } = change;
     let verb = match availability {
         Some(Availability::Drain) => "drain",
@@ -79,11 +79,14 @@ fn words(change: &HostChange) -> String {
 /// # Errors
 ///
 /// If the host does not exist.
-fn next_wanted(core: &Core, change: &HostChange) -> Result<Option<(HostId, HostWanted)>, ApiError> {
+fn next_desired(
+    core: &Core,
+    change: &HostChange,
+) -> Result<Option<(HostId, HostWanted)>, ApiError> {
     check_labels(change)?;
     let view = core.view();
     let (id, host) = find(&view, &change.host)?;
-    Ok(changed(host, change).map(|wanted| (id.clone(), wanted)))
+    Ok(apply_change(host, change).map(|wanted| (id.clone(), wanted)))
 }
 
 /// # Errors
@@ -97,7 +100,7 @@ fn check_labels(change: &HostChange) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn changed(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> {
+fn apply_change(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> {
     let before = (host.availability(), host.labels());
     let availability = change.availability.unwrap_or(before.0);
     let mut labels = before.1.clone();
@@ -115,7 +118,7 @@ fn changed(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> {
 }
 
 /// Returns the hint for an unknown host.
-pub(super) fn other_host(view: &ClusterView<'_>, host: &str) -> String {
+pub(super) fn unknown_host_hint(view: &ClusterView<'_>, host: &str) -> String {
     let known = view.hosts.values().map(|host| host.facts.name.as_str());
     did_you_mean(host, known, "run `muster nodes` to see all hosts")
 }
@@ -134,7 +137,7 @@ pub(super) fn find<'v, 'a>(
         (None, _) => Err(ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no host `{host}` in this cluster"),
-            hint: Some(other_host(view, host)),
+            hint: Some(unknown_host_hint(view, host)),
         }),
     }
 }
@@ -149,7 +152,7 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     let before = core.view();
     let (id, host) = find(&before, &change.host)?;
     let name = host.facts.name.clone();
-    let Some(wanted) = changed(host, change) else {
+    let Some(wanted) = apply_change(host, change) else {
         return Ok(HostPlan { host: name, ..HostPlan::default() });
     };
     let mut view = core.view();
@@ -162,10 +165,10 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
             format!("the new labels of `{name}` do not satisfy its constraints")
         }
     };
-    let fates = leavers(&view, id);
-    let stays = stays(&view, &fates, view.liveness(id));
+    let fates = drain_outcomes(&view, id);
+    let stays = pinned_replicas(&view, &fates, view.liveness(id));
     let mut changes: Vec<Change> =
-        fates.iter().map(|(replica, fate)| leave(&view, replica, fate, &name, &why)).collect();
+        fates.iter().map(|(replica, fate)| eviction(&view, replica, fate, &name, &why)).collect();
     changes.extend(arrivals(core, &view));
     let leaving = fates.iter().filter(|(_, fate)| fate.leaves());
     let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica.clone()).collect();
@@ -175,19 +178,21 @@ pub fn host_plan(core: &Core, change: &HostChange) -> Result<HostPlan, ApiError>
     Ok(HostPlan { host: name, changed: true, changes, leaving, stays, loses_data })
 }
 
-fn leave(
+fn eviction(
     view: &ClusterView<'_>,
     replica: &ReplicaId,
-    fate: &Fate,
+    fate: &DrainOutcome,
     name: &str,
     why: &str,
 ) -> Change {
     let here = || name.to_owned();
     let (action, host, reason) = match fate {
-        Fate::Moves(to) => (Action::Move, view.host_name(to), why.to_owned()),
-        Fate::Ends => (Action::Remove, here(), format!("there is one replica per host, and {why}")),
-        Fate::HasData { data, .. } => (Action::Stay, here(), data_words(data)),
-        Fate::NoHostFits(waiting) => (Action::Stay, here(), waiting.to_string()),
+        DrainOutcome::Moves(to) => (Action::Move, view.host_name(to), why.to_owned()),
+        DrainOutcome::Ends => {
+            (Action::Remove, here(), format!("there is one replica per host, and {why}"))
+        }
+        DrainOutcome::HasData { data, .. } => (Action::Stay, here(), local_data_reason(data)),
+        DrainOutcome::NoHostFits(waiting) => (Action::Stay, here(), waiting.to_string()),
     };
     Change { action, subject: replica.to_string(), host, reason, reload: false }
 }
@@ -211,18 +216,22 @@ fn arrivals(core: &Core, view: &ClusterView<'_>) -> Vec<Change> {
     changes
 }
 
-fn data_words(data: &str) -> String {
+fn local_data_reason(data: &str) -> String {
     format!("its local data `{data}` is not moved automatically")
 }
 
 /// Returns the replicas that cannot leave a host, with the reason and a hint.
-fn stays(view: &ClusterView<'_>, fates: &[(ReplicaId, Fate)], liveness: Liveness) -> Vec<Stays> {
-    let one = |(replica, fate): &(ReplicaId, Fate)| {
+fn pinned_replicas(
+    view: &ClusterView<'_>,
+    fates: &[(ReplicaId, DrainOutcome)],
+    liveness: Liveness,
+) -> Vec<PinnedReplica> {
+    let one = |(replica, fate): &(ReplicaId, DrainOutcome)| {
         let ReplicaId { app, service, .. } = replica;
         let (mut volume, mut fits) = (None, None);
         let (has_data, reason, hint) = match fate {
-            Fate::Moves(_) | Fate::Ends => return None,
-            Fate::HasData { data, fits: to } => {
+            DrainOutcome::Moves(_) | DrainOutcome::Ends => return None,
+            DrainOutcome::HasData { data, fits: to } => {
                 volume = Some(data.clone()).filter(|data| !data.starts_with('/'));
                 fits = to.as_ref().filter(|_| volume.is_some()).map(|to| view.host_name(to));
                 let hint = match (liveness, &fits) {
@@ -235,16 +244,16 @@ fn stays(view: &ClusterView<'_>, fates: &[(ReplicaId, Fate)], liveness: Liveness
                          {service}=0`, and scale it up again once the host is active"
                     ),
                 };
-                (true, data_words(data), hint)
+                (true, local_data_reason(data), hint)
             }
-            Fate::NoHostFits(waiting) => (
+            DrainOutcome::NoHostFits(waiting) => (
                 false,
                 waiting.to_string(),
                 "add a host or free up resources; the replica moves as soon as a host is suitable"
                     .to_owned(),
             ),
         };
-        Some(Stays { replica: replica.clone(), has_data, reason, hint, volume, fits })
+        Some(PinnedReplica { replica: replica.clone(), has_data, reason, hint, volume, fits })
     };
     fates.iter().filter_map(one).collect()
 }
@@ -257,7 +266,7 @@ fn stays(view: &ClusterView<'_>, fates: &[(ReplicaId, Fate)], liveness: Liveness
 pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDetail, ApiError> {
     let view = core.view();
     let (id, _) = find(&view, host)?;
-    let fates = leavers(&view, id);
+    let fates = drain_outcomes(&view, id);
     let assigned = view.plans.values().flat_map(|plan| &plan.assignments);
     let kept: BTreeMap<_, _> = assigned
         .filter(|a| a.host == *id)
@@ -279,6 +288,6 @@ pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDet
         replicas: views::replicas_on(core, &node.name, wall),
         node,
         leaving: leaving.into_iter().collect(),
-        stays: stays(&view, &fates, view.liveness(id)),
+        stays: pinned_replicas(&view, &fates, view.liveness(id)),
     })
 }

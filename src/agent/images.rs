@@ -28,7 +28,7 @@ use crate::supervisor::Supervisor;
 use crate::swarm::{Path, Route, Transport};
 
 /// Capacity of the request queue. Each starting replica sends one request.
-const QUEUE: usize = 256;
+const QUEUE_SIZE: usize = 256;
 
 /// A request for an image.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ pub(super) struct ImageRequest {
 type Reply = oneshot::Sender<Result<(), Failure>>;
 
 /// How often the progress of an image transfer is reported.
-const REPORT: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Transfers in progress, by reference.
 type Counters = Arc<Mutex<BTreeMap<String, Arc<Counter>>>>;
@@ -69,7 +69,7 @@ impl ImageFetcher {
         limit: RateLimit,
         supervisor: &Supervisor,
     ) -> Self {
-        let (requests, inbox) = mpsc::channel(QUEUE);
+        let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
         let platform = Arc::default();
         let counters = Counters::default();
         let worker = Worker {
@@ -99,7 +99,7 @@ impl ImageFetcher {
         let reference = request.reference.clone();
         let stopped = || Failure::from("the agent is stopping".to_owned());
         self.requests.send((request, reply)).await.map_err(|_| stopped())?;
-        let mut report = tokio::time::interval(REPORT);
+        let mut report = tokio::time::interval(PROGRESS_INTERVAL);
         loop {
             // Both branches are cancel-safe.
             tokio::select! {
@@ -107,8 +107,8 @@ impl ImageFetcher {
                 _ = report.tick() => {}
             }
             let counter = lock(&self.counters).get(&reference).map(Arc::clone);
-            if let Some(words) = counter.and_then(|counter| counter.words()) {
-                progress.tell_received(words).await;
+            if let Some(message) = counter.and_then(|counter| counter.describe()) {
+                progress.report_received(message).await;
             }
         }
     }
@@ -136,7 +136,7 @@ enum Step {
 
 impl<E: Engine> Worker<E> {
     async fn run(self, mut inbox: mpsc::Receiver<(ImageRequest, Reply)>) {
-        let (done, mut results) = mpsc::channel(QUEUE);
+        let (done, mut results) = mpsc::channel(QUEUE_SIZE);
         let mut waiting: BTreeMap<String, Vec<Reply>> = BTreeMap::new();
         loop {
             // Both branches are cancel-safe.
@@ -173,7 +173,7 @@ impl<E: Engine> Worker<E> {
         lock(&self.counters).insert(request.reference.clone(), Arc::clone(&counter));
         let limit = self.limit.clone();
         self.supervisor.spawn_until_stop("image", async move {
-            let tools = Tools {
+            let tools = FetchContext {
                 transport: &transport,
                 managed: &managed,
                 counter: &counter,
@@ -187,7 +187,7 @@ impl<E: Engine> Worker<E> {
 }
 
 /// Everything needed to fetch an image, apart from the engine.
-struct Tools<'t> {
+struct FetchContext<'t> {
     transport: &'t Transport,
     managed: &'t Arc<ManagedImages>,
     counter: &'t Counter,
@@ -211,7 +211,7 @@ fn nearest_first<'s>(
 
 async fn obtain<E: Engine>(
     engine: &E,
-    Tools { transport, managed, counter, limit }: &Tools<'_>,
+    FetchContext { transport, managed, counter, limit }: &FetchContext<'_>,
     platform: &OnceCell<String>,
     request: &ImageRequest,
 ) -> Result<(), Failure> {
@@ -219,12 +219,12 @@ async fn obtain<E: Engine>(
     // A digest always names the same image.
     if request.policy == PullPolicy::Always && !reference.contains('@') {
         let before = engine.image(reference).await?;
-        managed.note(&normal_reference(reference)).await;
+        managed.record(&normal_reference(reference)).await;
         engine.pull(reference, login).await?;
         let after = engine.image(reference).await?;
         // The tag has moved, so the old version is only known by its id.
         if let Some(before) = before.filter(|old| after.is_some_and(|new| new.id != old.id)) {
-            managed.note(&before.id).await;
+            managed.record(&before.id).await;
         }
         return Ok(());
     }
@@ -234,7 +234,7 @@ async fn obtain<E: Engine>(
     if here.as_ref().is_some_and(|image| platform_fits(platform, &image.platform)) {
         return Ok(());
     }
-    managed.note(&normal_reference(reference)).await;
+    managed.record(&normal_reference(reference)).await;
     let (mut tried, mut no_room) = (String::new(), false);
     let receiver = Receiver { engine, platform, reference, counter };
     for (host, address) in nearest_first(&request.sources, &transport.paths().all()) {
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_host_with_a_direct_path_is_asked_first() {
+    fn nearest_direct_host_is_tried_first() {
         let address = SocketAddr::from(([192, 0, 2, 1], 7400));
         let path = |route, millis| {
             let round_trip = Some(Duration::from_millis(millis));

@@ -8,7 +8,7 @@ use super::admission;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::decode;
-use crate::api::server::Calls;
+use crate::api::server::OperatorServer;
 use crate::docker::Engine;
 use crate::logic::core::Event;
 use crate::logic::quarantine::attempt;
@@ -27,7 +27,7 @@ pub(super) struct Inbox<E> {
 impl<E: Engine> Inbox<E> {
     /// Runs until the agent stops.
     pub(super) async fn run(self, mut incoming: mpsc::Receiver<Incoming>) {
-        let calls = Calls::new(Arc::new(self.agent.clone()), &self.cluster.supervisor);
+        let calls = OperatorServer::new(Arc::new(self.agent.clone()), &self.cluster.supervisor);
         while let Some(item) = incoming.recv().await {
             match item {
                 Incoming::Message { from, address, bytes } => {
@@ -47,7 +47,7 @@ impl<E: Engine> Inbox<E> {
                 Incoming::Request { from, bytes, reply } => {
                     let (agent, cluster) = (self.agent.clone(), Arc::clone(&self.cluster));
                     self.cluster.supervisor.spawn_until_stop("answer", async move {
-                        let answer = agent.answer_bytes(&cluster, from, &bytes).await;
+                        let answer = agent.handle_encoded(&cluster, from, &bytes).await;
                         // The requester may have given up.
                         let _ = reply.send(answer);
                     });

@@ -17,7 +17,7 @@ use self::process::Process;
 pub(super) use self::process::{socket, web_port};
 use super::core_handle::CoreHandle;
 use crate::api::SiteView;
-use crate::ingress::control::{Order, frame};
+use crate::ingress::control::{ControlCommand, frame};
 use crate::ingress::report::{Report, SiteReport};
 use crate::logic::core::Event;
 use crate::logic::proxies::{explanation, is_from_labels};
@@ -28,13 +28,13 @@ use crate::model::{
 use crate::supervisor::Supervisor;
 
 /// Maximum time until the ingress has applied a change.
-const APPLIED: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which a failed change is tried again, and the size of the access log is checked.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the ingress should serve. Always complete.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Wanted {
+pub(super) struct DesiredConfig {
     /// Increases with every change.
     number: u64,
     /// Routes with their replicas. Until they are known, the process of a former agent goes on unchanged.
@@ -49,7 +49,7 @@ pub(super) struct Wanted {
 
 /// The result of the last change.
 #[derive(Debug, Clone, Default)]
-struct Applied {
+struct ApplyResult {
     number: u64,
     problems: Vec<String>,
 }
@@ -63,33 +63,33 @@ pub(super) struct Traffic {
     pub(super) is_awaited: bool,
 }
 
-type Place = (AppName, ServiceName);
+type ServiceKey = (AppName, ServiceName);
 
 /// Number of requests by service at the last look.
 #[derive(Debug)]
-struct Counted {
+struct TrafficSnapshot {
     at: Instant,
-    requests: BTreeMap<Place, u64>,
+    requests: BTreeMap<ServiceKey, u64>,
 }
 
 /// Access to the ingress of this host.
 #[derive(Debug, Clone)]
 pub(super) struct Ingress {
-    wanted: Arc<watch::Sender<Wanted>>,
-    applied: watch::Receiver<Applied>,
+    wanted: Arc<watch::Sender<DesiredConfig>>,
+    applied: watch::Receiver<ApplyResult>,
     woken: watch::Receiver<u64>,
     folder: PathBuf,
-    before: Arc<Mutex<Option<Counted>>>,
+    before: Arc<Mutex<Option<TrafficSnapshot>>>,
 }
 
 impl Ingress {
     /// Starts the task that passes changes on.
     pub(super) fn start(folder: &Path, supervisor: &Supervisor) -> Self {
-        let (wanted, changes) = watch::channel(Wanted::default());
-        let (done, applied) = watch::channel(Applied::default());
+        let (wanted, changes) = watch::channel(DesiredConfig::default());
+        let (done, applied) = watch::channel(ApplyResult::default());
         let (wake, woken) = watch::channel(0);
         let process = Process::new(folder.to_owned());
-        supervisor.spawn_essential("ingress", keep_up_to_date(process, changes, done));
+        supervisor.spawn_essential("ingress", reconcile(process, changes, done));
         let awaiting = listen_for_requests(folder.to_owned(), applied.clone(), wake);
         supervisor.spawn_essential("awaited services", awaiting);
         let (wanted, folder) = (Arc::new(wanted), folder.to_owned());
@@ -101,17 +101,17 @@ impl Ingress {
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(super) async fn serve(&self, intent: &NetworkIntent) -> Result<(), String> {
+    pub(super) async fn set_routes(&self, intent: &NetworkIntent) -> Result<(), String> {
         let is_web =
             |port: &&Published| port.protocol == Protocol::Tcp && WEB_PORTS.contains(&port.port);
         let taken = intent.published.iter().find(is_web).map(|port| port.port);
         let sites = intent.served_sites();
         let is_same =
-            |wanted: &Wanted| (wanted.sites.as_ref(), wanted.taken) == (Some(&sites), taken);
+            |wanted: &DesiredConfig| (wanted.sites.as_ref(), wanted.taken) == (Some(&sites), taken);
         if is_same(&self.wanted.borrow()) {
             return Ok(());
         }
-        self.change(|wanted| (wanted.sites, wanted.taken) = (Some(sites), taken)).await
+        self.update(|wanted| (wanted.sites, wanted.taken) = (Some(sites), taken)).await
     }
 
     /// Uses these certificates from now on, and no others.
@@ -119,8 +119,8 @@ impl Ingress {
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(super) async fn certify(&self, certificates: Vec<KeyPair>) -> Result<(), String> {
-        self.change(|wanted| wanted.certificates = certificates).await
+    pub(super) async fn set_certificates(&self, certificates: Vec<KeyPair>) -> Result<(), String> {
+        self.update(|wanted| wanted.certificates = certificates).await
     }
 
     /// Answers these challenges from now on, and no others.
@@ -128,12 +128,12 @@ impl Ingress {
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(super) async fn answer(&self, challenges: Vec<Challenge>) -> Result<(), String> {
-        self.change(|wanted| wanted.challenges = challenges).await
+    pub(super) async fn set_challenges(&self, challenges: Vec<Challenge>) -> Result<(), String> {
+        self.update(|wanted| wanted.challenges = challenges).await
     }
 
     /// Changes what it serves, and waits until it does.
-    async fn change(&self, change: impl FnOnce(&mut Wanted)) -> Result<(), String> {
+    async fn update(&self, change: impl FnOnce(&mut DesiredConfig)) -> Result<(), String> {
         let mut number = 0;
         self.wanted.send_modify(|wanted| {
             change(wanted);
@@ -141,7 +141,8 @@ impl Ingress {
             number = wanted.number;
         });
         let mut applied = self.applied.clone();
-        let done = timeout(APPLIED, applied.wait_for(|applied| applied.number >= number)).await;
+        let done =
+            timeout(APPLY_TIMEOUT, applied.wait_for(|applied| applied.number >= number)).await;
         match done {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err("the ingress does not respond".to_owned()),
@@ -168,14 +169,14 @@ impl Ingress {
     }
 
     /// Returns the requests to each service since the last call.
-    pub(super) async fn traffic(&self) -> BTreeMap<Place, Traffic> {
+    pub(super) async fn traffic(&self) -> BTreeMap<ServiceKey, Traffic> {
         let sites = self.report().await.map(|report| report.sites).unwrap_or_default();
         let place = |site: &SiteReport| (site.app.clone(), site.service.clone());
         let requests = sites.iter().map(|site| (place(site), site.requests())).collect();
         let mut before = self.before.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = before.replace(Counted { at: Instant::now(), requests });
+        let before = before.replace(TrafficSnapshot { at: Instant::now(), requests });
         let traffic = |site: &SiteReport| {
-            let Counted { at, requests } = before.as_ref()?;
+            let TrafficSnapshot { at, requests } = before.as_ref()?;
             // The process may have been replaced.
             let new = site.requests().checked_sub(*requests.get(&place(site))?)?;
             Some(new as f64 / at.elapsed().as_secs_f64().max(0.1))
@@ -188,7 +189,7 @@ impl Ingress {
     }
 
     /// Waits for a request to a service without replicas. Requests since the last call count.
-    pub(super) async fn woken(&mut self) {
+    pub(super) async fn await_wakeup(&mut self) {
         if self.woken.changed().await.is_err() {
             // The agent is stopping.
             std::future::pending::<()>().await;
@@ -211,19 +212,19 @@ pub(super) fn with_reasons(
 }
 
 /// Ends the process of the ingress, for a host that leaves its cluster.
-pub(crate) async fn end(folder: &Path) {
+pub(crate) async fn stop(folder: &Path) {
     let mut process = Process::new(folder.to_owned());
     // Fails only if the agent is stopping.
-    _ = tokio::task::spawn_blocking(move || process.end()).await;
+    _ = tokio::task::spawn_blocking(move || process.stop()).await;
 }
 
 /// Passes every change on to the process. Tries again what has failed.
-async fn keep_up_to_date(
+async fn reconcile(
     mut process: Process,
-    mut changes: watch::Receiver<Wanted>,
-    done: watch::Sender<Applied>,
+    mut changes: watch::Receiver<DesiredConfig>,
+    done: watch::Sender<ApplyResult>,
 ) {
-    let mut again = interval(AGAIN);
+    let mut again = interval(RETRY_INTERVAL);
     loop {
         let has_failed = !done.borrow().problems.is_empty();
         tokio::select! {
@@ -250,20 +251,20 @@ async fn keep_up_to_date(
         if !problems.is_empty() && problems != done.borrow().problems {
             tracing::warn!(?problems, "web addresses are not served completely");
         }
-        done.send_replace(Applied { number, problems });
+        done.send_replace(ApplyResult { number, problems });
     }
 }
 
 /// Listens for requests that need a service without replicas.
 async fn listen_for_requests(
     folder: PathBuf,
-    mut applied: watch::Receiver<Applied>,
+    mut applied: watch::Receiver<ApplyResult>,
     wake: watch::Sender<u64>,
 ) {
     let wait = async || -> std::io::Result<()> {
-        let mut stream = UnixStream::connect(process::orders(&folder)).await?;
+        let mut stream = UnixStream::connect(process::control_socket(&folder)).await?;
         loop {
-            stream.write_all(&frame(&Order::Await)?).await?;
+            stream.write_all(&frame(&ControlCommand::Await)?).await?;
             let length = stream.read_u32().await?;
             (&mut stream).take(length.into()).read_to_end(&mut Vec::new()).await?;
             wake.send_modify(|number| *number += 1);
@@ -276,7 +277,7 @@ async fn listen_for_requests(
         // It starts with the next change at the earliest.
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
-            () = sleep(AGAIN) => {}
+            () = sleep(RETRY_INTERVAL) => {}
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::projects::{confine, limits};
@@ -13,8 +13,8 @@ use super::submit::check_extras;
 use super::views::too_old;
 use crate::api::edits::check_running;
 use crate::api::{
-    ApiError, Asker, ErrorKind, ForgetRun, JobView, Jobs, LeftOutView, RunName, RunView,
-    ScheduleView, StartRun, one_of,
+    ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
+    SkippedRunView, StartRun, one_of,
 };
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
@@ -22,53 +22,53 @@ use crate::logic::plan::runs::{OPEN_MAX, run_name};
 use crate::logic::state::State;
 use crate::logic::view::ClusterView;
 use crate::model::{
-    AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunRequest, RunWish, Runs,
+    AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunAction, RunRequest, Runs,
     SealedRevision, ServiceName, Variant,
 };
 
 /// Timeout for the coordinator's response. Long enough for another host to take over if it has just died.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for the response.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[async_trait]
 impl<E: Engine> Jobs for Agent<E> {
     async fn jobs(&self, app: &AppName) -> Result<Vec<JobView>, ApiError> {
         let app = app.clone();
-        self.cluster()?.core.look(move |core| jobs(core, &app)).await?
+        self.cluster()?.core.query(move |core| jobs(core, &app)).await?
     }
 
-    async fn start_run(&self, asker: &Asker, request: StartRun) -> Result<RunName, ApiError> {
+    async fn start_run(&self, asker: &Principal, request: StartRun) -> Result<RunName, ApiError> {
         let cluster = self.cluster()?;
-        self.start_run_from_here(&cluster, asker, request).await
+        self.handle_start_run(&cluster, asker, request).await
     }
 
-    async fn forget_run(&self, asker: &Asker, request: ForgetRun) -> Result<RunName, ApiError> {
+    async fn forget_run(&self, asker: &Principal, request: ForgetRun) -> Result<RunName, ApiError> {
         let cluster = self.cluster()?;
-        self.forget_run_from_here(&cluster, asker, request).await
+        self.handle_delete_run(&cluster, asker, request).await
     }
 }
 
 impl<E: Engine> Agent<E> {
     /// Starts a run of a job, or a one-off container of a service.
-    async fn start_run_from_here(
+    async fn handle_start_run(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let what = format!("run {} {}", request.app, request.of);
-        let result = self.take_run(cluster, asker, request).await;
+        let result = self.submit_run(cluster, asker, request).await;
         let new = result.as_ref().map(|run| format!("{}/{}", run.name, run.run));
-        let changed = Changed { what, new: new.unwrap_or_default(), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 
-    async fn take_run(
+    async fn submit_run(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
         let StartRun {
@@ -90,16 +90,16 @@ impl<E: Engine> Agent<E> {
             .confine(asker, move |state, _| confine::check_run(state, &name, &asked, &changes))
             .await?;
         let (name, asked, changes) = (app.clone(), of.clone(), variant.extras.clone());
-        let name = cluster.core.look(move |core| {
-            may_change(core, &name, &changes)?;
-            may_run(core, &name, &asked)
+        let name = cluster.core.query(move |core| {
+            check_overrides(core, &name, &changes)?;
+            check_runnable(core, &name, &asked)
         });
         let name = name.await??;
         self.check_run_ports(cluster, &app, &of, &variant.extras).await?;
         let number =
-            self.ask_coordinator(cluster, asker, &app, RunWish::Run { of, variant }).await?;
+            self.call_coordinator(cluster, asker, &app, RunAction::Run { of, variant }).await?;
         let me = cluster.host.clone();
-        let found = cluster.core.look(move |core| {
+        let found = cluster.core.query(move |core| {
             let runs = core.state().plan(&app)?.runs.get(&name)?;
             let is_it = |run: &Run| match &run.cause {
                 Cause::Asked { host, number: asked, by: _ } => *host == me && *asked == number,
@@ -118,63 +118,64 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Stops and deletes a run.
-    async fn forget_run_from_here(
+    async fn handle_delete_run(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         request: ForgetRun,
     ) -> Result<RunName, ApiError> {
         let ForgetRun { app, name, run } = request;
         let what = format!("job rm {app} {name}/{run}");
         let asked = (app.clone(), name.clone());
-        let known = cluster.core.look(move |core| has_run(core, &asked.0, &asked.1, run)).await?;
+        let known = cluster.core.query(move |core| has_run(core, &asked.0, &asked.1, run)).await?;
         let result = match known {
             Ok(()) => {
-                let wish = RunWish::Forget { name: name.clone(), run };
-                self.ask_coordinator(cluster, asker, &app, wish)
+                let wish = RunAction::Forget { name: name.clone(), run };
+                self.call_coordinator(cluster, asker, &app, wish)
                     .await
                     .map(|_| RunName { name, run })
             }
             Err(error) => Err(error),
         };
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
     /// Stores a request here and on another host, and waits for the coordinator's response. Returns the request's
     /// number.
-    async fn ask_coordinator(
+    async fn call_coordinator(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
-        wish: RunWish,
+        wish: RunAction,
     ) -> Result<u64, ApiError> {
         let by = asker.name();
         let of = app.clone();
-        let asked = cluster.changes.draft(move |core| {
+        let asked = cluster.changes.apply_with(move |core| {
             let number = core.next_request(&of);
             Ok((Some(Event::Asked(of, RunRequest { number, wish, by })), number))
         });
         let (number, delta) = asked.await?;
-        self.copy(cluster, delta).await?;
-        let deadline = Instant::now() + ANSWER;
+        self.replicate(cluster, delta).await?;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
             let (name, me) = (app.clone(), cluster.host.clone());
-            let answered = cluster.core.look(move |core| {
+            let answered = cluster.core.query(move |core| {
                 core.state().plan(&name).and_then(|plan| plan.asked.get(&me)).copied()
             });
             if answered.await?.is_some_and(|answered| answered >= number) {
                 return Ok(number);
             }
             if Instant::now() >= deadline {
-                let words = format!("no response from the coordinator of app `{app}` yet");
-                return Err(ApiError::cluster(words).hint(
+                let message = format!("no response from the coordinator of app `{app}` yet");
+                return Err(ApiError::cluster(message).hint(
                     "the request is stored and will be processed later; check it with `muster job \
                      ls`",
                 ));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -198,7 +199,7 @@ pub(super) fn not_found(message: String, hint: String) -> ApiError {
 /// # Errors
 ///
 /// If a host runs a version without support for them, or a mount does not exist.
-fn may_change(core: &Core, app: &AppName, extras: &Extras) -> Result<(), ApiError> {
+fn check_overrides(core: &Core, app: &AppName, extras: &Extras) -> Result<(), ApiError> {
     if extras.is_empty() {
         return Ok(());
     }
@@ -212,14 +213,14 @@ fn may_change(core: &Core, app: &AppName, extras: &Extras) -> Result<(), ApiErro
         match &mount.source {
             MountSource::Volume { name, .. } if !revision.volumes.contains_key(name) => {
                 let known = revision.volumes.keys().map(String::as_str);
-                let words = format!("no service of app `{app}` uses a volume `{name}`");
-                return Err(not_found(words, one_of(name, known)));
+                let message = format!("no service of app `{app}` uses a volume `{name}`");
+                return Err(not_found(message, one_of(name, known)));
             }
             MountSource::Bind { path, .. } if revision.origin.host != *core.me() => {
                 let host = core.view().host_name(&revision.origin.host);
-                let words =
+                let message =
                     format!("cannot mount `{path}`: the files of app `{app}` are on `{host}`");
-                return Err(ApiError::user(words).hint("run the command there, or use a volume"));
+                return Err(ApiError::user(message).hint("run the command there, or use a volume"));
             }
             MountSource::Volume { .. }
             | MountSource::Bind { .. }
@@ -235,37 +236,37 @@ fn may_change(core: &Core, app: &AppName, extras: &Extras) -> Result<(), ApiErro
 /// # Errors
 ///
 /// If it cannot be run.
-fn may_run(core: &Core, app: &AppName, of: &ServiceName) -> Result<ServiceName, ApiError> {
+fn check_runnable(core: &Core, app: &AppName, of: &ServiceName) -> Result<ServiceName, ApiError> {
     let revision = running(core.state(), app)?;
     let name = match revision.jobs.get(of) {
         Some(job) if job.manual => of.clone(),
         Some(_) => {
-            let words = format!("job `{of}` cannot be started manually: it has `manual: false`");
-            return Err(ApiError::user(words));
+            let message = format!("job `{of}` cannot be started manually: it has `manual: false`");
+            return Err(ApiError::user(message));
         }
         None if revision.deployments.contains_key(of) => run_name(of),
         None => {
             let known = revision.all_deployments().map(|(name, _)| name.as_str());
-            let words = format!("app `{app}` has no job and no service `{of}`");
-            return Err(not_found(words, one_of(of.as_str(), known)));
+            let message = format!("app `{app}` has no job and no service `{of}`");
+            return Err(not_found(message, one_of(of.as_str(), known)));
         }
     };
     let joins = revision.deployments.get(of).and_then(|deployment| deployment.joins.as_ref());
     if let Some(leader) = joins {
-        let words = format!("`{of}` shares the network of `{leader}` and cannot run on its own");
-        return Err(ApiError::user(words).hint(format!("use `muster run {leader}` instead")));
+        let message = format!("`{of}` shares the network of `{leader}` and cannot run on its own");
+        return Err(ApiError::user(message).hint(format!("use `muster run {leader}` instead")));
     }
     if name != *of && revision.deployment(&name).is_some() {
-        let words = format!(
+        let message = format!(
             "cannot run a one-off container of `{of}`: its name `{name}` is already used by \
              another service"
         );
-        return Err(ApiError::user(words).hint("rename one of the services"));
+        return Err(ApiError::user(message).hint("rename one of the services"));
     }
     let open = runs_of(core.state(), app, &name).map_or(0, |runs| runs.open().count());
     if open >= OPEN_MAX {
-        let words = format!("`{of}` has reached the limit of {open} unfinished runs");
-        return Err(ApiError::user(words).hint(format!("run `muster job ls {name}` to see them")));
+        let message = format!("`{of}` has reached the limit of {open} unfinished runs");
+        return Err(ApiError::user(message).hint(format!("run `muster job ls {name}` to see them")));
     }
     Ok(name)
 }
@@ -276,8 +277,8 @@ fn has_run(core: &Core, app: &AppName, name: &ServiceName, run: u32) -> Result<(
     if runs.is_some_and(|runs| runs.runs.contains_key(&run)) {
         return Ok(());
     }
-    let words = format!("app `{app}` has no run {run} of `{name}`");
-    Err(not_found(words, "run `muster job ls` to see all runs".to_owned()))
+    let message = format!("app `{app}` has no run {run} of `{name}`");
+    Err(not_found(message, "run `muster job ls` to see all runs".to_owned()))
 }
 
 /// Returns every job of an app, and one-off runs of its services.
@@ -300,25 +301,25 @@ fn jobs(core: &Core, app: &AppName) -> Result<Vec<JobView>, ApiError> {
             ScheduleView { text, next }
         });
         let schedules = schedules.collect();
-        all.push(shown(&view, plan, name, runs, (None, job.manual, schedules)));
+        all.push(job_view(&view, plan, name, runs, (None, job.manual, schedules)));
     }
     let others = plan.into_iter().flat_map(|plan| &plan.runs);
     let others = others.filter(|(_, runs)| !runs.runs.is_empty());
     for (name, runs) in others.filter(|(name, _)| !revision.jobs.contains_key(*name)) {
         let of = runs.runs.values().next().map(|run| run.of.clone());
-        all.push(shown(&view, plan, name, Some(runs), (of, true, Vec::new())));
+        all.push(job_view(&view, plan, name, Some(runs), (of, true, Vec::new())));
     }
     Ok(all)
 }
 
-fn shown(
+fn job_view(
     view: &ClusterView<'_>,
     plan: Option<&Plan>,
     name: &ServiceName,
     runs: Option<&Runs>,
     (of, manual, schedules): (Option<ServiceName>, bool, Vec<ScheduleView>),
 ) -> JobView {
-    let one = |(number, run): (&u32, &Run)| shown_run(view, plan, name, *number, run);
+    let one = |(number, run): (&u32, &Run)| run_view(view, plan, name, *number, run);
     JobView {
         name: name.clone(),
         of,
@@ -327,11 +328,11 @@ fn shown(
         runs: runs.iter().flat_map(|runs| runs.runs.iter().rev()).map(one).collect(),
         left_out: runs
             .and_then(|runs| runs.left_out.as_ref())
-            .map(|left_out| LeftOutView { at: left_out.at.0, why: left_out.why.to_string() }),
+            .map(|left_out| SkippedRunView { at: left_out.at.0, why: left_out.why.to_string() }),
     }
 }
 
-fn shown_run(
+fn run_view(
     view: &ClusterView<'_>,
     plan: Option<&Plan>,
     name: &ServiceName,

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Header, encode};
+use super::rpc::{StreamHeader, encode};
 use crate::docker::Engine;
 use crate::model::HostId;
 use crate::swarm::{MESSAGE_MAX, RecvStream, SendStream, Transport, TransportError};
@@ -35,13 +35,13 @@ pub(super) async fn request(
         return transport.request(to, address, bytes, limit).await;
     }
     let limit = limit + Duration::from_secs((bytes.len() / RATE_MIN) as u64);
-    let streams = transport.open(to, address, encode(&Header::Request)).await?;
-    let answer = tokio::time::timeout(limit, converse(streams, &bytes)).await;
+    let streams = transport.open(to, address, encode(&StreamHeader::Request)).await?;
+    let answer = tokio::time::timeout(limit, exchange(streams, &bytes)).await;
     let answer = answer.map_err(|_| TransportError::Late { address, limit })?;
     answer.map_err(|cause| TransportError::Lost { address, cause: cause.into() })
 }
 
-async fn converse(
+async fn exchange(
     (mut send, receive): (SendStream, RecvStream),
     request: &[u8],
 ) -> std::io::Result<Bytes> {
@@ -69,7 +69,7 @@ impl<E: Engine> Agent<E> {
     ) {
         let answered = async {
             let request = read(receive, REQUEST_MAX).await?;
-            let answer = self.answer_bytes(cluster, from.clone(), &request).await;
+            let answer = self.handle_encoded(cluster, from.clone(), &request).await;
             drop(request);
             send.write_all(&answer).await?;
             send.shutdown().await

@@ -19,12 +19,12 @@ use crate::supervisor::Supervisor;
 use crate::swarm::Durability;
 
 /// Maximum number of events whose effects wait for the disk. Beyond that, the core waits too.
-const QUEUE: usize = 256;
+const QUEUE_SIZE: usize = 256;
 /// Interval between writes to a disk that refused the last one.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Notifies the requester whether the results of an event were stored.
-pub(super) type Kept = oneshot::Sender<Result<(), String>>;
+pub(super) type CommitAck = oneshot::Sender<Result<(), String>>;
 
 /// Results of one event.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ struct Entry {
     writes: Vec<StoreWrite>,
     durability: Durability,
     then: Vec<Effect>,
-    kept: Option<Kept>,
+    kept: Option<CommitAck>,
 }
 
 /// Storage for records.
@@ -46,7 +46,7 @@ pub(super) trait Disk: Send + Sync + 'static {
 }
 
 /// Executes effects.
-pub(super) trait Outlet: Send + Sync + 'static {
+pub(super) trait EffectSink: Send + Sync + 'static {
     /// Starts an effect without waiting for its result.
     fn carry_out(&self, effect: Effect);
 
@@ -55,22 +55,22 @@ pub(super) trait Outlet: Send + Sync + 'static {
 }
 
 /// Stores and executes effects in order.
-pub(super) struct Ledger {
+pub(super) struct EffectQueue {
     queue: mpsc::Sender<Entry>,
     /// Number of entries whose effects are pending.
     n_waiting: Arc<AtomicUsize>,
     gate: Arc<Gate>,
 }
 
-impl Ledger {
+impl EffectQueue {
     /// Starts the task that writes the records of `host`.
     pub(super) fn start(
         host: HostId,
         disk: Arc<impl Disk>,
-        outlet: Arc<dyn Outlet>,
+        outlet: Arc<dyn EffectSink>,
         supervisor: &Supervisor,
     ) -> Self {
-        let (queue, inbox) = mpsc::channel(QUEUE);
+        let (queue, inbox) = mpsc::channel(QUEUE_SIZE);
         let n_waiting = Arc::new(AtomicUsize::new(0));
         let gate = Arc::new(Gate { host, outlet, unwritten: Mutex::default() });
         let writer = Writer {
@@ -85,7 +85,7 @@ impl Ledger {
     }
 
     /// Adds the results of an event. `kept` is notified once they are stored.
-    pub(super) async fn enter(&self, effects: Vec<Effect>, kept: Option<Kept>) {
+    pub(super) async fn push(&self, effects: Vec<Effect>, kept: Option<CommitAck>) {
         let mut entry =
             Entry { writes: Vec::new(), durability: Durability::Lazy, then: Vec::new(), kept };
         for effect in effects {
@@ -121,7 +121,7 @@ impl Ledger {
 /// Executes effects, but withholds data that other hosts must not receive yet.
 struct Gate {
     host: HostId,
-    outlet: Arc<dyn Outlet>,
+    outlet: Arc<dyn EffectSink>,
     unwritten: Mutex<Unwritten>,
 }
 
@@ -154,12 +154,12 @@ struct Writer<D> {
 
 impl<D: Disk> Writer<D> {
     async fn run(mut self, mut inbox: mpsc::Receiver<Entry>) {
-        let mut entries = Vec::with_capacity(QUEUE);
+        let mut entries = Vec::with_capacity(QUEUE_SIZE);
         loop {
             // Cancel-safe: unreceived entries stay in the channel.
-            let received = inbox.recv_many(&mut entries, QUEUE);
+            let received = inbox.recv_many(&mut entries, QUEUE_SIZE);
             let received = match self.is_failing {
-                true => tokio::time::timeout(RETRY, received).await.ok(),
+                true => tokio::time::timeout(RETRY_INTERVAL, received).await.ok(),
                 false => Some(received.await),
             };
             if received == Some(0) {
@@ -170,7 +170,7 @@ impl<D: Disk> Writer<D> {
             let synced = entries.iter().any(|entry| entry.durability == Durability::Synced);
             let result = self.write(writes, synced).await;
             for Entry { then, kept, .. } in entries.drain(..) {
-                then.into_iter().for_each(|effect| self.carry_out(effect));
+                then.into_iter().for_each(|effect| self.execute(effect));
                 if let Some(kept) = kept {
                     // The requester may be gone.
                     let _ = kept.send(result.clone());
@@ -180,7 +180,7 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Provide(_) if self.is_failing => self.orders.push(effect),
             effect => self.gate.pass(effect),
@@ -228,7 +228,7 @@ mod tests {
     use std::sync::Condvar;
 
     use super::*;
-    use crate::logic::host_autoscaler::{Ask, Verb};
+    use crate::logic::host_autoscaler::{ProviderRequest, Verb};
     use crate::logic::{Delta, Message, Probe, ProbeKind};
     use crate::model::{Record, RecordBody, RecordKey, Version};
 
@@ -277,9 +277,9 @@ mod tests {
     }
 
     /// Records the names of executed effects.
-    struct Seen(mpsc::UnboundedSender<String>);
+    struct RecordingSink(mpsc::UnboundedSender<String>);
 
-    impl Outlet for Seen {
+    impl EffectSink for RecordingSink {
         fn carry_out(&self, effect: Effect) {
             let name = match effect {
                 Effect::Send { message: Message::Probe(_), .. } => "probe".to_owned(),
@@ -298,11 +298,15 @@ mod tests {
         }
     }
 
-    fn start(disk: &Arc<impl Disk>) -> (Ledger, mpsc::UnboundedReceiver<String>, Supervisor) {
+    fn start(disk: &Arc<impl Disk>) -> (EffectQueue, mpsc::UnboundedReceiver<String>, Supervisor) {
         let supervisor = Supervisor::new();
         let (done, seen) = mpsc::unbounded_channel();
-        let ledger =
-            Ledger::start("me".into(), Arc::clone(disk), Arc::new(Seen(done)), &supervisor);
+        let ledger = EffectQueue::start(
+            "me".into(),
+            Arc::clone(disk),
+            Arc::new(RecordingSink(done)),
+            &supervisor,
+        );
         (ledger, seen, supervisor)
     }
 
@@ -315,16 +319,16 @@ mod tests {
         Effect::Send { to: HostId::from("b"), address, message }
     }
 
-    fn news() -> Effect {
+    fn gossip() -> Effect {
         // An empty message is not sent while records are withheld.
-        told(RecordKey::Host)
+        send_record(RecordKey::Host)
     }
 
     fn record(key: RecordKey) -> Record {
         Record { owner: "me".into(), key, version: Version::default(), body: RecordBody::null() }
     }
 
-    fn told(key: RecordKey) -> Effect {
+    fn send_record(key: RecordKey) -> Effect {
         send(Message::Delta(Delta { records: vec![record(key)], revisions: Vec::new() }))
     }
 
@@ -333,15 +337,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn row_24_a_slow_disk_delays_what_must_be_kept_and_no_probe() {
+    async fn row_24_slow_disk_delays_durable_effects_but_not_probes() {
         let disk = Arc::new(SlowDisk::default());
         let (ledger, mut seen, supervisor) = start(&disk);
         let (kept, was_kept) = oneshot::channel();
-        ledger.enter(vec![persist(), news()], Some(kept)).await;
+        ledger.push(vec![persist(), gossip()], Some(kept)).await;
         disk.begun.notified().await;
         // Events continue while the disk has not responded.
         for _ in 0..20 {
-            ledger.enter(vec![persist(), probe(), news()], None).await;
+            ledger.push(vec![persist(), probe(), gossip()], None).await;
             assert_eq!(seen.recv().await.unwrap(), "probe");
         }
         assert!(seen.try_recv().is_err(), "something was told before it was kept");
@@ -356,33 +360,33 @@ mod tests {
         let writes = disk.state.lock().unwrap().1.clone();
         assert_eq!((writes.len(), writes.iter().sum::<usize>()), (2, 21), "{writes:?}");
         // Without pending writes, effects that need no disk are executed immediately.
-        ledger.enter(vec![news()], None).await;
+        ledger.push(vec![gossip()], None).await;
         assert_eq!(seen.try_recv().unwrap(), "news Host");
         supervisor.stop().await;
     }
 
     #[tokio::test(start_paused = true)]
-    async fn row_20_decisions_wait_until_a_full_disk_has_room() {
+    async fn row_20_decisions_wait_while_the_disk_is_full() {
         let disk = Arc::new(FullDisk::default());
         let (ledger, mut seen, supervisor) = start(&disk);
         let plan = || RecordKey::Plan("shop".into());
         let decided = Effect::Persist { write: StoreWrite::Record(record(plan())), durable: true };
         let (kept, was_kept) = oneshot::channel();
-        let order = Effect::Provide(Box::new(Ask {
+        let order = Effect::Provide(Box::new(ProviderRequest {
             verb: Verb::List,
             machine: None,
             host: None,
             need: None,
             reason: String::new(),
             command: String::new(),
-            limit: RETRY,
-            join_within: RETRY,
+            limit: RETRY_INTERVAL,
+            join_within: RETRY_INTERVAL,
         }));
-        let effects = vec![decided, probe(), told(plan()), order, news()];
-        ledger.enter(effects, Some(kept)).await;
+        let effects = vec![decided, probe(), send_record(plan()), order, gossip()];
+        ledger.push(effects, Some(kept)).await;
         assert_eq!(was_kept.await.unwrap(), Err("no space left".to_owned()));
         // Later messages do not contain it either.
-        ledger.enter(vec![told(plan()), news()], None).await;
+        ledger.push(vec![send_record(plan()), gossip()], None).await;
         for expected in ["probe", "writable: false", "news Host", "news Host"] {
             assert_eq!(seen.recv().await.unwrap(), expected);
         }
@@ -392,7 +396,7 @@ mod tests {
         for expected in ["writable: true", "order"] {
             assert_eq!(seen.recv().await.unwrap(), expected);
         }
-        ledger.enter(vec![told(plan())], None).await;
+        ledger.push(vec![send_record(plan())], None).await;
         assert_eq!(seen.recv().await.unwrap(), "news Plan(AppName(\"shop\"))");
         supervisor.stop().await;
     }

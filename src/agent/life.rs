@@ -4,16 +4,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ask::alive;
-use super::audit::Changed;
-use super::cluster::{Cluster, MEETING_LOOK};
-use super::handle::{Agent, at_once};
+use super::ask::live_members;
+use super::audit::AuditChange;
+use super::cluster::{Cluster, PEER_POLL_INTERVAL};
+use super::handle::{Agent, with_short_timeout};
 use super::setup;
-use crate::api::{ApiError, LeaveRequest, Left, Status};
+use crate::api::{ApiError, LeaveRequest, LeaveResponse, Status};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::model::{AppName, Intent};
-use crate::swarm::By;
+use crate::swarm::Actor;
 
 impl<E: Engine> Agent<E> {
     /// Resumes the membership stored on this host's disk, if any.
@@ -50,18 +50,18 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns once the core responds, or immediately if there is none. Never returns if the core is dead.
-    pub(super) async fn answers(&self) {
+    pub(super) async fn ping_core(&self) {
         let cluster = self.cluster.borrow().clone();
         if let Some(cluster) = cluster {
             let is_stopping = || cluster.supervisor.stop_token().is_cancelled();
-            if cluster.core.look(|_| ()).await.is_err() && !is_stopping() {
+            if cluster.core.query(|_| ()).await.is_err() && !is_stopping() {
                 std::future::pending::<()>().await;
             }
         }
     }
 
     /// Releases the port and the store once all tasks have ended, so that the agent can restart in this process.
-    pub(super) async fn let_go(&self) -> Result<(), ApiError> {
+    pub(super) async fn release(&self) -> Result<(), ApiError> {
         self.cluster.send_replace(None);
         setup::await_port(self).await
     }
@@ -71,39 +71,44 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If it is already a member, or cannot become one.
-    pub(super) async fn enter(
+    pub(super) async fn enter_cluster(
         &self,
         what: &str,
         make: impl Future<Output = Result<Arc<Cluster<E>>, ApiError>>,
         meeting: Duration,
     ) -> Result<Status, ApiError> {
         let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
-        let info = at_once(self.engine.info()).await.and_then(Result::ok);
+        let info = with_short_timeout(self.engine.info()).await.and_then(Result::ok);
         if let Some(docker) = info.and_then(|info| info.offers.unsupported) {
             return Err(ApiError::user(docker.to_string()).hint(docker.hint()));
         }
-        self.become_alone().await?;
+        self.leave_after_removal().await?;
         let made = make.await;
-        self.note_membership(what, &made).await;
+        self.audit_membership(what, &made).await;
         let cluster = made?;
         // An `up` may follow immediately and needs this host's inventory.
         cluster.observer.refresh().await;
         // After "joined", users expect to see the other hosts.
         let met = async {
-            while cluster.core.look(|core| alive(core).len() < 2).await.unwrap_or(false) {
-                tokio::time::sleep(MEETING_LOOK).await;
+            while cluster.core.query(|core| live_members(core).len() < 2).await.unwrap_or(false) {
+                tokio::time::sleep(PEER_POLL_INTERVAL).await;
             }
         };
         // If a firewall blocks the connections, this times out and the status shows the problem.
         let _ = tokio::time::timeout(meeting, met).await;
         self.cluster.send_replace(Some(cluster));
-        self.status_here().await
+        self.local_status().await
     }
 
-    async fn note_membership(&self, what: &str, made: &Result<Arc<Cluster<E>>, ApiError>) {
+    async fn audit_membership(&self, what: &str, made: &Result<Arc<Cluster<E>>, ApiError>) {
         let new = made.as_ref().map(|cluster| cluster.identity.cluster().to_owned());
         let (what, new) = (what.to_owned(), new.unwrap_or_default());
-        self.note(&By::local(), Changed { what, new, ..Changed::default() }, made).await;
+        self.audit_change(
+            &Actor::local(),
+            AuditChange { what, new, ..AuditChange::default() },
+            made,
+        )
+        .await;
     }
 
     /// Deletes the cluster if this host is its only member.
@@ -111,18 +116,24 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If there are other hosts, or apps are still running and it is not forced.
-    pub(super) async fn leave_alone(&self, request: LeaveRequest) -> Result<Left, ApiError> {
+    pub(super) async fn dissolve_cluster(
+        &self,
+        request: LeaveRequest,
+    ) -> Result<LeaveResponse, ApiError> {
         let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
         let cluster = self.cluster()?;
         let name = cluster.identity.cluster().to_owned();
-        let apps = cluster.core.look(move |core| may_leave(core, request)).await??;
-        cluster.changes.make(Event::Removed(cluster.host.clone())).await?;
+        let apps = cluster.core.query(move |core| check_leave(core, request)).await??;
+        cluster.changes.apply(Event::Removed(cluster.host.clone())).await?;
         // Fails only if the agent is stopping.
         let _ = cluster.removed.clone().wait_for(|removed| *removed).await;
         drop(cluster);
-        let left = self.become_alone().await.map(|()| Left { cluster: name.clone(), apps });
-        let changed = Changed { what: "leave".to_owned(), old: name, ..Changed::default() };
-        self.note(&By::local(), changed, &left).await;
+        let left = self
+            .leave_after_removal()
+            .await
+            .map(|()| LeaveResponse { cluster: name.clone(), apps });
+        let changed = AuditChange { what: "leave".to_owned(), old: name, ..AuditChange::default() };
+        self.audit_change(&Actor::local(), changed, &left).await;
         left
     }
 
@@ -131,10 +142,10 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If it is still a member, or cannot leave yet.
-    async fn become_alone(&self) -> Result<(), ApiError> {
+    async fn leave_after_removal(&self) -> Result<(), ApiError> {
         let Some(cluster) = self.cluster.borrow().clone() else { return Ok(()) };
         if !*cluster.removed.borrow() {
-            let is_alone = cluster.core.look(is_alone).await?;
+            let is_alone = cluster.core.query(is_alone).await?;
             return Err(already_member(cluster.identity.cluster(), is_alone));
         }
         setup::leave(self, &cluster).await?;
@@ -165,7 +176,7 @@ fn already_member(cluster: &str, is_alone: bool) -> ApiError {
 }
 
 /// Checks whether this host can delete its cluster. Returns the apps that are still running.
-fn may_leave(core: &Core, request: LeaveRequest) -> Result<Vec<AppName>, ApiError> {
+fn check_leave(core: &Core, request: LeaveRequest) -> Result<Vec<AppName>, ApiError> {
     if !is_alone(core) {
         let name = core.view().host_name(core.me());
         return Err(ApiError::user("this cluster has other hosts")

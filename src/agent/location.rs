@@ -23,13 +23,13 @@ use crate::network;
 use crate::swarm::{Path, Transport};
 
 /// Interval between checks of this host's addresses.
-const PERIOD: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum time between two checks, so that changes of many paths are handled together.
-const PAUSE: Duration = Duration::from_millis(100);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
 /// Time after which a live host that cannot be reached is reported. Shorter outages are normal when agents restart.
-const UNREACHABLE: Duration = Duration::from_secs(6);
+const UNREACHABLE_GRACE_PERIOD: Duration = Duration::from_secs(6);
 /// Arbitrary external addresses for finding the default route. No packet is sent.
-const ELSEWHERE: [IpAddr; 2] = [
+const EXTERNAL_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
@@ -51,12 +51,12 @@ fn address_towards(listen: SocketAddr, there: IpAddr) -> Option<SocketAddr> {
 
 /// Returns the address that the default route uses, preferring IPv4.
 pub(super) fn default_address(listen: SocketAddr) -> Option<SocketAddr> {
-    ELSEWHERE.into_iter().find_map(|there| address_towards(listen, there))
+    EXTERNAL_ADDRESSES.into_iter().find_map(|there| address_towards(listen, there))
 }
 
 /// Restores locations from the stored records, so that path discovery starts before the first connection. Returns
 /// the facts of this host with its last address and location.
-pub(super) fn recall(
+pub(super) fn restore(
     transport: &Transport,
     settings: &Settings,
     records: &[Record],
@@ -143,11 +143,11 @@ impl<E: Engine> Locator<E> {
                     let contacts = intents.borrow_and_update().as_ref().map(contacts);
                     self.set_contacts(contacts);
                 }
-                Ok(()) = paths.changed() => next = next.min(Instant::now() + PAUSE),
-                Ok(()) = addresses.changed() => next = next.min(Instant::now() + PAUSE),
+                Ok(()) = paths.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
+                Ok(()) = addresses.changed() => next = next.min(Instant::now() + DEBOUNCE_DELAY),
                 () = tokio::time::sleep_until(next.into()) => {
                     self.check().await;
-                    next = Instant::now() + PERIOD;
+                    next = Instant::now() + CHECK_INTERVAL;
                 }
             }
         }
@@ -222,14 +222,17 @@ impl<E: Engine> Locator<E> {
             let live = all.filter(|(_, member)| member.liveness != Liveness::Dead);
             live.map(|(id, _)| (id.clone(), core.membership().reaches(id))).collect::<Vec<_>>()
         };
-        let members = self.cluster.core.look(members).await.unwrap_or_default();
+        let members = self.cluster.core.query(members).await.unwrap_or_default();
         let tunnels = self.cluster.tunnels.iter().flat_map(|tunnels| tunnels.states());
         let closed: BTreeSet<HostId> =
             tunnels.filter(|one| !one.open).map(|one| one.host).collect();
         let silent = members.into_iter().filter(|(id, reaches)| !reaches || closed.contains(id));
         let since = |id: &HostId| self.silent_since.get(id).copied().unwrap_or_else(Instant::now);
         self.silent_since = silent.map(|(id, _)| (id.clone(), since(&id))).collect();
-        let long = self.silent_since.iter().filter(|(_, since)| since.elapsed() >= UNREACHABLE);
+        let long = self
+            .silent_since
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= UNREACHABLE_GRACE_PERIOD);
         long.map(|(id, _)| id.clone()).collect()
     }
 }

@@ -15,7 +15,7 @@ use self::sink::{Sink, Target};
 use super::destinations::check_local;
 use super::handle::Agent;
 use super::stored::managed::read_all;
-use crate::api::{AddLogSink, ApiError, Asker, LogLine, LogSinkView, LogSinks, StoredChanged};
+use crate::api::{AddLogSink, ApiError, LogLine, LogSinkView, LogSinks, Principal, StoredChanged};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::{LogSink, ReplicaId, StoredKind, StoredName};
@@ -24,12 +24,12 @@ use crate::model::{LogSink, ReplicaId, StoredKind, StoredName};
 impl<E: Engine> LogSinks for Agent<E> {
     async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ApiError> {
         let cluster = self.cluster()?;
-        let sinks = cluster.core.look(|core| read_all(core.state(), StoredKind::Sink)).await?;
+        let sinks = cluster.core.query(|core| read_all(core.state(), StoredKind::Sink)).await?;
         let failures = self.delivery_failures(&cluster).await?;
         let view = |(name, sink): (String, LogSink)| LogSinkView {
             failures: failures(&StoredName::new(StoredKind::Sink, &name)),
             name,
-            url: sink::shown(&sink.url),
+            url: sink::redacted_url(&sink.url),
             apps: sink.apps,
         };
         Ok(sinks.into_iter().map(view).collect())
@@ -37,7 +37,7 @@ impl<E: Engine> LogSinks for Agent<E> {
 
     async fn add_log_sink(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddLogSink,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
@@ -53,14 +53,18 @@ impl<E: Engine> LogSinks for Agent<E> {
             // A sink that is replaced continues where it was.
             let name = name.clone();
             let old = move |core: &Core| read_all(core.state(), StoredKind::Sink).remove(&name);
-            let old: Option<LogSink> = cluster.core.look(old).await?;
+            let old: Option<LogSink> = cluster.core.query(old).await?;
             let since = old.map_or_else(|| cluster.core.now().wall, |old| old.since);
             Ok(LogSink { url, apps, since })
         };
         self.add_destination(asker, StoredName::new(StoredKind::Sink, &name), checked).await
     }
 
-    async fn remove_log_sink(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError> {
+    async fn remove_log_sink(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError> {
         self.remove_destination(asker, StoredName::new(StoredKind::Sink, name)).await
     }
 }

@@ -14,7 +14,7 @@ pub(super) async fn login(core: &CoreHandle, reference: &str) -> Option<Registry
     let name = registry_of_image(reference).to_owned();
     let name = StoredName { kind: StoredKind::Login, name };
     // Fails if the agent is stopping.
-    core.look(move |core| read(core.state(), &name)).await.ok().flatten()
+    core.query(move |core| read(core.state(), &name)).await.ok().flatten()
 }
 
 /// Returns the logins for all registries.

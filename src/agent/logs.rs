@@ -13,8 +13,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
 use self::archive::Archive;
-pub(super) use self::container::LINES;
-use self::container::{LOOK, Reader, short_id};
+pub(super) use self::container::QUEUE_SIZE;
+use self::container::{POLL_INTERVAL, Reader, short_id};
 use super::cluster::Cluster;
 use super::core_handle::CoreHandle;
 use super::rpc::write_line;
@@ -35,9 +35,9 @@ pub(super) fn local<E: Engine>(
 ) -> Result<mpsc::Receiver<LogLine>, ApiError> {
     let grep = Grep::of(&query).map_err(ApiError::user)?;
     let mut all = match query.access {
-        None => of_apps(cluster, [query.app.clone()].into(), query),
+        None => stream_apps(cluster, [query.app.clone()].into(), query),
         Some(form) => {
-            let (lines, inbox) = mpsc::channel(LINES);
+            let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
             let (files, host) = (cluster.ingress.logs(), cluster.settings.name.clone());
             let read = access::read(files, (query, form), host, lines);
             cluster.supervisor.spawn_until_stop("access log", read);
@@ -45,7 +45,7 @@ pub(super) fn local<E: Engine>(
         }
     };
     let Some(grep) = grep else { return Ok(all) };
-    let (matching, inbox) = mpsc::channel(LINES);
+    let (matching, inbox) = mpsc::channel(QUEUE_SIZE);
     cluster.supervisor.spawn_until_stop("grep", async move {
         // Both branches are cancel-safe.
         while let Some(line) = tokio::select! {
@@ -61,12 +61,12 @@ pub(super) fn local<E: Engine>(
 }
 
 /// Streams the logs of `apps`, or of all apps if it is empty. Ignores `query.app`.
-pub(super) fn of_apps<E: Engine>(
+pub(super) fn stream_apps<E: Engine>(
     cluster: &Cluster<E>,
     apps: BTreeSet<AppName>,
     query: LogsQuery,
 ) -> mpsc::Receiver<LogLine> {
-    let (lines, inbox) = mpsc::channel(LINES);
+    let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
     let follower = Follower {
         engine: Arc::clone(&cluster.engine),
         core: cluster.core.clone(),
@@ -87,7 +87,7 @@ pub(super) fn of_apps<E: Engine>(
 ///
 /// If the agent is stopping.
 pub(super) async fn containers<E>(cluster: &Cluster<E>) -> Result<BTreeSet<String>, ApiError> {
-    let existing = cluster.core.look(existing).await?;
+    let existing = cluster.core.query(existing).await?;
     let existing = existing.iter().map(|one| short_id(&one.id).to_owned());
     let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
     Ok(existing.chain(removed).collect())
@@ -116,8 +116,8 @@ impl<E: Engine> Follower<E> {
         let seen = watch::Sender::new(Vec::new());
         let mut first = true;
         loop {
-            let Ok(mut containers) = self.core.look(existing).await else { return };
-            containers.retain(|container| self.is_asked_for(&container.replica));
+            let Ok(mut containers) = self.core.query(existing).await else { return };
+            containers.retain(|container| self.matches_query(&container.replica));
             if first && !self.read_previous(&containers).await {
                 return;
             }
@@ -134,7 +134,7 @@ impl<E: Engine> Follower<E> {
             }
             tokio::select! {
                 () = self.lines.closed() => return,
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
@@ -149,12 +149,12 @@ impl<E: Engine> Follower<E> {
         let exists = |id: &str| existing.iter().any(|one| short_id(&one.id) == id);
         let is_also = self.query.previous == Previous::Also;
         parts.retain(|part| {
-            self.is_asked_for(&part.replica) && !(is_also && exists(&part.container))
+            self.matches_query(&part.replica) && !(is_also && exists(&part.container))
         });
         previous::read(parts, &self.query, &self.host, &self.lines).await.is_ok() && is_also
     }
 
-    fn is_asked_for(&self, replica: &ReplicaId) -> bool {
+    fn matches_query(&self, replica: &ReplicaId) -> bool {
         let LogsQuery { services, index, .. } = &self.query;
         (self.apps.is_empty() || self.apps.contains(&replica.app))
             && (services.is_empty() || services.contains(&replica.service))

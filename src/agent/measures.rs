@@ -10,12 +10,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::core_handle::CoreHandle;
-use crate::api::{HandedOutTo, HostStats, ReplicaStats};
+use crate::api::{HostStats, ReplicaStats, ServiceConnections};
 use crate::docker::Engine;
 use crate::logic::addresses::service_range;
 use crate::logic::core::Core;
 use crate::logic::recommender::Observed;
-use crate::logic::usage::{History, Tally, Way, Whose};
+use crate::logic::usage::{AddressKind, AddressOwners, History, Tally};
 use crate::model::{
     AppName, Container, ContainerState, Moment, Peak, ReplicaId, ServiceName, Usage,
 };
@@ -24,31 +24,31 @@ use crate::supervisor::Supervisor;
 
 /// Interval between periodic measurements. Each costs the daemon a few milliseconds per container. Requests return the
 /// average since the last one.
-const PERIOD: Duration = Duration::from_secs(10);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum age of a measurement for a request.
-const FRESH: Duration = Duration::from_secs(1);
+const SAMPLE_TTL: Duration = Duration::from_secs(1);
 /// Maximum time that a request waits for a new measurement.
-const WAIT: Duration = Duration::from_secs(3);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout per container, so that one hanging request does not delay the others.
-const EACH: Duration = Duration::from_secs(2);
+const CONTAINER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of containers measured in parallel.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 /// Number of requests that can wait for a measurement. One measurement answers all of them.
-const QUEUE: usize = 64;
+const QUEUE_SIZE: usize = 64;
 
 /// The measurements. Clones share the same data.
 #[derive(Debug, Clone)]
-pub(super) struct Measures {
-    kept: Arc<Mutex<Kept>>,
+pub(super) struct UsageMonitor {
+    kept: Arc<Mutex<UsageState>>,
     requests: mpsc::Sender<oneshot::Sender<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct UsageState {
     /// Time of the last complete measurement.
     last: Option<Instant>,
     /// By container id.
-    containers: BTreeMap<String, Measured>,
+    containers: BTreeMap<String, TrackedContainer>,
     tally: Tally,
     /// Usage of replicas over time, by service.
     observed: BTreeMap<(AppName, ServiceName), Observed>,
@@ -58,7 +58,7 @@ struct Kept {
 
 /// Resource usage of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(super) struct Taken {
+pub(super) struct ResourceUsage {
     /// CPU usage in CPUs; `None` before the second measurement.
     pub(super) cpus: Option<f64>,
     /// Memory usage in bytes.
@@ -67,52 +67,52 @@ pub(super) struct Taken {
 
 /// A running container.
 #[derive(Debug)]
-struct Measured {
+struct TrackedContainer {
     replica: ReplicaId,
     name: String,
     history: History<Usage>,
 }
 
-impl Measures {
+impl UsageMonitor {
     /// Starts to measure.
     pub(super) fn start<E: Engine>(
         engine: Arc<E>,
         core: CoreHandle,
         supervisor: &Supervisor,
     ) -> Self {
-        let (requests, inbox) = mpsc::channel(QUEUE);
+        let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
         let measures = Self { kept: Arc::default(), requests };
-        let surveyor = Surveyor { engine, core, kept: Arc::clone(&measures.kept) };
+        let surveyor = Sampler { engine, core, kept: Arc::clone(&measures.kept) };
         supervisor.spawn_essential("measures", surveyor.run(inbox));
         measures
     }
 
-    /// Waits for a new measurement, but not longer than [`WAIT`].
+    /// Waits for a new measurement, but not longer than [`REFRESH_TIMEOUT`].
     pub(super) async fn refresh(&self) {
-        if self.locked().last.is_some_and(|last| last.elapsed() < FRESH) {
+        if self.lock().last.is_some_and(|last| last.elapsed() < SAMPLE_TTL) {
             return;
         }
         let (reply, done) = oneshot::channel();
         if self.requests.try_send(reply).is_ok() {
             // Use the existing data.
-            let _ = timeout(WAIT, done).await;
+            let _ = timeout(REFRESH_TIMEOUT, done).await;
         }
     }
 
     /// Returns the data of one app, or of all. `host` is the name of this host.
-    pub(super) fn of(&self, app: Option<&AppName>, host: &str) -> HostStats {
-        let kept = self.locked();
+    pub(super) fn stats(&self, app: Option<&AppName>, host: &str) -> HostStats {
+        let kept = self.lock();
         let is_wanted = |of: &AppName| app.is_none_or(|app| app == of);
         let containers = kept.containers.values().filter(|one| is_wanted(&one.replica.app));
         let services = kept.tally.services().filter(|((app, ..), ..)| is_wanted(app));
         let endpoints = kept.tally.replicas().filter(|(replica, _)| is_wanted(&replica.app));
         HostStats {
-            replicas: containers.filter_map(|one| one.shown(host)).collect(),
+            replicas: containers.filter_map(|one| one.stats(host)).collect(),
             services: services
-                .map(|((app, service, way), connections, per_second)| HandedOutTo {
+                .map(|((app, service, way), connections, per_second)| ServiceConnections {
                     app: app.clone(),
                     service: service.clone(),
-                    by_port: *way == Way::Port,
+                    by_port: *way == AddressKind::Port,
                     connections,
                     per_second,
                 })
@@ -123,11 +123,11 @@ impl Measures {
 
     /// Returns the usage of containers over at least the last `least`, by container id. Ignores measurements before
     /// `since`.
-    pub(super) fn taken(&self, container: &str, least: Duration, since: Moment) -> Taken {
-        let kept = self.locked();
+    pub(super) fn usage(&self, container: &str, least: Duration, since: Moment) -> ResourceUsage {
+        let kept = self.lock();
         let history = kept.containers.get(container).map(|one| &one.history);
         let history = history.filter(|h| h.latest().is_some_and(|(at, _)| at >= since));
-        Taken {
+        ResourceUsage {
             cpus: history.and_then(|h| h.rates_over(least)).map(|rates| rates.cpus),
             memory: history.and_then(History::latest).map(|(_, usage)| usage.memory as f64),
         }
@@ -136,33 +136,33 @@ impl Measures {
     /// Returns the resources that were sufficient for a replica of a service on this host, or `None` without enough
     /// data.
     pub(super) fn peak(&self, app: &AppName, service: &ServiceName) -> Option<Peak> {
-        self.locked().observed.get(&(app.clone(), service.clone())).and_then(Observed::peak)
+        self.lock().observed.get(&(app.clone(), service.clone())).and_then(Observed::peak)
     }
 
     /// Returns the rate of new connections that this host created to a service, over at least the last `least`.
-    pub(super) fn handed_out(
+    pub(super) fn connection_rate(
         &self,
         (app, service): (&AppName, &ServiceName),
         least: Duration,
         since: Moment,
     ) -> Option<f64> {
-        let kept = self.locked();
+        let kept = self.lock();
         kept.counted.filter(|at| *at >= since)?;
         kept.tally.rate_of(app, service, least)
     }
 
-    fn locked(&self) -> MutexGuard<'_, Kept> {
-        locked(&self.kept)
+    fn lock(&self) -> MutexGuard<'_, UsageState> {
+        lock(&self.kept)
     }
 }
 
-fn locked(kept: &Mutex<Kept>) -> MutexGuard<'_, Kept> {
+fn lock(kept: &Mutex<UsageState>) -> MutexGuard<'_, UsageState> {
     // A panic can only leave partial data, which is measured again.
     kept.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Measured {
-    fn shown(&self, host: &str) -> Option<ReplicaStats> {
+impl TrackedContainer {
+    fn stats(&self, host: &str) -> Option<ReplicaStats> {
         let (_, usage) = self.history.latest()?;
         let rates = self.history.rates();
         Some(ReplicaStats {
@@ -178,13 +178,13 @@ impl Measured {
     }
 }
 
-struct Surveyor<E> {
+struct Sampler<E> {
     engine: Arc<E>,
     core: CoreHandle,
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<UsageState>>,
 }
 
-impl<E: Engine> Surveyor<E> {
+impl<E: Engine> Sampler<E> {
     async fn run(self, mut inbox: mpsc::Receiver<oneshot::Sender<()>>) {
         let mut next = Instant::now();
         loop {
@@ -200,8 +200,8 @@ impl<E: Engine> Surveyor<E> {
             while let Ok(reply) = inbox.try_recv() {
                 asked.push(reply);
             }
-            self.round().await;
-            next = Instant::now() + PERIOD;
+            self.sample_all().await;
+            next = Instant::now() + SAMPLE_INTERVAL;
             for reply in asked {
                 // The requester may be gone.
                 let _ = reply.send(());
@@ -209,19 +209,22 @@ impl<E: Engine> Surveyor<E> {
         }
     }
 
-    async fn round(&self) {
+    async fn sample_all(&self) {
         // The core only stops with the agent.
-        let Ok(Known { running, killed, whose }) = self.core.look(known).await else { return };
+        let Ok(SampleContext { running, killed, whose }) = self.core.query(sample_context).await
+        else {
+            return;
+        };
         // Count connections first, as new ones arrive while containers are measured.
-        let counted = tokio::task::spawn_blocking(network::handed_out).await;
+        let counted = tokio::task::spawn_blocking(network::connection_counts).await;
         let counted_at = self.core.now().moment;
         let measured: Vec<(Container, Moment, Usage)> = stream::iter(running.iter().cloned())
             .map(|container| self.measure(container))
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .filter_map(std::future::ready)
             .collect()
             .await;
-        let mut kept = locked(&self.kept);
+        let mut kept = lock(&self.kept);
         match counted {
             Ok(Ok(counted)) => {
                 let counted: Vec<_> = counted
@@ -238,9 +241,10 @@ impl<E: Engine> Surveyor<E> {
         for (container, at, usage) in measured {
             let Container { id, name, replica, .. } = container;
             let history = History::default();
-            let of_it = kept.containers.entry(id).or_insert(Measured { replica, name, history });
+            let of_it =
+                kept.containers.entry(id).or_insert(TrackedContainer { replica, name, history });
             of_it.history.add(at, usage);
-            if let Some(rates) = of_it.history.rates_over(PERIOD) {
+            if let Some(rates) = of_it.history.rates_over(SAMPLE_INTERVAL) {
                 let place = (of_it.replica.app.clone(), of_it.replica.service.clone());
                 let observed = kept.observed.entry(place).or_default();
                 observed.add(at, rates.cpus, usage.memory as f64);
@@ -254,7 +258,7 @@ impl<E: Engine> Surveyor<E> {
     }
 
     async fn measure(&self, container: Container) -> Option<(Container, Moment, Usage)> {
-        let measured = timeout(EACH, self.engine.usage(&container.id)).await;
+        let measured = timeout(CONTAINER_TIMEOUT, self.engine.usage(&container.id)).await;
         match measured {
             Ok(Ok(usage)) => usage.map(|usage| (container, self.core.now().moment, usage)),
             Ok(Err(error)) => {
@@ -273,16 +277,16 @@ impl<E: Engine> Surveyor<E> {
 }
 
 /// Data collected before a measurement.
-struct Known {
+struct SampleContext {
     /// The running containers of this host.
     running: Vec<Container>,
     /// Services with a replica that was killed because it ran out of memory, and its memory limit.
     killed: Vec<(AppName, ServiceName, u64)>,
     /// The owner of each address in the cluster.
-    whose: Whose,
+    whose: AddressOwners,
 }
 
-fn known(core: &Core) -> Known {
+fn sample_context(core: &Core) -> SampleContext {
     let containers = core.machine().seen().containers.iter();
     let killed = containers.clone().filter_map(|container| {
         let was_killed = matches!(container.state, ContainerState::Exited { oom_killed: true, .. });
@@ -292,7 +296,8 @@ fn known(core: &Core) -> Known {
     let killed = killed.collect();
     let running = containers.filter(|container| container.state == ContainerState::Running);
     let view = core.view();
-    let mut whose = Whose { range: Some(service_range(view.pool)), ..Whose::default() };
+    let mut whose =
+        AddressOwners { range: Some(service_range(view.pool)), ..AddressOwners::default() };
     whose.apps.extend(core.state().apps().cloned());
     for (app, plan) in &view.plans {
         let of_app = plan.addresses.iter();
@@ -303,5 +308,5 @@ fn known(core: &Core) -> Known {
         let addresses = status.addresses.values();
         whose.replicas.extend(addresses.map(|address| (*address, status.replica.clone())));
     }
-    Known { running: running.cloned().collect(), killed, whose }
+    SampleContext { running: running.cloned().collect(), killed, whose }
 }

@@ -15,9 +15,9 @@ use self::certificates::write_certificates;
 use self::network::{write_resolver, write_tunnels};
 use self::requests::write_requests;
 use self::scalings::write_scalings;
-use self::text::{Kind, Text};
+use self::text::{Kind, TextEncoder};
 use super::cluster::Cluster;
-use super::counts::Count;
+use super::counts::MessageCounter;
 use super::handle::Agent;
 use super::{certificates as web, views, volume_backups};
 use crate::api::{ApiError, HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
@@ -32,7 +32,7 @@ type Labels<'a> = [(&'a str, &'a str)];
 
 /// Input for all metrics.
 #[derive(Debug, Default)]
-struct Facts {
+struct Snapshot {
     /// Start time in seconds since 1970.
     started: f64,
     /// Memory usage of the agent in bytes.
@@ -40,15 +40,15 @@ struct Facts {
     /// Number of open file descriptors.
     files: Option<usize>,
     /// Data that is available once the host belongs to a cluster.
-    member: Option<Member>,
+    member: Option<MemberSnapshot>,
 }
 
 #[derive(Debug, Default)]
-struct Member {
+struct MemberSnapshot {
     cluster: String,
     host: String,
     id: String,
-    seen: Seen,
+    seen: CoreSnapshot,
     stats: HostStats,
     /// Interactive sessions with programs on this host, and from here with those on other hosts.
     consoles: [usize; 2],
@@ -67,7 +67,7 @@ struct Member {
 
 /// The core's view.
 #[derive(Debug, Default)]
-struct Seen {
+struct CoreSnapshot {
     hosts: Vec<(String, Liveness)>,
     services: Vec<(AppName, Vec<ServiceView>)>,
     /// Replicas on this host.
@@ -86,23 +86,23 @@ impl<E: Engine> Agent<E> {
         &self,
         cluster: Option<&Cluster<E>>,
     ) -> Result<String, ApiError> {
-        let (memory, files) = own_use();
+        let (memory, files) = process_usage();
         let member = match cluster {
-            Some(cluster) => Some(self.member(cluster).await?),
+            Some(cluster) => Some(self.member_snapshot(cluster).await?),
             None => None,
         };
-        Ok(render(&Facts { started: self.started, memory, files, member }))
+        Ok(render(&Snapshot { started: self.started, memory, files, member }))
     }
 
-    async fn member(&self, cluster: &Cluster<E>) -> Result<Member, ApiError> {
+    async fn member_snapshot(&self, cluster: &Cluster<E>) -> Result<MemberSnapshot, ApiError> {
         let (name, wall) = (cluster.settings.name.clone(), cluster.core.now().wall);
         let names = |core: &Core| -> BTreeMap<_, String> {
             let view = core.view();
             let hosts = view.hosts.iter();
             hosts.map(|(id, host)| ((*id).clone(), host.facts.name.clone())).collect()
         };
-        let look = move |core: &Core| (names(core), seen(core, &name, wall));
-        let (names, seen) = cluster.core.look(look).await?;
+        let look = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
+        let (names, seen) = cluster.core.query(look).await?;
         let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
         let tunnels = states.into_iter().map(|state| {
             let id = state.host.to_string();
@@ -111,14 +111,14 @@ impl<E: Engine> Agent<E> {
         let counts = &cluster.counts;
         let (writes, syncs) = cluster.store.counts();
         let gossip = [&counts.probes_sent, &counts.messages_sent, &counts.received];
-        Ok(Member {
+        Ok(MemberSnapshot {
             cluster: cluster.identity.cluster().to_owned(),
             host: cluster.settings.name.clone(),
             id: cluster.host.to_string(),
             seen,
-            stats: self.stats_here(cluster, None).await,
-            consoles: self.seats.taken(),
-            gossip: gossip.map(Count::read),
+            stats: self.local_stats(cluster, None).await,
+            consoles: self.seats.in_use(),
+            gossip: gossip.map(MessageCounter::read),
             store: (writes, syncs, cluster.store.is_failing()),
             resolver: cluster.resolver.counts(),
             tunnels: tunnels.collect(),
@@ -128,16 +128,16 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-fn seen(core: &Core, host: &str, wall: WallSeconds) -> Seen {
+fn core_snapshot(core: &Core, host: &str, wall: WallSeconds) -> CoreSnapshot {
     let view = core.view();
     let mut hosts: Vec<_> =
         view.hosts.values().map(|host| (host.facts.name.clone(), host.liveness)).collect();
     hosts.sort();
     // Two hosts may have the same name until somebody renames one; then report the one with the better state.
     hosts.dedup_by(|later, first| later.0 == first.0);
-    Seen {
+    CoreSnapshot {
         hosts,
-        services: views::services_of_all(core),
+        services: views::all_services(core),
         replicas: views::replicas_on(core, host, wall),
         backups: volume_backups::views(core),
         n_state_problems: core.state_problems().len(),
@@ -145,7 +145,7 @@ fn seen(core: &Core, host: &str, wall: WallSeconds) -> Seen {
 }
 
 /// Returns the resource usage of the agent itself.
-fn own_use() -> (Option<u64>, Option<usize>) {
+fn process_usage() -> (Option<u64>, Option<usize>) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
@@ -153,9 +153,9 @@ fn own_use() -> (Option<u64>, Option<usize>) {
     (kib.map(|kib| kib * 1024), files)
 }
 
-fn render(facts: &Facts) -> String {
-    let Facts { started, memory, files, member } = facts;
-    let mut text = Text::default();
+fn render(facts: &Snapshot) -> String {
+    let Snapshot { started, memory, files, member } = facts;
+    let mut text = TextEncoder::default();
     let version = env!("CARGO_PKG_VERSION");
     text.metric("muster_build_info", Kind::Gauge, "Version of the agent; always 1.")
         .sample(&[("version", version)], true);
@@ -175,8 +175,8 @@ fn render(facts: &Facts) -> String {
     text.finish()
 }
 
-impl Member {
-    fn write(&self, text: &mut Text) {
+impl MemberSnapshot {
+    fn write(&self, text: &mut TextEncoder) {
         let Self {
             cluster,
             host,
@@ -230,7 +230,7 @@ impl Member {
     }
 }
 
-fn write_hosts(text: &mut Text, hosts: &[(String, Liveness)]) {
+fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
     let all = [Liveness::Alive, Liveness::Suspect, Liveness::Dead];
     let mut metric =
         text.metric("muster_hosts", Kind::Gauge, "Hosts of the cluster, as seen by this one.");
@@ -250,7 +250,7 @@ fn write_hosts(text: &mut Text, hosts: &[(String, Liveness)]) {
     }
 }
 
-fn write_gossip(text: &mut Text, gossip: &[(u64, u64); 3]) {
+fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
     let [probes, messages, received] = gossip;
     let kinds = [("probe", probes), ("state", messages)];
     let help = "Messages sent to other agents, by type.";
@@ -270,7 +270,7 @@ fn write_gossip(text: &mut Text, gossip: &[(u64, u64); 3]) {
     text.metric("muster_gossip_received_bytes_total", Kind::Counter, help).sample(&[], received.1);
 }
 
-fn write_services(text: &mut Text, services: &[(AppName, Vec<ServiceView>)]) {
+fn write_services(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
     let all = || services.iter().flat_map(|(app, all)| all.iter().map(move |one| (app, one)));
     let help = "Desired number of replicas of a service.";
     let mut metric = text.metric("muster_service_replicas_wanted", Kind::Gauge, help);
@@ -284,7 +284,7 @@ fn write_services(text: &mut Text, services: &[(AppName, Vec<ServiceView>)]) {
     }
 }
 
-fn write_connections(text: &mut Text, stats: &HostStats) {
+fn write_connections(text: &mut TextEncoder, stats: &HostStats) {
     let help = "Connections from this host to a service, through its address or a published port.";
     let mut metric = text.metric("muster_service_connections_total", Kind::Counter, help);
     for one in &stats.services {
@@ -306,7 +306,7 @@ fn with_labels(replica: &ReplicaId, use_them: impl FnOnce(&Labels<'_>)) {
     use_them(&[("app", app.as_str()), ("service", service.as_str()), ("replica", &index)]);
 }
 
-fn write_replicas(text: &mut Text, replicas: &[ReplicaView]) {
+fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
     // During a replacement there are two; report the current one first.
     let mut newest: BTreeMap<&ReplicaId, &ReplicaView> = BTreeMap::new();
     for one in replicas.iter().filter(|one| one.phase.is_some()) {
@@ -327,7 +327,7 @@ fn write_replicas(text: &mut Text, replicas: &[ReplicaView]) {
     }
 }
 
-fn write_usage(text: &mut Text, replicas: &[ReplicaStats]) {
+fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
     type Column = (&'static str, Kind, &'static str, fn(&ReplicaStats) -> text::Value);
     let columns: [Column; 6] = [
         (

@@ -125,11 +125,11 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::handle::Agent;
-pub(crate) use self::ingress::end as end_ingress;
+pub(crate) use self::ingress::stop as end_ingress;
 
-use self::end::{End, ended};
+use self::end::{ExitReason, await_restart};
 use self::panics::Panics;
-use self::watchdog::{Manager, News};
+use self::watchdog::{Notification, ServiceManager};
 use crate::api::ApiError;
 use crate::api::scrape;
 use crate::api::server::{Listener, ServeError};
@@ -142,7 +142,7 @@ use crate::supervisor::Supervisor;
 /// Delay between announcing a shutdown and shutting down. The next agent may be an older version that cannot route
 /// replies to external clients (see `network::clients`). During the delay new connections use this host's own
 /// address, other hosts learn about the shutdown, and short requests complete.
-const NOTICE: Duration = Duration::from_secs(1);
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 
 /// Why the agent did not start. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -203,7 +203,7 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
     // Install the handlers early, so that a signal during startup is not lost.
     let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
-    let manager = Manager::from_environment().map_err(StartError::Manager)?.map(Arc::new);
+    let manager = ServiceManager::from_environment().map_err(StartError::Manager)?.map(Arc::new);
     let mut panics = Panics::default();
     loop {
         // Both branches are cancel-safe.
@@ -215,13 +215,13 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
         });
         let end = run_once(config.clone(), manager.clone(), panics.clone(), &mut asked).await?;
         match end {
-            End::Asked => return Ok(()),
-            End::Moved => {}
-            End::Panicked(quarantine) => {
-                let pause = panics.note(Instant::now(), quarantine);
+            ExitReason::Asked => return Ok(()),
+            ExitReason::Moved => {}
+            ExitReason::Panicked(quarantine) => {
+                let pause = panics.record(Instant::now(), quarantine);
                 tracing::error!(?pause, "restarting the agent after a panic");
                 // The core is dead, so the process handles the restart.
-                manager.iter().for_each(|manager| manager.tell(News::Well));
+                manager.iter().for_each(|manager| manager.notify(Notification::Well));
                 if tokio::time::timeout(pause, asked).await.is_ok() {
                     return Ok(());
                 }
@@ -232,10 +232,10 @@ pub async fn run(config: AgentConfig) -> Result<(), StartError> {
 
 async fn run_once(
     config: AgentConfig,
-    manager: Option<Arc<Manager>>,
+    manager: Option<Arc<ServiceManager>>,
     panics: Panics,
     asked: impl Future<Output = ()>,
-) -> Result<End, StartError> {
+) -> Result<ExitReason, StartError> {
     let supervisor = Supervisor::new();
     let engine = Arc::new(DockerApi::connect(&config.docker)?);
     let (socket, metrics) = (config.socket.clone(), config.metrics);
@@ -256,34 +256,34 @@ async fn run_once(
         scraped.serve(Arc::new(agent.clone()), &supervisor);
     }
     if let Some(manager) = &manager {
-        manager.tell(News::Ready);
+        manager.notify(Notification::Ready);
         let (manager, agent) = (Arc::clone(manager), agent.clone());
         supervisor.spawn_until_stop("watchdog", async move {
-            manager.watch(|| agent.answers()).await;
+            manager.watch(|| agent.ping_core()).await;
         });
     }
     tracing::info!(socket = %socket.display(), "agent ready");
     let end = tokio::select! {
-        () = asked => End::Asked,
-        end = ended(&agent.end) => end,
-        () = supervisor.essential_task_failed() => End::Panicked(agent.panics.quarantine().clone()),
+        () = asked => ExitReason::Asked,
+        end = await_restart(&agent.end) => end,
+        () = supervisor.essential_task_failed() => ExitReason::Panicked(agent.panics.quarantine().clone()),
     };
     tracing::info!(?end, "the agent is stopping; containers keep running");
-    if let Some(manager) = manager.filter(|_| end == End::Asked) {
-        manager.tell(News::Stopping);
+    if let Some(manager) = manager.filter(|_| end == ExitReason::Asked) {
+        manager.notify(Notification::Stopping);
         shutdown::drain_if_shutting_down(&agent, &manager).await;
     }
     let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
-    let is_dead = matches!(end, End::Panicked(_));
+    let is_dead = matches!(end, ExitReason::Panicked(_));
     if !is_dead
         && agent.cluster().is_ok_and(|cluster| cluster.tunnels.as_ref().is_some_and(has_tunnels))
     {
         supervisor.announce_stop();
-        tokio::time::sleep(NOTICE).await;
+        tokio::time::sleep(SHUTDOWN_DELAY).await;
     }
     supervisor.stop().await;
-    if end != End::Asked {
-        agent.let_go().await?;
+    if end != ExitReason::Asked {
+        agent.release().await?;
     }
     Ok(end)
 }

@@ -14,12 +14,12 @@ pub(super) fn networks(core: &Core) -> Vec<NetworkView> {
         let Some(revision) = revision else { continue };
         let plan = view.plans.get(app).copied();
         let names = revision.networks.keys();
-        all.extend(names.map(|network| one(&view, app, revision, plan, network)));
+        all.extend(names.map(|network| network_view(&view, app, revision, plan, network)));
     }
     all
 }
 
-fn one(
+fn network_view(
     view: &ClusterView<'_>,
     app: &AppName,
     revision: &SealedRevision,
@@ -34,7 +34,7 @@ fn one(
     });
     let attached = revision.deployments.iter().filter_map(|(service, deployment)| {
         let attachment = deployment.networks.get(network)?;
-        Some(on_it(view, plan, network, service, attachment))
+        Some(network_service(view, plan, network, service, attachment))
     });
     NetworkView {
         app: app.clone(),
@@ -47,7 +47,7 @@ fn one(
     }
 }
 
-fn on_it(
+fn network_service(
     view: &ClusterView<'_>,
     plan: Option<&Plan>,
     network: &NetworkName,

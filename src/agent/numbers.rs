@@ -14,7 +14,7 @@ use crate::docker::{Engine, Exec};
 use crate::model::{Aggregate, Fetched, Hook, HttpUrl, ScaleMetric};
 
 /// Timeout per metric, so that a hanging page does not delay the others.
-const LIMIT: Duration = Duration::from_secs(3);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Source of a metric.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,15 +43,17 @@ pub(super) async fn fetch<E: Engine>(engine: &E, metric: &ScaleMetric, source: &
     let number = match source {
         Source::Nowhere(reason) => Err(reason.clone()),
         Source::Command { container, command } => run(engine, container, command).await,
-        Source::Pages { url, of } => match timeout(LIMIT, pages(metric, url, of)).await {
+        Source::Pages { url, of } => match timeout(FETCH_TIMEOUT, fetch_pages(metric, url, of))
+            .await
+        {
             Ok(number) => number,
-            Err(_) => Err(format!("`{}` timed out after {} s", url.host, LIMIT.as_secs())),
+            Err(_) => Err(format!("`{}` timed out after {} s", url.host, FETCH_TIMEOUT.as_secs())),
         },
     };
     number.map_or_else(Fetched::Failed, Fetched::of)
 }
 
-async fn pages(metric: &ScaleMetric, url: &HttpUrl, of: &[IpAddr]) -> Result<f64, String> {
+async fn fetch_pages(metric: &ScaleMetric, url: &HttpUrl, of: &[IpAddr]) -> Result<f64, String> {
     let mut all: Vec<SocketAddr> = of.iter().map(|ip| SocketAddr::new(*ip, url.port)).collect();
     if all.is_empty() {
         let found = tokio::net::lookup_host((url.host.as_str(), url.port)).await;
@@ -61,18 +63,18 @@ async fn pages(metric: &ScaleMetric, url: &HttpUrl, of: &[IpAddr]) -> Result<f64
     let mut sum = 0.0;
     for address in all {
         let page = http::get(url, address).await?;
-        sum += number(metric, &page)?;
+        sum += extract_value(metric, &page)?;
     }
     Ok(sum)
 }
 
 /// Extracts the value from a page.
-fn number(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
+fn extract_value(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
     match metric {
         ScaleMetric::Prometheus { name, labels, aggregate, url: _ } => {
             let text = String::from_utf8_lossy(page);
             let values: Vec<f64> = prometheus::samples(&text, name, labels).collect();
-            aggregated(&values, *aggregate)
+            aggregate_samples(&values, *aggregate)
                 .ok_or_else(|| format!("the page does not contain the metric `{name}`"))
         }
         ScaleMetric::Json { path, url: _ } => json::number(page, path),
@@ -85,7 +87,7 @@ fn number(metric: &ScaleMetric, page: &[u8]) -> Result<f64, String> {
 }
 
 /// Returns `None` without samples. A single NaN makes the result NaN.
-fn aggregated(values: &[f64], aggregate: Aggregate) -> Option<f64> {
+fn aggregate_samples(values: &[f64], aggregate: Aggregate) -> Option<f64> {
     if values.is_empty() {
         return None;
     }
@@ -107,17 +109,18 @@ fn aggregated(values: &[f64], aggregate: Aggregate) -> Option<f64> {
 /// Returns the first word of a command's output.
 async fn run<E: Engine>(engine: &E, container: &str, command: &[String]) -> Result<f64, String> {
     let hook = Hook { command: command.to_vec(), ..Hook::default() };
-    let exec = Exec { hook, limit: LIMIT };
+    let exec = Exec { hook, limit: FETCH_TIMEOUT };
     let program = command.first().map(String::as_str).unwrap_or_default();
     let end = engine.exec(container, &exec).await.map_err(|error| error.sentence())?;
     if end.code != 0 {
         let last = end.output.lines().last().unwrap_or_default().trim().to_owned();
         return Err(format!("`{program}` exited with code {}: {last}", end.code));
     }
-    word(&end.output).ok_or_else(|| format!("the output of `{program}` is not a number"))
+    parse_first_word(&end.output)
+        .ok_or_else(|| format!("the output of `{program}` is not a number"))
 }
 
-fn word(output: &str) -> Option<f64> {
+fn parse_first_word(output: &str) -> Option<f64> {
     output.split_whitespace().next()?.parse().ok()
 }
 
@@ -126,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_samples_become_one_number() {
+    fn samples_are_aggregated() {
         let values = [3.0, 1.0, 5.0];
         let cases = [
             (Aggregate::Sum, 9.0),
@@ -135,20 +138,21 @@ mod tests {
             (Aggregate::Min, 1.0),
         ];
         for (aggregate, expected) in cases {
-            assert_eq!(aggregated(&values, aggregate), Some(expected));
-            assert_eq!(aggregated(&[], aggregate), None);
-            let wrong = aggregated(&[3.0, f64::NAN, 5.0], aggregate).expect("there are some");
+            assert_eq!(aggregate_samples(&values, aggregate), Some(expected));
+            assert_eq!(aggregate_samples(&[], aggregate), None);
+            let wrong =
+                aggregate_samples(&[3.0, f64::NAN, 5.0], aggregate).expect("there are some");
             assert!(wrong.is_nan(), "{aggregate:?}");
         }
     }
 
     #[test]
-    fn a_command_tells_a_number_in_its_first_word() {
+    fn command_value_is_the_first_word_of_its_output() {
         for (output, expected) in
             [("62\n", Some(62.0)), ("  6.5 jobs\n", Some(6.5)), ("", None), ("none 5", None)]
         {
-            assert_eq!(word(output), expected, "{output}");
+            assert_eq!(parse_first_word(output), expected, "{output}");
         }
-        assert!(word("NaN").expect("it is a float").is_nan());
+        assert!(parse_first_word("NaN").expect("it is a float").is_nan());
     }
 }

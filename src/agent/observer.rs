@@ -14,36 +14,36 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub(super) use self::handle::{ObserverHandle, channel};
-use self::handle::{Request, Requests, What};
+use self::handle::{RefreshScope, Request, Requests};
 use super::adoption::Adoptions;
 use super::core_handle::CoreHandle;
-use super::gauge::Gauge;
+use super::gauge::LoadSampler;
 use super::processes::Processes;
 use super::requests::owner;
-use super::standby::pauses::Pauses;
+use super::standby::pauses::PausedContainers;
 use super::{boot, devices};
 use crate::docker::{Engine, EngineError, EngineInfo, Labelled, Offers};
 use crate::doctor::space_of;
-use crate::logic::busy::Busy;
+use crate::logic::busy::LoadAverage;
 use crate::logic::core::Event;
 use crate::logic::operation::Observation;
-use crate::logic::room::Room;
+use crate::logic::room::DiskPressure;
 use crate::model::{AppName, Capacity, HostFacts, Inventory, Subnets};
 use crate::supervisor::Supervisor;
 use crate::swarm::{Store, Transport};
 
 /// Interval of periodic observations, as the event stream may lose events.
-const RESYNC: Duration = Duration::from_secs(5);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which to collect events, as engine changes occur in bursts. Short enough to remove the endpoint of a
 /// stopped container on every host within a quarter of a second.
-const BURST: Duration = Duration::from_millis(50);
+const DEBOUNCE_WINDOW: Duration = Duration::from_millis(50);
 
 /// Interval between checks of the containers' processes while the engine does not respond.
-const PULSE: Duration = Duration::from_millis(250);
+const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the observer uses to observe.
 #[derive(Debug)]
-pub(super) struct Eyes<E> {
+pub(super) struct ObserverDeps<E> {
     /// The engine.
     pub(super) engine: Arc<E>,
     /// Provides the authority that this host uses.
@@ -55,12 +55,12 @@ pub(super) struct Eyes<E> {
     /// Knows ports that muster takes over.
     pub(super) adoptions: Arc<Adoptions<E>>,
     /// Containers that are paused briefly.
-    pub(super) pauses: Arc<Pauses>,
+    pub(super) pauses: Arc<PausedContainers>,
 }
 
 /// Starts the observer's task.
 pub(super) fn start<E: Engine>(
-    eyes: Eyes<E>,
+    eyes: ObserverDeps<E>,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     requests: Requests,
@@ -71,10 +71,10 @@ pub(super) fn start<E: Engine>(
         core,
         facts,
         seen: Observation::default(),
-        room: Room::default(),
-        gauge: Gauge::default(),
+        room: DiskPressure::default(),
+        gauge: LoadSampler::default(),
         processes: Processes::default(),
-        busy: Busy::default(),
+        busy: LoadAverage::default(),
         folder: PathBuf::new(),
         is_away: false,
         is_adapted: false,
@@ -83,15 +83,15 @@ pub(super) fn start<E: Engine>(
 }
 
 struct Observer<E> {
-    eyes: Eyes<E>,
+    eyes: ObserverDeps<E>,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     /// The last observed state.
     seen: Observation,
-    room: Room,
-    gauge: Gauge,
+    room: DiskPressure,
+    gauge: LoadSampler,
     processes: Processes,
-    busy: Busy,
+    busy: LoadAverage,
     /// Folder with the engine's images; empty while unknown.
     folder: PathBuf,
     /// The engine did not respond to the last request. It may return with another version.
@@ -100,7 +100,7 @@ struct Observer<E> {
     is_adapted: bool,
 }
 
-enum Cause {
+enum Trigger {
     Asked(Request),
     Hint,
     Resync,
@@ -111,58 +111,59 @@ impl<E: Engine> Observer<E> {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut hints = self.eyes.engine.changes();
         // Observe first, so that the response to the first request is based on complete data.
-        self.look_at_host().await;
-        self.look().await;
+        self.observe_host().await;
+        self.observe().await;
         // Docker may stop before the next look at the host.
-        self.processes.try_out(&self.seen).await;
-        let mut resync = tokio::time::interval_at(Instant::now() + RESYNC, RESYNC);
+        self.processes.detect_visibility(&self.seen).await;
+        let mut resync =
+            tokio::time::interval_at(Instant::now() + RESYNC_INTERVAL, RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut pulse = tokio::time::interval(PULSE);
+        let mut pulse = tokio::time::interval(PROCESS_CHECK_INTERVAL);
         pulse.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             // All branches are cancel-safe.
             let cause = tokio::select! {
                 asked = inbox.recv() => match asked {
-                    Some(request) => Cause::Asked(request),
+                    Some(request) => Trigger::Asked(request),
                     None => return,
                 },
-                Some(()) = hints.next() => Cause::Hint,
-                _ = resync.tick() => Cause::Resync,
-                _ = pulse.tick(), if self.is_away => Cause::Pulse,
+                Some(()) = hints.next() => Trigger::Hint,
+                _ = resync.tick() => Trigger::Resync,
+                _ = pulse.tick(), if self.is_away => Trigger::Pulse,
             };
-            if matches!(cause, Cause::Pulse) {
-                self.look_at_processes().await;
+            if matches!(cause, Trigger::Pulse) {
+                self.observe_processes().await;
                 continue;
             }
             let mut requests = Vec::new();
-            let is_hint = matches!(cause, Cause::Hint);
-            let is_host_due = matches!(cause, Cause::Resync) || self.is_away;
+            let is_hint = matches!(cause, Trigger::Hint);
+            let is_host_due = matches!(cause, Trigger::Resync) || self.is_away;
             match cause {
-                Cause::Asked(request) => requests.push(request),
-                Cause::Hint => tokio::time::sleep(BURST).await,
-                Cause::Resync | Cause::Pulse => {}
+                Trigger::Asked(request) => requests.push(request),
+                Trigger::Hint => tokio::time::sleep(DEBOUNCE_WINDOW).await,
+                Trigger::Resync | Trigger::Pulse => {}
             }
             if is_host_due {
-                self.look_at_host().await;
+                self.observe_host().await;
             }
             while let Ok(request) = inbox.try_recv() {
                 requests.push(request);
             }
-            if requests.iter().any(|request| request.what == What::Shutdown) {
+            if requests.iter().any(|request| request.what == RefreshScope::Shutdown) {
                 self.set_facts(|facts| facts.boot.shutting_down = true).await;
             }
             // The following observation covers all pending hints.
             while hints.next().now_or_never().flatten().is_some() {}
             // If the engine hangs, each request times out.
             if !self.is_away {
-                self.look_for(is_hint, &requests).await;
+                self.refresh(is_hint, &requests).await;
                 if self.is_away {
                     // Other hosts stop placing replicas here.
-                    self.look_at_host().await;
+                    self.observe_host().await;
                 }
             }
-            if requests.iter().any(|request| request.what == What::Room) {
-                self.look_at_room(true).await;
+            if requests.iter().any(|request| request.what == RefreshScope::Room) {
+                self.observe_disk_space(true).await;
             }
             for request in requests {
                 // The requester may be gone.
@@ -172,30 +173,30 @@ impl<E: Engine> Observer<E> {
     }
 
     /// Refreshes what a caller requested or what an event may have changed.
-    async fn look_for(&mut self, is_hint: bool, requests: &[Request]) {
+    async fn refresh(&mut self, is_hint: bool, requests: &[Request]) {
         if is_hint && requests.is_empty() {
-            self.look_at_containers().await;
+            self.observe_containers().await;
         } else {
-            self.look().await;
+            self.observe().await;
         }
-        if !self.is_away && requests.iter().any(|request| request.what == What::Images) {
-            self.look_at_images().await;
+        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Images) {
+            self.observe_images().await;
         }
-        if !self.is_away && requests.iter().any(|request| request.what == What::Host) {
-            self.look_at_host().await;
+        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Host) {
+            self.observe_host().await;
         }
     }
 
     /// Detects exited containers while the engine does not respond. Containers keep running with `live-restore`, or if
     /// the daemon was killed.
-    async fn look_at_processes(&mut self) {
-        if self.processes.note_lost(&mut self.seen).await {
+    async fn observe_processes(&mut self) {
+        if self.processes.mark_exited(&mut self.seen).await {
             self.core.event(Event::Observed(self.seen.clone())).await;
         }
     }
 
     /// Observes containers, networks and volumes.
-    async fn look(&mut self) {
+    async fn observe(&mut self) {
         let all = tokio::try_join!(
             self.eyes.engine.containers(),
             self.eyes.engine.networks(),
@@ -220,23 +221,23 @@ impl<E: Engine> Observer<E> {
                 self.seen.set_containers(containers);
                 self.core.event(Event::Observed(self.seen.clone())).await;
             }
-            Err(error) => self.note_silence(&error),
+            Err(error) => self.mark_unreachable(&error),
         }
     }
 
     /// Observes only containers. Networks and volumes do not change by themselves.
-    async fn look_at_containers(&mut self) {
+    async fn observe_containers(&mut self) {
         match self.eyes.engine.containers().await {
             Ok(mut containers) => {
                 self.eyes.pauses.hide(&mut containers);
                 self.seen.set_containers(containers);
                 self.core.event(Event::Observed(self.seen.clone())).await;
             }
-            Err(error) => self.note_silence(&error),
+            Err(error) => self.mark_unreachable(&error),
         }
     }
 
-    fn note_silence(&mut self, error: &EngineError) {
+    fn mark_unreachable(&mut self, error: &EngineError) {
         self.is_away = true;
         self.is_adapted = false;
         tracing::warn!(%error, "cannot query the engine");
@@ -244,7 +245,7 @@ impl<E: Engine> Observer<E> {
 
     /// Adapts our networks to the engine's current version and to this host's subnet. Runs before the core receives the
     /// containers, because it would start them on the old networks.
-    async fn adapt(&mut self, version: &str) {
+    async fn adapt_networks(&mut self, version: &str) {
         self.is_adapted &= self.facts.borrow().engine_version == version;
         if self.is_adapted {
             return;
@@ -256,11 +257,11 @@ impl<E: Engine> Observer<E> {
     }
 
     /// Observes the engine itself and its images.
-    async fn look_at_host(&mut self) {
-        let info = match self.ask_engine().await {
+    async fn observe_host(&mut self) {
+        let info = match self.query_engine().await {
             Ok(info) => {
                 self.is_away = false;
-                self.adapt(&info.version).await;
+                self.adapt_networks(&info.version).await;
                 info
             }
             Err(error) => {
@@ -273,8 +274,8 @@ impl<E: Engine> Observer<E> {
         let offers = info.offers;
         let (resources, labels) = (offers.resources.clone(), offers.labels.clone());
         let (no_pids_limit, root) = (offers.no_pids_limit, PathBuf::from("/"));
-        let taken_ports = ports::taken(&self.core, &self.eyes.adoptions).await;
-        let busy = match self.gauge.part_in_use() {
+        let taken_ports = ports::in_use(&self.core, &self.eyes.adoptions).await;
+        let busy = match self.gauge.utilization() {
             Some(part) => self.busy.measured(part),
             None => self.facts.borrow().inventory.busy,
         };
@@ -304,28 +305,28 @@ impl<E: Engine> Observer<E> {
         if !info.folder.as_os_str().is_empty() {
             self.folder = info.folder;
         }
-        self.look_at_room(false).await;
+        self.observe_disk_space(false).await;
         if !self.is_away {
-            self.processes.try_out(&self.seen).await;
-            self.look_at_images().await;
+            self.processes.detect_visibility(&self.seen).await;
+            self.observe_images().await;
         }
     }
 
     /// Queries the engine's own state. Keeps checking for exited containers if the engine is slow to respond after an
     /// outage.
-    async fn ask_engine(&mut self) -> Result<EngineInfo, EngineError> {
+    async fn query_engine(&mut self) -> Result<EngineInfo, EngineError> {
         let engine = Arc::clone(&self.eyes.engine);
         let mut answer = pin!(engine.info());
         loop {
             tokio::select! {
                 info = &mut answer => return info,
-                () = tokio::time::sleep(PULSE), if self.is_away => self.look_at_processes().await,
+                () = tokio::time::sleep(PROCESS_CHECK_INTERVAL), if self.is_away => self.observe_processes().await,
             }
         }
     }
 
     /// Measures free space in Docker's data folder, if the agent can access it.
-    async fn look_at_room(&mut self, refused: bool) {
+    async fn observe_disk_space(&mut self, refused: bool) {
         let folder = self.folder.clone();
         // A network file system may be slow.
         let measured = tokio::task::spawn_blocking(move || space_of(&folder)).await;
@@ -337,7 +338,7 @@ impl<E: Engine> Observer<E> {
         self.set_facts(|facts| facts.disk_full = full).await;
     }
 
-    async fn look_at_images(&self) {
+    async fn observe_images(&self) {
         match self.eyes.engine.images().await {
             Ok(images) => self.set_facts(|facts| facts.images = images).await,
             Err(error) => tracing::debug!(%error, "cannot list images"),

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::dashboard::stored::end_sessions;
 use super::handle::Agent;
 use super::rpc::encode;
 use super::tokens;
 use crate::api::{
-    ApiError, Asker, ErrorKind, Greeting, OperatorRemoved, OperatorRequest, OperatorToken,
-    OperatorView, RenewRequest, Renewal, did_you_mean,
+    ApiError, ErrorKind, Greeting, OperatorRemoved, OperatorRequest, OperatorToken, OperatorView,
+    Principal, RenewRequest, Renewal, did_you_mean,
 };
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
 use crate::model::{HostId, Liveness, Operator};
-use crate::swarm::{BROWSER, Caller, Invitation, JoinRefused, Purpose};
+use crate::swarm::{Caller, DASHBOARD_ID, Invitation, JoinRefused, Purpose};
 
 /// Maximum length of a name.
 const NAME_MAX: usize = 63;
@@ -43,7 +43,7 @@ pub(super) fn all(core: &Core) -> Vec<OperatorView> {
 /// If the name is invalid, or the token cannot be stored.
 pub(super) async fn invite<E: Engine>(
     cluster: &Cluster<E>,
-    asker: &Asker,
+    asker: &Principal,
     request: OperatorRequest,
 ) -> Result<OperatorToken, ApiError> {
     let OperatorRequest { name, role, ttl_seconds } = request;
@@ -52,8 +52,8 @@ pub(super) async fn invite<E: Engine>(
         return Err(ApiError::user("the invitation must be valid for at least one second"));
     }
     let wanted = name.clone();
-    if let Some(id) = cluster.core.look(move |core| named(core, &wanted)).await? {
-        return Err(taken(&name, &id));
+    if let Some(id) = cluster.core.query(move |core| find_by_name(core, &wanted)).await? {
+        return Err(name_taken(&name, &id));
     }
     let invitation = Invitation { name: name.clone(), role, invited_by: asker.by().who };
     let lifetime = Duration::from_secs(ttl_seconds);
@@ -72,12 +72,12 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
 }
 
 /// Returns the operator with this name.
-fn named(core: &Core, name: &str) -> Option<HostId> {
+fn find_by_name(core: &Core, name: &str) -> Option<HostId> {
     let operators = core.state().operators();
     operators.iter().find(|(_, (_, one))| one.name == name).map(|(id, _)| (*id).clone())
 }
 
-fn taken(name: &str, id: &HostId) -> ApiError {
+fn name_taken(name: &str, id: &HostId) -> ApiError {
     ApiError::user(format!("there is already an operator `{name}` (id {id})")).hint(format!(
         "choose another name, or remove that operator with `muster operator rm {name}`"
     ))
@@ -111,10 +111,10 @@ impl<E: Engine> Agent<E> {
         self.check_token(cluster, &id).await?;
         let Invitation { name, role, invited_by } = invitation;
         let (asked, key) = (name.clone(), id.clone());
-        let look = cluster.core.look(move |core| {
+        let look = cluster.core.query(move |core| {
             let is_used =
                 core.state().is_removed(&key) || core.membership().members().contains_key(&key);
-            (is_used, named(core, &asked).filter(|other| *other != key), members(core))
+            (is_used, find_by_name(core, &asked).filter(|other| *other != key), members(core))
         });
         let (is_used, namesake, members) = look.await.map_err(refused)?;
         if is_used {
@@ -123,13 +123,13 @@ impl<E: Engine> Agent<E> {
             ))));
         }
         if let Some(other) = namesake {
-            return Err(refused(taken(&name, &other)));
+            return Err(refused(name_taken(&name, &other)));
         }
         let since = cluster.core.now().wall;
         let operator = Operator { name: name.clone(), role, invited_by, since };
         let event = Event::LetIn(id.clone(), operator);
-        let delta = cluster.changes.make(event).await.map_err(refused)?;
-        self.copy(cluster, delta).await.map_err(refused)?;
+        let delta = cluster.changes.apply(event).await.map_err(refused)?;
+        self.replicate(cluster, delta).await.map_err(refused)?;
         tracing::info!(%id, name, %role, %address, "admitting an operator");
         Ok(encode(&Greeting { members }))
     }
@@ -139,32 +139,32 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If the operator does not exist, or the removal cannot be stored.
-    pub(super) async fn remove_person(
+    pub(super) async fn handle_remove_operator(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
-        let removed = self.refuse_person(cluster, asker, operator).await;
+        let removed = self.revoke_operator(cluster, asker, operator).await;
         let old = removed.as_ref().map(|removed| removed.id.to_string()).unwrap_or_default();
         let changed =
-            Changed { what: format!("operator rm {operator}"), old, ..Changed::default() };
-        self.note(&asker.by(), changed, &removed).await;
+            AuditChange { what: format!("operator rm {operator}"), old, ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &removed).await;
         removed
     }
 
-    async fn refuse_person(
+    async fn revoke_operator(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
         let wanted = operator.to_owned();
-        let (id, name) = cluster.core.look(move |core| find(core, &wanted)).await??;
+        let (id, name) = cluster.core.query(move |core| find(core, &wanted)).await??;
         let is_own = |caller: &Caller| {
-            caller.id == id || caller.id.as_str() == BROWSER && caller.name == name
+            caller.id == id || caller.id.as_str() == DASHBOARD_ID && caller.name == name
         };
-        if matches!(asker, Asker::Operator(caller) if is_own(caller)) {
+        if matches!(asker, Principal::Operator(caller) if is_own(caller)) {
             // The operator would not receive the response.
             return Err(ApiError::user("an operator cannot remove itself")
                 .hint("ask another operator, or run this on a cluster host"));
@@ -172,7 +172,7 @@ impl<E: Engine> Agent<E> {
         // Revoke what belongs to the name first: the command cannot be retried once the operator is removed.
         self.revoke_roles(cluster, &name).await?;
         end_sessions(self, cluster, &name).await?;
-        let (stored, alive) = self.refuse_key(cluster, id.clone()).await?;
+        let (stored, alive) = self.revoke_key(cluster, id.clone()).await?;
         tracing::warn!(%id, name, "removed an operator from the cluster");
         Ok(OperatorRemoved { id, name, stored, alive })
     }
@@ -182,13 +182,13 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// If the certificate cannot be created.
-    pub(super) async fn renew_person(
+    pub(super) async fn handle_renew_operator(
         &self,
         cluster: &Cluster<E>,
         caller: &Caller,
         request: RenewRequest,
     ) -> Result<Renewal, ApiError> {
-        let members = cluster.core.look(members).await?;
+        let members = cluster.core.query(members).await?;
         if !request.certificate {
             return Ok(Renewal { grant: None, members });
         }
@@ -196,8 +196,8 @@ impl<E: Engine> Agent<E> {
         let (identity, now) = (cluster.transport.identity(), cluster.core.now().wall);
         let grant = identity.grant(*public_key, name, *role, now);
         let grant = grant.map_err(|error| ApiError::cluster(error.to_string()));
-        let changed = Changed { what: "operator renew".to_owned(), ..Changed::default() };
-        self.note(&Asker::Operator(caller.clone()).by(), changed, &grant).await;
+        let changed = AuditChange { what: "operator renew".to_owned(), ..AuditChange::default() };
+        self.audit_change(&Principal::Operator(caller.clone()).by(), changed, &grant).await;
         Ok(Renewal { grant: Some(grant?), members })
     }
 }

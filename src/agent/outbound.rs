@@ -24,11 +24,11 @@ use url::{Host, Url};
 use crate::telemetry::chain;
 
 /// Timeout for one delivery.
-pub(super) const DELIVERY: Duration = Duration::from_secs(15);
+pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response that is read, in bytes.
 const RESPONSE_MAX: usize = 64 << 10;
 /// Number of characters of a response in an error message.
-const RESPONSE_SHOWN: usize = 200;
+const EXCERPT_MAX: usize = 200;
 
 /// Why a delivery failed.
 #[derive(Debug, thiserror::Error)]
@@ -43,17 +43,18 @@ pub(super) enum SendError {
 
 impl SendError {
     /// Describes an error with its causes.
-    pub(super) fn of(error: impl std::error::Error + 'static) -> Self {
+    pub(super) fn from_error(error: impl std::error::Error + 'static) -> Self {
         Self::Failed(chain(&error))
     }
 }
 
 /// Runs a delivery with its timeout.
-pub(super) async fn bounded(
+pub(super) async fn with_timeout(
     delivery: impl Future<Output = Result<(), SendError>>,
 ) -> Result<(), SendError> {
-    let late = |_| SendError::Failed(format!("no response within {} s", DELIVERY.as_secs()));
-    tokio::time::timeout(DELIVERY, delivery).await.map_err(late)?
+    let late =
+        |_| SendError::Failed(format!("no response within {} s", DELIVERY_TIMEOUT.as_secs()));
+    tokio::time::timeout(DELIVERY_TIMEOUT, delivery).await.map_err(late)?
 }
 
 /// Parses the URL of a server.
@@ -70,7 +71,7 @@ pub(super) fn parse(text: &str, schemes: &[&str]) -> Result<Url, String> {
 }
 
 /// Returns the scheme, host and port of a URL. Everything else may be secret.
-pub(super) fn server(text: &str) -> String {
+pub(super) fn origin(text: &str) -> String {
     let Ok(url) = Url::parse(text) else { return String::new() };
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default())
@@ -95,21 +96,24 @@ pub(super) fn credentials(url: &Url) -> Option<(String, String)> {
 fn tls(is_used: bool) -> Result<ClientConfig, SendError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider);
-    let builder = builder.with_safe_default_protocol_versions().map_err(SendError::of)?;
+    let builder = builder.with_safe_default_protocol_versions().map_err(SendError::from_error)?;
     let builder = match is_used {
-        true => builder.with_platform_verifier().map_err(SendError::of)?,
+        true => builder.with_platform_verifier().map_err(SendError::from_error)?,
         false => builder.with_root_certificates(RootCertStore::empty()),
     };
     Ok(builder.with_no_client_auth())
 }
 
 /// Starts TLS on a connection to `host`.
-pub(super) async fn secure(
+pub(super) async fn start_tls(
     host: String,
     stream: TcpStream,
 ) -> Result<TlsStream<TcpStream>, SendError> {
-    let name = ServerName::try_from(host).map_err(SendError::of)?;
-    TlsConnector::from(Arc::new(tls(true)?)).connect(name, stream).await.map_err(SendError::of)
+    let name = ServerName::try_from(host).map_err(SendError::from_error)?;
+    TlsConnector::from(Arc::new(tls(true)?))
+        .connect(name, stream)
+        .await
+        .map_err(SendError::from_error)
 }
 
 /// Sends requests to one URL, with its credentials as basic authentication.
@@ -143,23 +147,23 @@ impl Endpoint {
             request = request.header(AUTHORIZATION, format!("Basic {login}"));
         }
         let request = headers.iter().fold(request, |all, (name, value)| all.header(*name, *value));
-        let request = request.body(Full::from(body)).map_err(SendError::of)?;
-        let response = self.client.request(request).await.map_err(SendError::of)?;
+        let request = request.body(Full::from(body)).map_err(SendError::from_error)?;
+        let response = self.client.request(request).await.map_err(SendError::from_error)?;
         let status = response.status();
         let body = Limited::new(response.into_body(), RESPONSE_MAX).collect().await;
         if status.is_success() {
             return Ok(());
         }
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-        Err(refusal(status, &String::from_utf8_lossy(&body), self.url.path()))
+        Err(response_error(status, &String::from_utf8_lossy(&body), self.url.path()))
     }
 }
 
 /// Describes an error response. Servers often repeat the `path`, which may be a token.
-fn refusal(status: StatusCode, body: &str, path: &str) -> SendError {
+fn response_error(status: StatusCode, body: &str, path: &str) -> SendError {
     let line = body.lines().next().filter(|line| !line.starts_with('<')).unwrap_or_default();
     let line = if path.len() > 1 { line.replace(path, "/…") } else { line.to_owned() };
-    let line: String = line.trim().chars().take(RESPONSE_SHOWN).collect();
+    let line: String = line.trim().chars().take(EXCERPT_MAX).collect();
     let colon = if line.is_empty() { "" } else { ": " };
     let message = format!("the server responded with {status}{colon}{line}");
     match status {
@@ -175,9 +179,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_server_of_a_url_is_shown() {
-        assert_eq!(server("https://me:word@chat.example/hooks/1?key=2"), "https://chat.example");
-        assert_eq!(server("smtp://me%40example.org:word@[::1]:2525"), "smtp://[::1]:2525");
+    fn only_the_url_origin_is_shown() {
+        assert_eq!(origin("https://me:word@chat.example/hooks/1?key=2"), "https://chat.example");
+        assert_eq!(origin("smtp://me%40example.org:word@[::1]:2525"), "smtp://[::1]:2525");
     }
 
     #[test]
@@ -192,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_needs_a_known_scheme_and_a_host() {
+    fn url_requires_a_known_scheme_and_a_host() {
         for wrong in ["", "chat.example/hook", "ftp://chat.example", "syslog://", "syslog:x"] {
             let error = parse(wrong, &["https", "syslog"]).unwrap_err();
             assert!(error.ends_with("`https://` or `syslog://` and a host name"), "{error}");
@@ -200,8 +204,9 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_does_not_repeat_the_path() {
-        let error = refusal(StatusCode::NOT_FOUND, "no route /hooks/token\nmore", "/hooks/token");
+    fn error_response_redacts_the_path() {
+        let error =
+            response_error(StatusCode::NOT_FOUND, "no route /hooks/token\nmore", "/hooks/token");
         assert_eq!(error.to_string(), "the server responded with 404 Not Found: no route /…");
     }
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use crate::logic::quarantine::Suspect;
 
 /// Pause before a restart if the last panic was recent. Shorter than the service manager's watchdog timeout.
-const PAUSE: Duration = Duration::from_secs(5);
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 /// Time after which a panic is considered unrelated to the last one.
-const STEADY: Duration = Duration::from_secs(60);
+const RESET_PERIOD: Duration = Duration::from_secs(60);
 
 /// Panics of the core since this process started.
 #[derive(Debug, Clone, Default)]
@@ -21,15 +21,15 @@ pub(super) struct Panics {
 
 impl Panics {
     /// Records a panic and what the next core has to ignore. Returns the pause before the restart.
-    pub(super) fn note(&mut self, now: Instant, quarantine: BTreeSet<Suspect>) -> Duration {
+    pub(super) fn record(&mut self, now: Instant, quarantine: BTreeSet<Suspect>) -> Duration {
         let last = self.last.replace(now);
         (self.n, self.quarantine) = (self.n + 1, quarantine);
-        let is_steady = last.is_none_or(|last| now.duration_since(last) >= STEADY);
-        if is_steady { Duration::ZERO } else { PAUSE }
+        let is_steady = last.is_none_or(|last| now.duration_since(last) >= RESET_PERIOD);
+        if is_steady { Duration::ZERO } else { RESTART_DELAY }
     }
 
     /// Returns true if the core has panicked.
-    pub(super) fn is_any(&self) -> bool {
+    pub(super) fn has_panicked(&self) -> bool {
         self.n > 0
     }
 
@@ -50,19 +50,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_51_panics_in_a_row_have_a_pause_and_are_told() {
+    fn row_51_repeated_panics_delay_restart_and_are_reported() {
         let (mut panics, began) = (Panics::default(), Instant::now());
         assert_eq!(panics.problem(), None);
-        for (seconds, expected) in
-            [(0, Duration::ZERO), (1, PAUSE), (30, PAUSE), (90, Duration::ZERO), (91, PAUSE)]
-        {
+        for (seconds, expected) in [
+            (0, Duration::ZERO),
+            (1, RESTART_DELAY),
+            (30, RESTART_DELAY),
+            (90, Duration::ZERO),
+            (91, RESTART_DELAY),
+        ] {
             let now = began + Duration::from_secs(seconds);
-            assert_eq!(panics.note(now, BTreeSet::new()), expected, "after {seconds} s");
+            assert_eq!(panics.record(now, BTreeSet::new()), expected, "after {seconds} s");
         }
         let problem = panics.problem().unwrap();
         assert!(problem.contains("so far: 5"), "{problem}");
         let known = BTreeSet::from([Suspect::Planning("shop".into(), "1".into())]);
-        panics.note(began + STEADY * 4, known.clone());
+        panics.record(began + RESET_PERIOD * 4, known.clone());
         assert_eq!((panics.quarantine(), panics.problem()), (&known, None));
     }
 }

@@ -9,29 +9,29 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::peers::{micros, routes, tunnel};
 use super::question;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use crate::api::{
-    ApiError, Found, HostPaths, NetworkReport, PathReport, ResolverReport, RoundTrips, RouteReport,
-    RouterReport,
+    ApiError, HostPaths, NetworkReport, PathReport, PathResults, ResolverReport, RoundTrips,
+    RouteReport, RouterReport,
 };
 use crate::docker::Engine;
 use crate::logic::addresses::resolver_address;
 use crate::logic::core::Core;
 use crate::logic::location::Addresses;
 use crate::model::{HostId, Liveness};
-use crate::network::{self, Probed};
+use crate::network::{self, PathMeasurement};
 use crate::overlay::Tunnels;
 
 /// Maximum number of paths tested in parallel. Each uses a thread, for two seconds if there is no response.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Maximum number of concurrent requests to test this host's paths. Others wait.
-pub(super) const TRIES: usize = 2;
+pub(super) const REQUESTS_MAX: usize = 2;
 /// Number of requests per agent.
-const QUESTIONS: u16 = 3;
+const N_PINGS: u16 = 3;
 /// Timeout of a request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for another host's results: more than sixteen rounds without any response.
-const OTHERS: Duration = Duration::from_secs(30);
+const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A host to test.
 #[derive(Debug, Clone)]
@@ -47,20 +47,20 @@ impl<E: Engine> Agent<E> {
     /// # Errors
     ///
     /// When the agent is stopping.
-    pub(super) async fn look_at_network(
+    pub(super) async fn probe_network(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<NetworkReport, ApiError> {
-        let mut hosts = cluster.core.look(hosts).await?;
+        let mut hosts = cluster.core.query(hosts).await?;
         let asked = hosts.iter().map(|(id, report)| async move {
             if *id == cluster.host {
-                return self.look_at_paths(cluster).await.map_err(|error| error.message);
+                return self.probe_paths(cluster).await.map_err(|error| error.message);
             }
             if report.liveness == Liveness::Dead {
                 return Err("it is considered dead and was not contacted".to_owned());
             }
-            match self.ask(cluster, id, &Request::Paths, OTHERS).await {
-                Ok(Answer::Paths(found)) => Ok(*found),
+            match self.call(cluster, id, &Request::Paths, PEER_TIMEOUT).await {
+                Ok(Response::Paths(found)) => Ok(*found),
                 Ok(_) => Err("unexpected type of response".to_owned()),
                 Err(error) => Err(ApiError::from(error).message),
             }
@@ -78,27 +78,27 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Tests the paths from this host.
-    pub(super) async fn look_at_paths(&self, cluster: &Cluster<E>) -> Result<Found, ApiError> {
+    pub(super) async fn probe_paths(&self, cluster: &Cluster<E>) -> Result<PathResults, ApiError> {
         // The semaphore is never closed.
         let _turn = cluster.tries.acquire().await;
-        let targets = cluster.core.look(targets).await?;
+        let targets = cluster.core.query(targets).await?;
         let mut routes = routes(cluster).await?;
         let paths = stream::iter(targets).map(move |target| {
             let route = routes.remove(&target.host);
-            self.look_at_path(cluster, target, route)
+            self.probe_path(cluster, target, route)
         });
-        let paths = paths.buffer_unordered(AT_ONCE).collect::<Vec<_>>();
-        let (mut paths, resolver) = tokio::join!(paths, self.look_at_resolver(cluster));
+        let paths = paths.buffer_unordered(CONCURRENCY).collect::<Vec<_>>();
+        let (mut paths, resolver) = tokio::join!(paths, self.probe_resolver(cluster));
         paths.sort_by(|a, b| a.to.cmp(&b.to));
-        Ok(Found { paths, resolver, router: router(&cluster.addresses.borrow()) })
+        Ok(PathResults { paths, resolver, router: router(&cluster.addresses.borrow()) })
     }
 
     /// Tests this host's DNS resolver.
-    pub(super) async fn look_at_resolver(&self, cluster: &Cluster<E>) -> ResolverReport {
+    pub(super) async fn probe_resolver(&self, cluster: &Cluster<E>) -> ResolverReport {
         question::report(resolver_address(cluster.settings.subnet)).await
     }
 
-    async fn look_at_path(
+    async fn probe_path(
         &self,
         cluster: &Cluster<E>,
         target: Target,
@@ -108,11 +108,11 @@ impl<E: Engine> Agent<E> {
         let to = target.pool_address;
         let probe = async { tokio::task::spawn_blocking(move || network::probe(from, to)).await };
         let (probed, (agent, agent_error)) =
-            tokio::join!(probe, self.question_agent(cluster, &target.host));
+            tokio::join!(probe, self.ping_agent(cluster, &target.host));
         let (probed, error) = match probed {
             Ok(Ok(probed)) => (probed, None),
-            Ok(Err(error)) => (Probed::default(), Some(error.to_string())),
-            Err(error) => (Probed::default(), Some(error.to_string())),
+            Ok(Err(error)) => (PathMeasurement::default(), Some(error.to_string())),
+            Err(error) => (PathMeasurement::default(), Some(error.to_string())),
         };
         let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
         let state = states.iter().find(|state| state.host == target.host);
@@ -128,24 +128,24 @@ impl<E: Engine> Agent<E> {
         }
     }
 
-    async fn question_agent(
+    async fn ping_agent(
         &self,
         cluster: &Cluster<E>,
         host: &HostId,
     ) -> (RoundTrips, Option<String>) {
         let mut times = Vec::new();
-        for _ in 0..QUESTIONS {
+        for _ in 0..N_PINGS {
             let begun = Instant::now();
-            match self.ask(cluster, host, &Request::Clock, PATIENCE).await {
+            match self.call(cluster, host, &Request::Clock, PING_TIMEOUT).await {
                 Ok(_) => times.push(begun.elapsed()),
                 // Further requests would also time out.
                 Err(error) => {
                     let error = ApiError::from(error).message;
-                    return (round_trips(QUESTIONS, &times), Some(error));
+                    return (round_trips(N_PINGS, &times), Some(error));
                 }
             }
         }
-        (round_trips(QUESTIONS, &times), None)
+        (round_trips(N_PINGS, &times), None)
     }
 }
 
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn round_trips_are_summed_up() {
+    fn round_trips_are_summarized() {
         let times = [3, 1, 5].map(Duration::from_millis);
         let found = round_trips(4, &times);
         assert_eq!((found.sent, found.answered), (4, 3));

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::ask::ASK;
+use super::ask::RPC_TIMEOUT;
 use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use super::views;
 use crate::api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
 use crate::docker::Engine;
@@ -18,12 +18,12 @@ use crate::swarm::{Path, Route};
 
 impl<E: Engine> Agent<E> {
     /// Contacts every other host in parallel.
-    pub(super) async fn look_at_peers(
+    pub(super) async fn probe_peers(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<Vec<PeerReport>, ApiError> {
         let states = cluster.tunnels.as_ref().map(Tunnels::states);
-        let mut others = cluster.core.look(others).await?;
+        let mut others = cluster.core.query(others).await?;
         for (host, report) in &mut others {
             let state = states.as_ref().and_then(|all| all.iter().find(|one| one.host == *host));
             report.tunnel = state.map(tunnel);
@@ -38,7 +38,7 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
     ) -> Result<Vec<Node>, ApiError> {
         let mut routes = routes(cluster).await?;
-        let nodes = cluster.core.look(views::nodes).await?.into_iter();
+        let nodes = cluster.core.query(views::nodes).await?.into_iter();
         Ok(nodes.map(|node| Node { route: routes.remove(&node.id), ..node }).collect())
     }
 
@@ -49,10 +49,10 @@ impl<E: Engine> Agent<E> {
         mut report: PeerReport,
     ) -> PeerReport {
         // The first response may include the time to connect.
-        let _ = self.ask(cluster, &host, &Request::Clock, ASK).await;
+        let _ = self.call(cluster, &host, &Request::Clock, RPC_TIMEOUT).await;
         let (sent, begun) = (wall_millis(), Instant::now());
-        match self.ask(cluster, &host, &Request::Clock, ASK).await {
-            Ok(Answer::Clock(theirs)) => {
+        match self.call(cluster, &host, &Request::Clock, RPC_TIMEOUT).await {
+            Ok(Response::Clock(theirs)) => {
                 let took = begun.elapsed();
                 let ours = sent + u64::try_from(took.as_millis() / 2).unwrap_or_default();
                 report.skew_ms = Some(theirs.cast_signed().saturating_sub(ours.cast_signed()));
@@ -84,7 +84,7 @@ pub(super) async fn routes<E: Engine>(
         };
         transport.paths().all().into_iter().filter_map(report).collect()
     };
-    cluster.core.look(routes).await
+    cluster.core.query(routes).await
 }
 
 /// Converts a time for the API.

@@ -6,8 +6,9 @@ mod next;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::causes::Causes;
-pub use self::next::{Wish, next_revision, opened};
+pub use self::next::{SubmitOptions, next_revision, unseal};
 use crate::api::{Action, ApiError, Change, PlanPreview};
+pub use crate::deprecated::preview::*;
 use crate::logic::core::Core;
 use crate::logic::plan::plan;
 use crate::logic::plan::reload::{differs_in_files, reload_of};
@@ -72,7 +73,7 @@ fn started(
 /// # Errors
 ///
 /// See [`next_revision`].
-pub fn shown(
+pub fn plan_changes(
     core: &Core,
     revision: Revision,
     retry: bool,
@@ -80,7 +81,7 @@ pub fn shown(
 ) -> Result<PlanPreview, ApiError> {
     let app = revision.app.clone();
     let from = core.state().winner(&app).map(|winner| winner.id().clone());
-    let wish = Wish { retry, ..Wish::new(core.me(), "plan", at) };
+    let wish = SubmitOptions { retry, ..SubmitOptions::new(core.me(), "plan", at) };
     let next = next_revision(core.state(), revision, &wish)?;
     let changes = next.map(|next| changes(core, &next.into())).unwrap_or_default();
     Ok(PlanPreview { app, from, changes, refusals: Vec::new(), notes: Vec::new() })
@@ -153,7 +154,7 @@ pub(super) fn replicas(
         let unplaced = !placed.contains(name);
         match reason {
             Waiting::Dependency { .. } if unplaced => {
-                let subject = short(name);
+                let subject = short_name(name);
                 let reason = reason.to_string();
                 changes.push(Change {
                     action: Action::Create,
@@ -174,7 +175,7 @@ pub(super) fn replicas(
             | Waiting::DidNotComeUp { .. }
             | Waiting::Dependency { .. } => changes.push(Change {
                 action: Action::Wait,
-                subject: short(name),
+                subject: short_name(name),
                 host: String::new(),
                 reason: reason.to_string(),
                 reload: false,
@@ -196,7 +197,7 @@ fn by_replica(plan: &Plan) -> BTreeMap<&ReplicaId, &Assignment> {
 }
 
 fn change_of(action: Action, replica: &ReplicaId, host: String, reason: String) -> Change {
-    Change { action, subject: short(&replica.to_string()), host, reason, reload: false }
+    Change { action, subject: short_name(&replica.to_string()), host, reason, reload: false }
 }
 
 /// Finds replicas that keep their container and only receive new secrets and configs.
@@ -237,7 +238,7 @@ impl<'a> Reloads<'a> {
 }
 
 /// Shortens `shop/web/1` to `web/1` for the view of a single app.
-fn short(replica: &str) -> String {
+fn short_name(replica: &str) -> String {
     replica.split_once('/').map_or(replica, |(_, rest)| rest).to_owned()
 }
 

@@ -14,12 +14,12 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use self::http::Get;
+use self::http::GetRequest;
 use super::core_handle::CoreHandle;
 use crate::docker::{Engine, EngineError, Exec};
 use crate::logic::core::Event;
-use crate::logic::health::{Answer, Probe};
-use crate::model::{Ask, Hook};
+use crate::logic::health::{Probe, ProbeResult};
+use crate::model::{Hook, ProbeAction};
 use crate::supervisor::Supervisor;
 
 /// Runs health checks.
@@ -35,36 +35,39 @@ impl<E: Engine> Prober<E> {
     }
 
     /// Runs a health check and reports the result to the core.
-    pub(super) fn ask(self: &Arc<Self>, probe: Probe, core: CoreHandle, supervisor: &Supervisor) {
+    pub(super) fn probe(self: &Arc<Self>, probe: Probe, core: CoreHandle, supervisor: &Supervisor) {
         let prober = Arc::clone(self);
         supervisor.spawn_until_stop("probe", async move {
             let id = probe.id;
-            let answer = prober.answer(probe).await;
+            let answer = prober.check(probe).await;
             core.event(Event::Answered(id, answer)).await;
         });
     }
 
-    async fn answer(&self, probe: Probe) -> Answer {
+    async fn check(&self, probe: Probe) -> ProbeResult {
         let Probe { id: _, container, address, ask, timeout: limit } = probe;
         let result = match (ask, address.map(IpAddr::V4)) {
-            (Ask::Exec { command }, _) => return self.run(&container, command, limit).await,
-            (Ask::Tcp { .. } | Ask::Http { .. }, None) => {
+            (ProbeAction::Exec { command }, _) => {
+                return self.run(&container, command, limit).await;
+            }
+            (ProbeAction::Tcp { .. } | ProbeAction::Http { .. }, None) => {
                 Err("the container has no address".to_owned())
             }
-            (Ask::Tcp { port }, Some(address)) => {
+            (ProbeAction::Tcp { port }, Some(address)) => {
                 let connection = TcpStream::connect(SocketAddr::new(address, port));
                 match timeout(limit, connection).await {
                     Ok(Ok(_)) => Ok(()),
-                    Ok(Err(error)) => Err(format!("port {port}: {}", words(&error))),
-                    Err(_) => Err(format!("port {port}: {}", late(limit))),
+                    Ok(Err(error)) => Err(format!("port {port}: {}", error_message(&error))),
+                    Err(_) => Err(format!("port {port}: {}", timeout_message(limit))),
                 }
             }
-            (Ask::Http { port, path, tls, status, headers }, Some(address)) => {
+            (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
                 let to = SocketAddr::new(address, port);
-                let get = Get { to, path, headers };
+                let get = GetRequest { to, path, headers };
                 let asked =
                     async { if tls { tls::status(&get).await } else { http::status(&get).await } };
-                let said = timeout(limit, asked).await.unwrap_or_else(|_| Err(late(limit)));
+                let said =
+                    timeout(limit, asked).await.unwrap_or_else(|_| Err(timeout_message(limit)));
                 let about = |why: String| format!("GET {} on port {port}: {why}", get.path);
                 match said {
                     Ok(said) if (status.0..=status.1).contains(&said) => Ok(()),
@@ -73,42 +76,42 @@ impl<E: Engine> Prober<E> {
                 }
             }
         };
-        result.map_or_else(Answer::Bad, |()| Answer::Good)
+        result.map_or_else(ProbeResult::Bad, |()| ProbeResult::Good)
     }
 
-    async fn run(&self, container: &str, command: Vec<String>, limit: Duration) -> Answer {
+    async fn run(&self, container: &str, command: Vec<String>, limit: Duration) -> ProbeResult {
         let program = command.first().cloned().unwrap_or_default();
         let exec = Exec { hook: Hook { command, ..Hook::default() }, limit };
         match self.engine.exec(container, &exec).await {
-            Ok(end) if end.code == 0 => Answer::Good,
+            Ok(end) if end.code == 0 => ProbeResult::Good,
             Ok(end) => {
                 let last = end.output.lines().rev().map(str::trim).find(|line| !line.is_empty());
                 let last = last.map(|line| format!(" ({line})")).unwrap_or_default();
-                Answer::Bad(format!("`{program}` exited with code {}{last}", end.code))
+                ProbeResult::Bad(format!("`{program}` exited with code {}{last}", end.code))
             }
             Err(EngineError::TimedOut { limit: passed, .. }) if passed == limit => {
-                Answer::Bad(format!("`{program}`: {}", late(limit)))
+                ProbeResult::Bad(format!("`{program}`: {}", timeout_message(limit)))
             }
             // The container is stopping, which its state reports.
-            Err(EngineError::Refused { status: 404 | 409, .. }) => Answer::Unknown,
-            Err(error @ EngineError::Refused { .. }) => Answer::Bad(error.sentence()),
+            Err(EngineError::Refused { status: 404 | 409, .. }) => ProbeResult::Unknown,
+            Err(error @ EngineError::Refused { .. }) => ProbeResult::Bad(error.sentence()),
             Err(
                 EngineError::TimedOut { .. }
                 | EngineError::Unreachable { .. }
                 | EngineError::NoImage { .. }
                 | EngineError::Denied { .. }
                 | EngineError::Version { .. },
-            ) => Answer::Unknown,
+            ) => ProbeResult::Unknown,
         }
     }
 }
 
-fn late(limit: Duration) -> String {
+fn timeout_message(limit: Duration) -> String {
     format!("no response within {} s", limit.as_secs_f64())
 }
 
 /// Returns the system's error message without its error code.
-fn words(error: &std::io::Error) -> String {
+fn error_message(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         std::io::ErrorKind::ConnectionReset => "connection reset".to_owned(),

@@ -19,7 +19,7 @@ pub(super) struct Processes {
 
 impl Processes {
     /// Determines whether processes of containers are visible, while Docker reports running ones.
-    pub(super) async fn try_out(&mut self, seen: &Observation) {
+    pub(super) async fn detect_visibility(&mut self, seen: &Observation) {
         let mut running = seen.containers.iter().filter(|c| c.state == ContainerState::Running);
         if !self.are_visible && running.next().is_some() {
             let alive = containers_alive().await;
@@ -28,7 +28,7 @@ impl Processes {
     }
 
     /// Marks containers without a process as exited. Returns whether there are new ones.
-    pub(super) async fn note_lost(&self, seen: &mut Observation) -> bool {
+    pub(super) async fn mark_exited(&self, seen: &mut Observation) -> bool {
         let mut all = seen.containers.iter().chain(&seen.steps);
         let any_runs = all.any(|one| one.state == ContainerState::Running);
         self.are_visible && any_runs && seen.note_lost(&containers_alive().await)
@@ -37,11 +37,11 @@ impl Processes {
 
 /// Returns the ids of all containers that have a process.
 async fn containers_alive() -> BTreeSet<String> {
-    of_containers().await.into_keys().collect()
+    by_container().await.into_keys().collect()
 }
 
 /// Returns the folder in `/proc` of the first process of each container, by container id.
-pub(super) async fn of_containers() -> BTreeMap<String, PathBuf> {
+pub(super) async fn by_container() -> BTreeMap<String, PathBuf> {
     // There may be thousands of processes.
     let read = || {
         let mut first = BTreeMap::new();
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_groups_name_the_container_of_a_process() {
+    fn container_id_is_parsed_from_cgroups() {
         let id = "0123456789abcdef".repeat(4);
         let cases = [
             (format!("0::/docker/{id}\n"), 1),

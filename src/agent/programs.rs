@@ -15,7 +15,7 @@ const OUTPUT_MAX: u64 = 64 * 1024;
 
 /// Result of a program.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct ProgramOutput {
     /// Its exit code; `None` if it was killed by a signal.
     pub(super) code: Option<i32>,
     /// Its standard output.
@@ -29,7 +29,7 @@ pub(super) struct Ended {
 /// # Errors
 ///
 /// If it does not exist, is not executable, or could be modified by a user other than root.
-pub(super) fn usable(program: &str) -> Result<(), String> {
+pub(super) fn check_executable(program: &str) -> Result<(), String> {
     let found = Path::new(program).metadata();
     let found = found.map_err(|error| format!("cannot use `{program}` here: {error}"))?;
     let mode = found.permissions().mode();
@@ -51,20 +51,24 @@ pub(super) struct Secret(pub(super) String);
 
 impl Secret {
     /// Returns the output without the secret. Applied before the output is truncated or logged.
-    pub(super) fn blotted_out(&self, ended: Ended) -> Ended {
+    pub(super) fn redact(&self, ended: ProgramOutput) -> ProgramOutput {
         if self.0.is_empty() {
             return ended;
         }
         let clean =
             |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&self.0, "***").into_bytes();
-        Ended { code: ended.code, stdout: clean(&ended.stdout), stderr: clean(&ended.stderr) }
+        ProgramOutput {
+            code: ended.code,
+            stdout: clean(&ended.stdout),
+            stderr: clean(&ended.stderr),
+        }
     }
 }
 
 /// Kills a process group when dropped. A program that should continue has to start a session of its own.
-struct Group(Option<Pid>);
+struct ProcessGroup(Option<Pid>);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
             // Usually the group is empty. Its id is not reused while it has members.
@@ -83,7 +87,7 @@ pub(super) async fn call(
     arguments: &[&str],
     input: &str,
     limit: Duration,
-) -> Result<Ended, String> {
+) -> Result<ProgramOutput, String> {
     let mut command = Command::new(program);
     command.args(arguments).current_dir("/");
     run(command, program, input, limit).await
@@ -99,7 +103,7 @@ pub(super) async fn run(
     program: &str,
     input: &str,
     limit: Duration,
-) -> Result<Ended, String> {
+) -> Result<ProgramOutput, String> {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -108,7 +112,7 @@ pub(super) async fn run(
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| format!("cannot run `{program}`: {error}"))?;
-    let group = Group(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
+    let group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async move {
         if let Some(mut stdin) = stdin {
@@ -125,7 +129,7 @@ pub(super) async fn run(
     if stdout.len() as u64 > OUTPUT_MAX {
         return Err(format!("the output of `{program}` exceeds {OUTPUT_MAX} bytes"));
     }
-    Ok(Ended { code: status.code(), stdout, stderr })
+    Ok(ProgramOutput { code: status.code(), stdout, stderr })
 }
 
 /// Reads up to one byte more than the limit.
@@ -153,25 +157,25 @@ mod tests {
         path.display().to_string()
     }
 
-    async fn run(text: &str, input: &str, limit: Duration) -> Result<Ended, String> {
+    async fn run(text: &str, input: &str, limit: Duration) -> Result<ProgramOutput, String> {
         let folder = tempfile::tempdir().unwrap();
         let program = script(&folder, text);
-        usable(&program).unwrap();
+        check_executable(&program).unwrap();
         call(&program, &["a b", "c"], input, limit).await
     }
 
-    const LONG: Duration = Duration::from_secs(60);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
     #[tokio::test]
-    async fn it_gets_arguments_and_input() {
-        let ended = run("cat; echo $#$1 >&2; exit 3", "what is asked", LONG).await.unwrap();
+    async fn program_receives_arguments_and_stdin() {
+        let ended = run("cat; echo $#$1 >&2; exit 3", "what is asked", LONG_TIMEOUT).await.unwrap();
         assert_eq!(ended.code, Some(3));
         assert_eq!(ended.stdout, b"what is asked");
         assert_eq!(ended.stderr, b"2a b\n");
     }
 
     #[tokio::test]
-    async fn one_that_hangs_is_ended_with_all_that_it_started() {
+    async fn timeout_kills_the_process_group() {
         let folder = tempfile::tempdir().unwrap();
         let pid = folder.path().join("pid");
         let text = format!("sleep 1000 & echo $! > {}; wait", pid.display());
@@ -182,41 +186,41 @@ mod tests {
         let began = Instant::now();
         let is_over = || fs::read_to_string(&stat).is_ok_and(|stat| stat.contains(") Z"));
         while Path::new(&stat).exists() && !is_over() {
-            assert!(began.elapsed() < LONG, "`sleep` goes on");
+            assert!(began.elapsed() < LONG_TIMEOUT, "`sleep` goes on");
             tokio::task::yield_now().await;
         }
     }
 
     #[tokio::test]
-    async fn too_long_an_answer_is_none() {
-        let error = run("yes", "", LONG).await.unwrap_err();
+    async fn oversized_output_is_rejected() {
+        let error = run("yes", "", LONG_TIMEOUT).await.unwrap_err();
         assert!(error.contains("exceeds 65536 bytes"), "{error}");
     }
 
     #[test]
-    fn what_others_could_change_is_not_run() {
+    fn program_writable_by_others_is_not_run() {
         let folder = tempfile::tempdir().unwrap();
         let program = script(&folder, "true");
-        for (mode, words) in
+        for (mode, message) in
             [(0o777, "is writable by users other than"), (0o644, "is not an executable file")]
         {
             fs::set_permissions(&program, fs::Permissions::from_mode(mode)).unwrap();
-            assert!(usable(&program).unwrap_err().contains(words), "{mode:o}");
+            assert!(check_executable(&program).unwrap_err().contains(message), "{mode:o}");
         }
         assert!(
-            usable("/nowhere/provider")
+            check_executable("/nowhere/provider")
                 .unwrap_err()
                 .contains("cannot use `/nowhere/provider` here")
         );
-        assert!(usable("/tmp").unwrap_err().contains("is not an executable file"));
+        assert!(check_executable("/tmp").unwrap_err().contains("is not an executable file"));
     }
 
     #[test]
-    fn a_token_is_blotted_out() {
+    fn token_is_redacted() {
         let secret = Secret("hidden".to_owned());
         let stderr = b"+ join hidden --name x".to_vec();
-        let ended = Ended { code: Some(1), stdout: b"\"hidden\"".to_vec(), stderr };
-        let ended = secret.blotted_out(ended);
+        let ended = ProgramOutput { code: Some(1), stdout: b"\"hidden\"".to_vec(), stderr };
+        let ended = secret.redact(ended);
         assert_eq!(ended.stdout, b"\"***\"");
         assert_eq!(ended.stderr, b"+ join *** --name x");
     }

@@ -16,12 +16,12 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Reports the current phase.
-    pub(super) async fn tell(&self, phase: Phase) {
+    pub(super) async fn report(&self, phase: Phase) {
         self.core.event(Event::Progress(self.id, phase, None)).await;
     }
 
     /// Reports the progress of a transfer.
-    pub(super) async fn tell_received(&self, words: String) {
-        self.core.event(Event::Progress(self.id, Phase::Pulling, Some(words))).await;
+    pub(super) async fn report_received(&self, message: String) {
+        self.core.event(Event::Progress(self.id, Phase::Pulling, Some(message))).await;
     }
 }

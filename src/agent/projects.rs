@@ -16,12 +16,12 @@ use async_trait::async_trait;
 
 pub(super) use self::entries::source_name;
 use self::entries::{entries, roles_of};
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::operators::check_name;
 use crate::api::{
-    Advice, ApiError, Asker, ErrorKind, ProjectChanged, ProjectView, Projects, SetLimits,
+    Advice, ApiError, ErrorKind, Principal, ProjectChanged, ProjectView, Projects, SetLimits,
     StoredChanged, did_you_mean,
 };
 use crate::docker::Engine;
@@ -37,20 +37,20 @@ const MEMBERS_MAX: usize = 200;
 impl<E: Engine> Projects for Agent<E> {
     async fn roles_of(&self, name: &str) -> Result<BTreeMap<AppName, ProjectRole>, ApiError> {
         let name = name.to_owned();
-        self.cluster()?.core.look(move |core| roles_of(core.state(), &name)).await
+        self.cluster()?.core.query(move |core| roles_of(core.state(), &name)).await
     }
 
     async fn projects(&self) -> Result<Vec<ProjectView>, ApiError> {
         self.cluster()?
             .core
-            .look(|core| select(core.state(), |_| true).into_values().collect())
+            .query(|core| select(core.state(), |_| true).into_values().collect())
             .await
     }
 
     async fn project(&self, app: &AppName) -> Result<ProjectView, ApiError> {
         let cluster = self.cluster()?;
         let name = app.clone();
-        let found = cluster.core.look(move |core| find(core.state(), &name)).await?;
+        let found = cluster.core.query(move |core| find(core.state(), &name)).await?;
         let mut project = found.ok_or_else(|| ApiError {
             kind: ErrorKind::NotFound,
             message: format!("no project `{app}` in this cluster"),
@@ -63,7 +63,7 @@ impl<E: Engine> Projects for Agent<E> {
 
     async fn set_role(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
         name: &str,
         role: Option<ProjectRole>,
@@ -74,21 +74,27 @@ impl<E: Engine> Projects for Agent<E> {
             None => format!("project revoke {app} {name}"),
         };
         let result = self.change_role(&cluster, app, name, role).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
     async fn set_limits(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
         request: SetLimits,
     ) -> Result<ProjectChanged, ApiError> {
         let cluster = self.cluster()?;
         let result = self.change_limits(&cluster, app, request).await;
-        let new = result.as_ref().map(|changed| amounts(changed.project.limits));
+        let new = result.as_ref().map(|changed| format_limits(changed.project.limits));
         let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
-        self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
         result
     }
 }
@@ -105,10 +111,10 @@ impl<E: Engine> Agent<E> {
         check_name(name)?;
         let (of, who) = (app.clone(), name.to_owned());
         let check = move |core: &Core| check_role(core.state(), &of, &who, role);
-        let notes = cluster.core.look(check).await??;
+        let notes = cluster.core.query(check).await??;
         let stored = self.write_role(cluster, app, name, role).await?;
         let app = app.clone();
-        let project = cluster.core.look(move |core| one(core.state(), &app)).await?;
+        let project = cluster.core.query(move |core| find_or_default(core.state(), &app)).await?;
         Ok(ProjectChanged { project, stored, notes })
     }
 
@@ -147,7 +153,8 @@ impl<E: Engine> Agent<E> {
     ) -> Result<ProjectChanged, ApiError> {
         check_app(app)?;
         let name = app.clone();
-        let before = cluster.core.look(move |core| one(core.state(), &name).limits).await?;
+        let before =
+            cluster.core.query(move |core| find_or_default(core.state(), &name).limits).await?;
         let mut limits = before;
         for resource in ProjectResource::ALL {
             let kept = before.get(resource).filter(|_| !request.remove.contains(&resource));
@@ -162,11 +169,11 @@ impl<E: Engine> Agent<E> {
         }
         let app = app.clone();
         let look = move |core: &Core| {
-            let project = one(core.state(), &app);
+            let project = find_or_default(core.state(), &app);
             let notes = limits::notes(core, &project);
             ProjectChanged { project, stored, notes }
         };
-        cluster.core.look(look).await
+        cluster.core.query(look).await
     }
 }
 
@@ -205,12 +212,12 @@ fn find(state: &State, app: &AppName) -> Option<ProjectView> {
     select(state, |other| other == app).remove(app)
 }
 
-fn one(state: &State, app: &AppName) -> ProjectView {
+fn find_or_default(state: &State, app: &AppName) -> ProjectView {
     find(state, app).unwrap_or_else(|| view(state, app))
 }
 
 /// Formats limits for the audit log.
-fn amounts(limits: ProjectAmounts) -> String {
+fn format_limits(limits: ProjectAmounts) -> String {
     let all = ProjectResource::ALL.into_iter();
     all.filter_map(|one| Some(one.amount(limits.get(one)?))).collect::<Vec<_>>().join(", ")
 }
@@ -231,7 +238,7 @@ fn check_role(
     name: &str,
     role: Option<ProjectRole>,
 ) -> Result<Vec<Advice>, ApiError> {
-    let members = one(state, app).members;
+    let members = find_or_default(state, app).members;
     let is_new = !members.contains_key(name);
     if role.is_none() && is_new {
         let otherwise = format!("run `muster project show {app}` to see its members");

@@ -12,20 +12,23 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
 use super::cluster::Cluster;
-use super::programs::{Secret, call, usable};
+use super::programs::{Secret, call, check_executable};
 use crate::docker::Engine;
 use crate::logic::core::Event;
-use crate::logic::host_autoscaler::{Ask, Reply, Verb};
-use crate::swarm::{By, Purpose};
+use crate::logic::host_autoscaler::{ProviderRequest, Reply, Verb};
+use crate::swarm::{Actor, Purpose};
 
 /// Capacity of the request queue. The core sends one request at a time.
-pub(super) const QUEUE: usize = 4;
+pub(super) const QUEUE_SIZE: usize = 4;
 /// Interval between checks whether the program is installed.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Processes requests from `asks`, and reports to the core whether the program is installed here.
-pub(super) async fn serve<E: Engine>(cluster: Arc<Cluster<E>>, mut asks: mpsc::Receiver<Ask>) {
-    let mut looks = tokio::time::interval(LOOK);
+pub(super) async fn serve<E: Engine>(
+    cluster: Arc<Cluster<E>>,
+    mut asks: mpsc::Receiver<ProviderRequest>,
+) {
+    let mut looks = tokio::time::interval(POLL_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         // Both branches are cancel-safe.
@@ -40,31 +43,31 @@ pub(super) async fn serve<E: Engine>(cluster: Arc<Cluster<E>>, mut asks: mpsc::R
             Some(ask) => {
                 let one = Arc::clone(&cluster);
                 cluster.supervisor.spawn_until_stop("provider call", async move {
-                    let reply = answer(&one, &ask).await;
+                    let reply = handle_request(&one, &ask).await;
                     one.core.event(Event::Provided(Box::new(ask), reply)).await;
                 });
             }
             None => {
                 // The core only stops with the agent.
-                let wanted = cluster.core.look(|core| {
+                let wanted = cluster.core.query(|core| {
                     core.state().provider().and_then(|provider| provider.command.clone())
                 });
                 let Ok(wanted) = wanted.await else { return };
-                let here = wanted.filter(|program| usable(program).is_ok());
+                let here = wanted.filter(|program| check_executable(program).is_ok());
                 cluster.core.event(Event::Provides(here)).await;
             }
         }
     }
 }
 
-async fn answer<E: Engine>(cluster: &Cluster<E>, ask: &Ask) -> Reply {
+async fn handle_request<E: Engine>(cluster: &Cluster<E>, ask: &ProviderRequest) -> Reply {
     let refused = |reason: String| Reply::Refused { reason, retry_after: None };
-    if let Err(reason) = usable(&ask.command) {
+    if let Err(reason) = check_executable(&ask.command) {
         return refused(reason);
     }
     let token = match ask.verb {
         Verb::Add => {
-            let by = By { who: "provider".to_owned(), from: "agent".to_owned() };
+            let by = Actor { who: "provider".to_owned(), from: "agent".to_owned() };
             let lifetime = ask.limit + ask.join_within;
             match cluster.create_token(lifetime, Purpose::Host, 1, by, <_>::default()).await {
                 Ok(token) => Some(token),
@@ -78,7 +81,7 @@ async fn answer<E: Engine>(cluster: &Cluster<E>, ask: &Ask) -> Reply {
     let secret = Secret(token.unwrap_or_default());
     tracing::info!(verb = ?ask.verb, machine = ask.machine, "calling the provider");
     let reply = match call(&ask.command, &[], &input, ask.limit).await {
-        Ok(ended) => protocol::reply(name, ask.verb, &secret.blotted_out(ended)),
+        Ok(ended) => protocol::reply(name, ask.verb, &secret.redact(ended)),
         Err(reason) => Reply::Unclear(reason),
     };
     tracing::info!(?reply, "the provider responded");

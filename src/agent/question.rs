@@ -8,28 +8,28 @@ use muster_dns::hickory_proto::rr::{Name, RecordType};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::resolver::{PORT, VERSION};
+use super::resolver::{PORT, VERSION_NAME};
 use crate::api::{NameReport, ResolverReport};
 
 /// An external name that always exists and rarely changes.
-const OUTSIDE: &str = "a.root-servers.net";
+const EXTERNAL_NAME: &str = "a.root-servers.net";
 /// Timeout. A resolver reports failed forwards after a few seconds.
-const PATIENCE: Duration = Duration::from_secs(6);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 
-type Opened = std::io::Result<std::net::UdpSocket>;
+type SocketResult = std::io::Result<std::net::UdpSocket>;
 
 /// Tests the resolver at `address`, which belongs to this host.
 pub(super) async fn report(address: Ipv4Addr) -> ResolverReport {
     let (cluster, outside) = tokio::join!(
-        look_up(address, PORT, VERSION, RecordType::TXT),
-        look_up(address, PORT, OUTSIDE, RecordType::A)
+        look_up(address, PORT, VERSION_NAME, RecordType::TXT),
+        look_up(address, PORT, EXTERNAL_NAME, RecordType::A)
     );
     ResolverReport { address, cluster, outside }
 }
 
 /// Resolves a cluster name using a socket opened in a container's network namespace.
-pub(super) async fn resolve_with(socket: Opened, resolver: Ipv4Addr) -> NameReport {
-    look_up_with(socket, (resolver, PORT), VERSION, RecordType::TXT).await
+pub(super) async fn resolve_with(socket: SocketResult, resolver: Ipv4Addr) -> NameReport {
+    look_up_with(socket, (resolver, PORT), VERSION_NAME, RecordType::TXT).await
 }
 
 async fn look_up(resolver: Ipv4Addr, port: u16, name: &str, kind: RecordType) -> NameReport {
@@ -38,14 +38,14 @@ async fn look_up(resolver: Ipv4Addr, port: u16, name: &str, kind: RecordType) ->
 }
 
 async fn look_up_with(
-    socket: Opened,
+    socket: SocketResult,
     to: (Ipv4Addr, u16),
     name: &str,
     kind: RecordType,
 ) -> NameReport {
     let begun = Instant::now();
-    let answer = timeout(PATIENCE, ask(socket, to, name, kind)).await;
-    let silence = || Err(format!("no response within {} s", PATIENCE.as_secs()));
+    let answer = timeout(QUERY_TIMEOUT, send_query(socket, to, name, kind)).await;
+    let silence = || Err(format!("no response within {} s", QUERY_TIMEOUT.as_secs()));
     match answer.unwrap_or_else(|_| silence()) {
         Ok(()) => {
             let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
@@ -55,8 +55,8 @@ async fn look_up_with(
     }
 }
 
-async fn ask(
-    socket: Opened,
+async fn send_query(
+    socket: SocketResult,
     to: (Ipv4Addr, u16),
     name: &str,
     kind: RecordType,
@@ -81,13 +81,15 @@ async fn ask(
             _ => words(&error),
         })?;
         match Message::from_vec(&buffer[..length]) {
-            Ok(answer) if answer.metadata.id == question.metadata.id => return judge(&answer),
+            Ok(answer) if answer.metadata.id == question.metadata.id => {
+                return check_response(&answer);
+            }
             Ok(_) | Err(_) => {}
         }
     }
 }
 
-fn judge(answer: &Message) -> Result<(), String> {
+fn check_response(answer: &Message) -> Result<(), String> {
     match answer.metadata.response_code {
         ResponseCode::NoError if answer.answers.is_empty() => Err("an empty response".to_owned()),
         ResponseCode::NoError => Ok(()),
@@ -117,23 +119,23 @@ mod tests {
                 socket.send_to(&message.to_vec().unwrap(), from).await.unwrap();
             }
         };
-        let asked = look_up(Ipv4Addr::LOCALHOST, port, OUTSIDE, RecordType::A);
+        let asked = look_up(Ipv4Addr::LOCALHOST, port, EXTERNAL_NAME, RecordType::A);
         let (report, ()) = tokio::join!(asked, serve);
         assert_eq!(report.error.as_deref(), expected);
     }
 
     #[tokio::test]
-    async fn a_bad_answer_is_told_by_its_code() {
+    async fn bad_response_reports_its_code() {
         check(ResponseCode::ServFail, Some("response code `Server Failure`")).await;
         check(ResponseCode::NoError, Some("an empty response")).await;
     }
 
     #[tokio::test]
-    async fn a_port_that_nobody_listens_on_is_told() {
+    async fn closed_port_is_reported() {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let port = socket.local_addr().unwrap().port();
         drop(socket);
-        let report = look_up(Ipv4Addr::LOCALHOST, port, OUTSIDE, RecordType::A).await;
+        let report = look_up(Ipv4Addr::LOCALHOST, port, EXTERNAL_NAME, RecordType::A).await;
         assert_eq!(report.error.as_deref(), Some("nothing is listening there"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::Request;
@@ -12,7 +12,7 @@ use crate::docker::Engine;
 use crate::logic::shutdown::{Outcome, outcomes};
 use crate::logic::view::ClusterView;
 use crate::model::{Liveness, ReplicaId};
-use crate::swarm::By;
+use crate::swarm::Actor;
 
 /// Timeout for a host to start its reboot.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -22,7 +22,7 @@ impl<E: Engine> Agent<E> {
     pub(super) async fn reboot(
         &self,
         cluster: &Cluster<E>,
-        by: &By,
+        by: &Actor,
         RebootRequest { host, boot_id }: RebootRequest,
     ) -> Result<RebootPlan, ApiError> {
         let plan = cluster.core.on_snapshot(move |core| plan(&core.view(), &host)).await??;
@@ -30,11 +30,11 @@ impl<E: Engine> Agent<E> {
         let result = if plan.id == cluster.host {
             cluster.reboot(&boot_id).await
         } else {
-            let answer = self.ask(cluster, &plan.id, &Request::Reboot(boot_id), TIMEOUT).await;
+            let answer = self.call(cluster, &plan.id, &Request::Reboot(boot_id), TIMEOUT).await;
             answer.map(drop).map_err(ApiError::from)
         };
         let what = format!("node reboot {}", plan.host);
-        self.note(by, Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;
         result.map(|()| plan)
     }
 }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_whose_agent_would_not_return_is_not_rebooted() {
+    fn reboot_is_refused_if_the_agent_would_not_restart() {
         check(|cluster| cluster.change(2, |facts| facts.boot.id = None), "not run by systemd");
     }
 }

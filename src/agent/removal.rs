@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ask::alive;
+use super::ask::live_members;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::hosts::other_host;
+use super::hosts::unknown_host_hint;
 use super::preview;
-use super::rpc::{Answer, Request, decode, encode};
+use super::rpc::{Request, Response, decode, encode};
 use crate::api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
@@ -21,7 +21,7 @@ use crate::model::{HostId, Plan};
 use crate::swarm;
 
 /// Interval between attempts to notify removed hosts.
-const TELL: Duration = Duration::from_secs(15);
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
 
 impl<E: Engine> Agent<E> {
     /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
@@ -32,21 +32,21 @@ impl<E: Engine> Agent<E> {
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
-        let looked = cluster.core.on_snapshot(move |core| look(core, &host)).await?;
+        let looked = cluster.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
         let (mut removal, volumes) = looked?;
         if !force {
-            refuse(&removal, &volumes)?;
+            check_removable(&removal, &volumes)?;
             let id = removal.id.clone();
             cluster
                 .core
-                .look(move |core| super::shares::check_removal(&core.view(), &id))
+                .query(move |core| super::shares::check_removal(&core.view(), &id))
                 .await??;
         }
         if dry_run {
             return Ok(removal);
         }
         let id = removal.id.clone();
-        (removal.stored, removal.alive) = self.refuse_key(cluster, id.clone()).await?;
+        (removal.stored, removal.alive) = self.revoke_key(cluster, id.clone()).await?;
         removal.removed = true;
         tracing::warn!(host = %id, name = removal.name, "removed a host from the cluster");
         Ok(removal)
@@ -54,13 +54,13 @@ impl<E: Engine> Agent<E> {
 
     /// Permanently rejects the key of a host or operator on all hosts. Returns the number of hosts that have stored
     /// this, and of live hosts.
-    pub(super) async fn refuse_key(
+    pub(super) async fn revoke_key(
         &self,
         cluster: &Cluster<E>,
         id: HostId,
     ) -> Result<(u32, u32), ApiError> {
-        let removal = cluster.changes.make(Event::Removed(id)).await?;
-        self.copy(cluster, removal).await
+        let removal = cluster.changes.apply(Event::Removed(id)).await?;
+        self.replicate(cluster, removal).await
     }
 }
 
@@ -75,7 +75,7 @@ struct LostVolume {
 }
 
 /// Returns the effects of removing a host, and the volumes that apps use there.
-fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiError> {
+fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiError> {
     let (id, name) = find(core, wanted)?;
     let after = core.without(&id);
     let mut changes = Vec::new();
@@ -116,7 +116,7 @@ fn look(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiErro
         changes,
         removed: false,
         stored: 0,
-        alive: alive(core).len() as u32,
+        alive: live_members(core).len() as u32,
     };
     Ok((removal, volumes))
 }
@@ -158,7 +158,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
             return Err(ApiError {
                 kind: ErrorKind::NotFound,
                 message: format!("no host `{wanted}` in this cluster"),
-                hint: Some(other_host(&view, wanted)),
+                hint: Some(unknown_host_hint(&view, wanted)),
             });
         }
         several => {
@@ -176,7 +176,7 @@ fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
 }
 
 /// Returns why a host cannot be removed without force.
-fn refuse(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
+fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
     let name = &removal.name;
     if removal.liveness != Liveness::Dead {
         return Err(ApiError::user(format!("host `{name}` is alive"))
@@ -184,9 +184,9 @@ fn refuse(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
     }
     let standby = volumes.iter().find_map(|one| Some((&one.name, one.standby_on.as_ref()?)));
     if let Some((volume, host)) = standby {
-        let words =
+        let message =
             format!("host `{name}` has the data of `{volume}`, and `{host}` a standby copy");
-        return Err(ApiError::user(words)
+        return Err(ApiError::user(message)
             .hint(format!("continue with the copy first: `muster volume promote {volume}`")));
     }
     // Without any copy, a service would start with an empty volume, so name that one first.
@@ -200,11 +200,11 @@ fn refuse(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
             ))
         }
         Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
-            let words = format!(
+            let message = format!(
                 "host `{name}` has the data of `{volume}`; the volume of that name on `{host}` is \
                  another one and may be out of date"
             );
-            Err(ApiError::user(words).hint(format!(
+            Err(ApiError::user(message).hint(format!(
                 "bring the host back to save the data, or use `--force` to continue with the \
                  volume on `{host}`"
             )))
@@ -214,18 +214,18 @@ fn refuse(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
 
 /// Notifies hosts from before a restore that they were removed, once they are back. All members that they know are
 /// gone, so they would otherwise continue as a separate cluster.
-pub(super) async fn tell_removed<E: Engine>(cluster: Arc<Cluster<E>>) {
+pub(super) async fn notify_removed<E: Engine>(cluster: Arc<Cluster<E>>) {
     let mut told = BTreeSet::new();
     loop {
         // Fails if the agent is stopping.
-        let removed = cluster.core.look(|core| core.state().removed().clone());
+        let removed = cluster.core.query(|core| core.state().removed().clone());
         let Ok(removed) = removed.await else { return };
         let hosts = cluster.settings.members.iter();
         for (host, address) in hosts.filter(|(host, _)| removed.contains(host)) {
             if told.contains(host) {
                 continue;
             }
-            match tell(&cluster, host, *address).await {
+            match notify(&cluster, host, *address).await {
                 Ok(()) => {
                     tracing::info!(
                         %host,
@@ -236,22 +236,22 @@ pub(super) async fn tell_removed<E: Engine>(cluster: Arc<Cluster<E>>) {
                 Err(error) => tracing::debug!(%host, %error, "cannot notify a removed host"),
             }
         }
-        tokio::time::sleep(TELL).await;
+        tokio::time::sleep(NOTIFY_INTERVAL).await;
     }
 }
 
-async fn tell<E: Engine>(
+async fn notify<E: Engine>(
     cluster: &Cluster<E>,
     host: &HostId,
     address: SocketAddr,
 ) -> Result<(), ApiError> {
-    let removal = cluster.changes.make(Event::Removed(host.clone())).await?;
+    let removal = cluster.changes.apply(Event::Removed(host.clone())).await?;
     let request = Request::Store(Box::new(removal));
     let identity = cluster.transport.identity();
     let answer = swarm::ask_removed(&identity, host, address, encode(&request)).await;
     let answer = answer.map_err(|error| ApiError::cluster(error.to_string()))?;
     match decode(&answer) {
-        Ok(Answer::Refused(error)) => Err(error),
+        Ok(Response::Refused(error)) => Err(error),
         Ok(_) => Ok(()),
         Err(error) => Err(ApiError::cluster(error.to_string())),
     }
@@ -263,7 +263,7 @@ mod tests {
     use crate::logic::testing::{Cluster, deployment, host, revision, volume};
 
     #[test]
-    fn a_volume_of_the_same_name_elsewhere_is_not_called_empty() {
+    fn same_named_volume_elsewhere_is_not_reported_empty() {
         let mut cluster = Cluster::new(2);
         let mut db = deployment("db", 1);
         db.container.mounts = vec![volume("data")];

@@ -12,10 +12,10 @@ use crate::swarm::{Encryption, Identity, IdentityError, Transport, WallClock};
 use crate::telemetry::chain;
 
 /// Interval between checks of the expiry date. The clock may be changed at any time.
-const LOOK: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Returns the identity to start with. Renews it and writes it to disk if it is due. Blocks on disk I/O.
-pub(super) fn at_start(identity: Identity, dir: &Path, encryption: &Encryption) -> Identity {
+pub(super) fn renew_at_start(identity: Identity, dir: &Path, encryption: &Encryption) -> Identity {
     let renewed = match identity.renewed(WallClock::system().now()) {
         Ok(renewed) => renewed,
         Err(error) => {
@@ -54,7 +54,7 @@ impl Keys {
     /// # Errors
     ///
     /// If it cannot be created, written or used; the old one stays in use.
-    pub(super) async fn change(
+    pub(super) async fn update(
         &self,
         change: impl FnOnce(&Identity) -> Result<Option<Identity>, IdentityError> + Send + 'static,
     ) -> Result<(Identity, bool), ApiError> {
@@ -69,8 +69,8 @@ impl Keys {
         let made = tokio::task::spawn_blocking(make).await;
         let made = made.map_err(|error| ApiError::cluster(error.to_string()))?;
         let (identity, is_new) = made.map_err(|error| {
-            let words = format!("cannot change the identity of this host: {}", chain(&error));
-            ApiError::cluster(words).hint_if(error.hint())
+            let message = format!("cannot change the identity of this host: {}", chain(&error));
+            ApiError::cluster(message).hint_if(error.hint())
         })?;
         if is_new {
             let shown = self.transport.set_identity(identity.clone());
@@ -82,8 +82,8 @@ impl Keys {
     /// Renews the certificate when it is due, until the agent stops.
     pub(super) async fn renew(self) {
         loop {
-            tokio::time::sleep(LOOK).await;
-            match self.change(|identity| identity.renewed(WallClock::system().now())).await {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            match self.update(|identity| identity.renewed(WallClock::system().now())).await {
                 Ok((_, true)) => tracing::info!("renewed the certificate of this host"),
                 Ok((_, false)) => {}
                 Err(error) => tracing::error!(%error, "cannot renew the certificate"),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 
 use super::cluster::{Cluster, Settings};
-use super::end::End;
+use super::end::ExitReason;
 use super::handle::Agent;
 use super::rpc::encode;
 use crate::api::ApiError;
@@ -19,14 +19,14 @@ use crate::logic::core::Core;
 use crate::telemetry::chain;
 
 /// Interval between checks.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until this host has to move, then restarts its agent.
 pub(super) async fn watch<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     loop {
-        tokio::time::sleep(CHECK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         // The core stops with the agent.
-        let Ok(next) = cluster.core.look(Core::next_subnet).await else { return };
+        let Ok(next) = cluster.core.query(Core::next_subnet).await else { return };
         let Some(next) = next else { continue };
         let before = cluster.settings.subnet;
         match save(&cluster, next).await {
@@ -35,7 +35,7 @@ pub(super) async fn watch<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) 
                     %before, %next,
                     "another host has the same subnet; changing to another one"
                 );
-                agent.end.send_replace(Some(End::Moved));
+                agent.end.send_replace(Some(ExitReason::Moved));
                 return;
             }
             Err(error) => tracing::warn!(%error, "cannot change the subnet yet"),

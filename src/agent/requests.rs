@@ -62,7 +62,7 @@ fn search_names(spec: &mut ContainerSpec, host: &ResolvConf) {
 }
 
 /// Prefix for the keys of volumes that replace anonymous ones.
-const OWN: &str = "anonymous:";
+const ANONYMOUS_PREFIX: &str = "anonymous:";
 
 /// Replaces the anonymous volumes of a container, including those that its image declares, with named ones. Its
 /// successor on this host gets the same names, and so the data. Returns the named volumes.
@@ -80,7 +80,7 @@ pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec
     let mut made = Vec::new();
     for mount in spec.mounts.iter_mut().filter(|mount| mount.source == MountSource::Anonymous) {
         let ReplicaId { app, service, index } = &*replica;
-        let key = format!("{OWN}{service}/{index}:{}", mount.target);
+        let key = format!("{ANONYMOUS_PREFIX}{service}/{index}:{}", mount.target);
         let hash = sha256_hex(mount.target.as_bytes());
         let name = format!("{app}_{service}-{index}_{}", &hash[..12]);
         mount.source = MountSource::Volume { name: key.clone(), nocopy: false, subpath: None };
@@ -93,13 +93,13 @@ pub fn keep_anonymous(container: &mut CreateContainer, image: &ImageInfo) -> Vec
 
 /// Returns the path in the container of a volume made by [`keep_anonymous`].
 pub fn own_path(volume: &CreateVolume) -> Option<&str> {
-    let (_, rest) = volume.key.strip_prefix(OWN)?.split_once('/')?;
+    let (_, rest) = volume.key.strip_prefix(ANONYMOUS_PREFIX)?.split_once('/')?;
     rest.split_once(':').map(|(_, path)| path)
 }
 
 /// Returns the replica of a volume made by [`keep_anonymous`]. `None` for volumes of the Compose file.
 pub fn owner(volume: &Labelled) -> Option<ReplicaId> {
-    let (service, rest) = volume.key.strip_prefix(OWN)?.split_once('/')?;
+    let (service, rest) = volume.key.strip_prefix(ANONYMOUS_PREFIX)?.split_once('/')?;
     let index = rest.split_once(':')?.0.parse().ok()?;
     Some(ReplicaId { app: volume.app.as_str().into(), service: service.into(), index })
 }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_searched_for_where_docker_s_resolver_passes_none_on() {
+    fn search_domain_is_added_when_ndots_is_set() {
         check(&[], &[], "", &[]);
         check(&[], &["a.b"], "search corp.example\noptions edns0", &["a.b"]);
         check(&["ndots:0"], &[], "search corp.example", &[]);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_mounts_the_same_volumes() {
+    fn successor_mounts_the_same_volumes() {
         let mount =
             |target: &str, source| Mount { target: target.to_owned(), read_only: false, source };
         let data = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };

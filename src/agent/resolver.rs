@@ -19,25 +19,25 @@ use crate::supervisor::Supervisor;
 /// TTL in seconds. Some resolvers mishandle 0.
 const TTL: u32 = 1;
 /// Name whose TXT record contains the version of the agent.
-pub(super) const VERSION: &str = "version.muster.internal";
+pub(super) const VERSION_NAME: &str = "version.muster.internal";
 /// DNS port.
 pub(super) const PORT: u16 = 53;
 /// How long to delay queries of unknown containers. A new container may send queries before this host knows its
 /// address.
-const NEWCOMER: Duration = Duration::from_secs(2);
+const UNKNOWN_CLIENT_DELAY: Duration = Duration::from_secs(2);
 /// Interval between attempts to listen while the address does not exist yet.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between reads of this host's resolver configuration. Reading it detects every kind of change: in place, by
 /// replacement, or behind a symbolic link.
 const CONF_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a changed configuration is read again, because it may be incomplete.
-const CONF_SETTLES: Duration = Duration::from_millis(100);
+const CONF_SETTLE_DELAY: Duration = Duration::from_millis(100);
 
 /// Number of failed attempts after which to log a warning.
-const TRIES_THAT_TELL: u32 = 10;
+const WARN_AFTER_ATTEMPTS: u32 = 10;
 
 /// View for queries of this host itself, which test the resolver. No app has this name.
-const OWN_VIEW: &str = "/";
+const HOST_VIEW: &str = "/";
 
 /// The resolver of this host. Clones refer to the same one.
 #[derive(Debug, Clone, Default)]
@@ -72,7 +72,7 @@ async fn run(
     let zone = |table: &NameTable| zone(table, pool, own);
     let listen = SocketAddr::from((own, PORT));
     let mut config = Config::new(vec![listen], vec![allowed(pool)]);
-    config.limits.newcomer = NEWCOMER;
+    config.limits.newcomer = UNKNOWN_CLIENT_DELAY;
     let conf = match ResolvConf::of_host() {
         Ok(conf) => conf,
         Err(error) => {
@@ -89,20 +89,20 @@ async fn run(
             Err(error) => {
                 // The address exists once the network is set up. Only warn if this takes longer.
                 tries += 1;
-                if tries == TRIES_THAT_TELL {
+                if tries == WARN_AFTER_ATTEMPTS {
                     tracing::warn!(
                         error = crate::telemetry::chain(&error),
                         "the resolver cannot listen"
                     );
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
     };
     tracing::info!(%listen, "resolver listens");
     let handle = server.handle();
     resolver.0.get_or_init(|| handle.clone());
-    let follow = follow_host(conf, handle.clone());
+    let follow = sync_upstreams(conf, handle.clone());
     let swap = async move {
         // Stops with the core, that is, with the agent.
         while names.changed().await.is_ok() {
@@ -121,7 +121,7 @@ async fn run(
 }
 
 /// Keeps the resolver's upstreams in sync with this host's configuration. Never returns.
-async fn follow_host(mut known: ResolvConf, handle: Handle) {
+async fn sync_upstreams(mut known: ResolvConf, handle: Handle) {
     loop {
         tokio::time::sleep(CONF_INTERVAL).await;
         let Ok(found) = ResolvConf::of_host() else { continue };
@@ -129,7 +129,7 @@ async fn follow_host(mut known: ResolvConf, handle: Handle) {
         if found.servers == known.servers || found.servers.is_empty() {
             continue;
         }
-        tokio::time::sleep(CONF_SETTLES).await;
+        tokio::time::sleep(CONF_SETTLE_DELAY).await;
         if !ResolvConf::of_host().is_ok_and(|again| again == found) {
             continue;
         }
@@ -165,14 +165,14 @@ fn zone(table: &NameTable, pool: Ipv4Net, own: Ipv4Addr) -> Zone {
         let ipv6 = table.ipv6.get(address).copied().map(IpAddr::V6);
         std::iter::once(IpAddr::V4(*address)).chain(ipv6)
     };
-    let view = ViewId::new(OWN_VIEW);
+    let view = ViewId::new(HOST_VIEW);
     builder.view(&view);
-    builder.txt(&view, VERSION, env!("CARGO_PKG_VERSION"));
+    builder.txt(&view, VERSION_NAME, env!("CARGO_PKG_VERSION"));
     builder.asker(IpAddr::V4(own), &view);
     for (scope, names) in &table.views {
         let view = view_id(scope);
         builder.view(&view);
-        builder.txt(&view, VERSION, env!("CARGO_PKG_VERSION"));
+        builder.txt(&view, VERSION_NAME, env!("CARGO_PKG_VERSION"));
         for (name, addresses) in names {
             builder.address(&view, name, addresses.iter().flat_map(both));
         }
@@ -217,7 +217,7 @@ mod tests {
     use crate::model::AppName;
 
     #[test]
-    fn containers_and_their_host_and_nobody_else_are_told_the_version() {
+    fn only_containers_and_their_host_can_query_the_version() {
         let pool = "10.208.0.0/12".parse().unwrap();
         let [host, container, other] =
             ["10.208.0.1", "10.208.0.66", "10.208.0.67"].map(|text| text.parse().unwrap());
@@ -227,7 +227,7 @@ mod tests {
         table.views.entry(scope.clone()).or_default();
         table.askers.insert(container, scope);
         let zone = zone(&table, pool, host);
-        let name = Name::from_ascii(VERSION).unwrap();
+        let name = Name::from_ascii(VERSION_NAME).unwrap();
         let ask = |asker| {
             answer(&zone, IpAddr::V4(asker), &Query::query(name.clone(), RecordType::TXT), 0)
         };
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_no_host_names_resolve_as_in_docker() {
+    fn invalid_host_names_resolve_as_in_docker() {
         let pool = "10.208.0.0/12".parse().unwrap();
         let [container, service] = ["10.208.0.66", "10.223.0.1"].map(|text| text.parse().unwrap());
         let scope = Scope { app: AppName::new("shop"), networks: ["default".into()].into() };

@@ -11,9 +11,9 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::trends::history::Window;
 use crate::api::{
-    ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, Found, HostBackedUp,
-    HostStats, ImageView, LogsQuery, RemoveImages, RemoveVolumes, RemovedImage, RemovedVolume,
-    Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
+    ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, HostBackedUp,
+    HostStats, ImageView, LogsQuery, PathResults, RemoveImages, RemoveVolumes, RemovedImage,
+    RemovedVolume, Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
 };
 use crate::docker::BuildImage;
 use crate::logic::Delta;
@@ -22,7 +22,7 @@ use crate::model::{
     AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, Receiver, ReplicaId, ServiceName,
     Snapshot, StoredName, TerminalSize, WallSeconds,
 };
-use crate::swarm::{By, Issued, Succession};
+use crate::swarm::{Actor, IssuedToken, Succession};
 
 /// A request with one response.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub(super) enum Request {
     /// Makes this the app's revision. Sent to the app's coordinator.
     Submit(Box<SubmitRequest>),
     /// Like `Submit`, on behalf of a remote operator of the requesting host.
-    SubmitFor(By, Box<SubmitRequest>),
+    SubmitFor(Actor, Box<SubmitRequest>),
     /// Stores these records and revisions on disk before responding.
     Store(Box<Delta>),
     /// Returns which of these ports are unavailable.
@@ -42,7 +42,7 @@ pub(super) enum Request {
     CheckAddresses(BTreeSet<IpAddr>),
     /// Returns whether the host has this image. Checks the engine, as the image may be new.
     CheckImage(String),
-    /// Copies an image that only the requester has. The response is [`Answer::ImageHere`].
+    /// Copies an image that only the requester has. The response is [`Response::ImageHere`].
     KeepImage(String),
     /// Returns the host's clock.
     Clock,
@@ -88,7 +88,7 @@ pub(super) enum Request {
         hosts: BTreeSet<HostId>,
     },
     /// Replaces the content of volumes on the host.
-    RestoreVolumes(Box<RestoreHere>),
+    RestoreVolumes(Box<HostRestore>),
     /// Reports a step of a restore, and asks whether all hosts have completed it. Sent to the host that started the
     /// restore.
     Restoring {
@@ -137,12 +137,12 @@ pub(super) enum Request {
     /// Revokes the token with this id, if the host has issued it.
     RevokeToken(String),
     /// Returns whether a token of the requesting host has ended because somebody was removed.
-    CheckToken(Box<Issued>),
+    CheckToken(Box<IssuedToken>),
 }
 
 /// Volumes of an app to restore on a host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct RestoreHere {
+pub(super) struct HostRestore {
     /// The app.
     pub(super) app: AppName,
     /// Name of the host.
@@ -200,7 +200,7 @@ impl Request {
 /// The response to a [`Request`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Answer {
+pub(super) enum Response {
     /// To [`Request::Submit`] and [`Request::SubmitFor`].
     Submitted(Submitted),
     /// To [`Request::Store`] and [`Request::Authority`].
@@ -220,7 +220,7 @@ pub(super) enum Answer {
     /// To [`Request::Trends`].
     Trends(Vec<Series>),
     /// To [`Request::Paths`].
-    Paths(Box<Found>),
+    Paths(Box<PathResults>),
     /// To [`Request::FindData`].
     Data(DataCopies),
     /// To [`Request::Images`].
@@ -264,7 +264,7 @@ pub(super) enum Answer {
 /// Purpose of a long-lived stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Header {
+pub(super) enum StreamHeader {
     /// Requests an image.
     Image {
         /// Its reference.
@@ -281,7 +281,7 @@ pub(super) enum Header {
         last: bool,
     },
     /// Pauses the services that write to volumes until the requesting host closes its half of the stream. The responses
-    /// are [`PauseNote`]s as JSON lines.
+    /// are [`PauseStatus`]s as JSON lines.
     Pause {
         /// The volumes by their name in Docker.
         volumes: BTreeSet<String>,
@@ -293,7 +293,7 @@ pub(super) enum Header {
     /// Sends a request that exceeds the message size.
     Request,
     /// Opens an interactive session: frames in both directions.
-    Console(Box<Order>),
+    Console(Box<RemoteExec>),
     /// Builds an image. The requesting host sends frames and receives JSON lines.
     Build(Box<BuildImage>),
 }
@@ -301,7 +301,7 @@ pub(super) enum Header {
 /// What a host says about services that it pauses.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum PauseNote {
+pub(super) enum PauseStatus {
     /// They are paused since this time.
     Since(WallSeconds),
     /// They have continued, and nobody has written to the volumes before.
@@ -315,20 +315,20 @@ pub(super) enum PauseNote {
 
 /// A request for an interactive session on another host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Order {
+pub(super) struct RemoteExec {
     /// The remote operator; `None` for a local user of the requesting host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) by: Option<By>,
+    pub(super) by: Option<Actor>,
     /// Id of the replica.
     pub(super) replica: ReplicaId,
     /// The operation.
-    pub(super) wish: Wish,
+    pub(super) wish: ExecOperation,
 }
 
 /// An operation in a replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Wish {
+pub(super) enum ExecOperation {
     /// Runs a command in its container.
     Exec {
         /// The command.
@@ -376,7 +376,7 @@ impl Outcome {
     }
 
     /// Parses the last bytes of a stream. `None` if the transfer was interrupted.
-    pub(super) fn of_trailer(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn from_trailer(bytes: &[u8]) -> Option<Self> {
         [Self::Complete, Self::Failed].into_iter().find(|outcome| outcome.trailer() == bytes)
     }
 }

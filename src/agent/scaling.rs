@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::core_handle::CoreHandle;
 use super::ingress::Ingress;
-use super::measures::{Measures, Taken};
+use super::measures::{ResourceUsage, UsageMonitor};
 use super::numbers::{Source, fetch};
 use crate::docker::Engine;
 use crate::logic::autoscale::{Basis, aim, rounded, serving, with_rules};
@@ -27,50 +27,50 @@ use crate::model::{
 use crate::supervisor::Supervisor;
 
 /// Reporting interval: a third of the decision interval, within these bounds.
-const OFTEN: Duration = Duration::from_secs(1);
-const SELDOM: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// Interval between checks for rules while there are none.
-const IDLE: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of consecutive failures after which an old value is no longer reported.
-const ROUNDS: u32 = 3;
+const FAILURES_MAX: u32 = 3;
 /// Maximum number of metrics fetched in parallel.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Starts to collect metrics.
 pub(super) fn start<E: Engine>(
     engine: Arc<E>,
     core: CoreHandle,
-    measures: Measures,
+    measures: UsageMonitor,
     ingress: Ingress,
     supervisor: &Supervisor,
 ) {
-    let gauge = Gauge { engine, core, measures, ingress };
+    let gauge = Collector { engine, core, measures, ingress };
     supervisor.spawn_essential("scaling", gauge.run());
 }
 
-struct Gauge<E> {
+struct Collector<E> {
     engine: Arc<E>,
     core: CoreHandle,
-    measures: Measures,
+    measures: UsageMonitor,
     ingress: Ingress,
 }
 
 /// The metrics to collect on this host.
 #[derive(Debug, Default)]
-struct Wishes {
+struct CollectionPlan {
     /// Interval between measurements.
     every: Duration,
-    replicas: Vec<Wish>,
+    replicas: Vec<UsageTarget>,
     connections: Vec<(AppName, ServiceName, f64)>,
     requests: Vec<(AppName, ServiceName, f64)>,
-    numbers: Vec<Wanted>,
+    numbers: Vec<MetricTarget>,
     /// Autoscaled services with replicas on this host.
     here: Vec<(AppName, ServiceName)>,
 }
 
 /// A replica on this host whose resource usage is measured.
 #[derive(Debug)]
-struct Wish {
+struct UsageTarget {
     replica: ReplicaId,
     generation: Generation,
     container: String,
@@ -81,7 +81,7 @@ struct Wish {
 
 /// A custom metric to fetch.
 #[derive(Debug)]
-struct Wanted {
+struct MetricTarget {
     app: AppName,
     service: ServiceName,
     metric: ScaleMetric,
@@ -89,47 +89,47 @@ struct Wanted {
     source: Source,
 }
 
-impl<E: Engine> Gauge<E> {
+impl<E: Engine> Collector<E> {
     async fn run(mut self) {
         // Other hosts may still have values reported by the previous agent.
         let mut told = true;
         loop {
             // The core only stops with the agent.
-            let Ok(wishes) = self.core.look(wishes).await else { return };
+            let Ok(wishes) = self.core.query(collection_plan).await else { return };
             if wishes.is_empty() {
                 if std::mem::take(&mut told) {
                     self.core.event(Event::Measured(BTreeMap::new())).await;
                 }
-                sleep(IDLE).await;
+                sleep(IDLE_INTERVAL).await;
                 continue;
             }
             let every = wishes.every;
-            let measured = self.round(wishes).await;
+            let measured = self.collect(wishes).await;
             told = true;
             self.core.event(Event::Measured(measured)).await;
             tokio::select! {
                 () = sleep(every) => {}
-                () = self.ingress.woken() => {}
+                () = self.ingress.await_wakeup() => {}
             }
         }
     }
 
-    async fn round(&self, wishes: Wishes) -> BTreeMap<AppName, Measured> {
-        let Wishes { every, replicas, connections, requests, numbers, here } = wishes;
+    async fn collect(&self, wishes: CollectionPlan) -> BTreeMap<AppName, Measured> {
+        let CollectionPlan { every, replicas, connections, requests, numbers, here } = wishes;
         let mut all: BTreeMap<AppName, Measured> = BTreeMap::new();
         if !(replicas.is_empty() && connections.is_empty()) {
             self.measures.refresh().await;
         }
         let now = self.core.now().moment;
-        let age = u64::try_from((every * ROUNDS).as_millis()).unwrap_or(u64::MAX);
+        let age = u64::try_from((every * FAILURES_MAX).as_millis()).unwrap_or(u64::MAX);
         let since = Moment(now.0.saturating_sub(age));
         for wish in replicas {
-            let taken = self.measures.taken(&wish.container, every, since);
+            let taken = self.measures.usage(&wish.container, every, since);
             let one = measured(&wish, taken);
             all.entry(wish.replica.app).or_default().replicas.push(one);
         }
         for (app, service, aim) in connections {
-            let rate = self.measures.handed_out((&app, &service), every, since);
+            let rate = self.measures.connection_rate((&app, &service), every, since);
             if let Some(rate) = rate {
                 all.entry(app).or_default().connections.insert(service, rounded(rate, aim));
             }
@@ -155,8 +155,8 @@ impl<E: Engine> Gauge<E> {
             let fetched = fetch(&*self.engine, &wanted.metric, &wanted.source).await;
             (wanted, fetched)
         });
-        let fetched: Vec<_> = fetched.buffer_unordered(AT_ONCE).collect().await;
-        for (Wanted { app, service, metric, aim, source: _ }, fetched) in fetched {
+        let fetched: Vec<_> = fetched.buffer_unordered(CONCURRENCY).collect().await;
+        for (MetricTarget { app, service, metric, aim, source: _ }, fetched) in fetched {
             let fetched = match fetched {
                 Fetched::Number(number) => Fetched::of(rounded(number, aim)),
                 Fetched::Failed(reason) => Fetched::Failed(reason),
@@ -168,7 +168,7 @@ impl<E: Engine> Gauge<E> {
     }
 }
 
-impl Wishes {
+impl CollectionPlan {
     fn is_empty(&self) -> bool {
         let Self { every: _, replicas, connections, requests, numbers, here } = self;
         replicas.is_empty()
@@ -179,7 +179,7 @@ impl Wishes {
     }
 }
 
-fn measured(wish: &Wish, taken: Taken) -> MeasuredReplica {
+fn measured(wish: &UsageTarget, taken: ResourceUsage) -> MeasuredReplica {
     let part = |taken: Option<f64>, aim: Option<f64>| Some(rounded(taken?, aim?));
     MeasuredReplica {
         replica: wish.replica.clone(),
@@ -190,20 +190,20 @@ fn measured(wish: &Wish, taken: Taken) -> MeasuredReplica {
 }
 
 /// Returns true if the service is autoscaled.
-fn is_measured(revision: &Revision) -> bool {
+fn is_autoscaled(revision: &Revision) -> bool {
     with_rules(revision).next().is_some() || with_sizes(revision).next().is_some()
 }
 
 /// Returns the metrics that this host has to collect for all rules.
-fn wishes(core: &Core) -> Wishes {
-    let mut wishes = Wishes { every: SELDOM, ..Wishes::default() };
+fn collection_plan(core: &Core) -> CollectionPlan {
+    let mut wishes = CollectionPlan { every: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
     let state = core.state();
     // Most clusters have no rules, so return early.
     let apps: Vec<&AppName> = state
         .apps()
         .filter(|app| {
             let revision = state.winner(app).filter(|winner| winner.intent == Intent::Run);
-            revision.is_some_and(|revision| is_measured(revision))
+            revision.is_some_and(|revision| is_autoscaled(revision))
         })
         .collect();
     if apps.is_empty() {
@@ -213,7 +213,7 @@ fn wishes(core: &Core) -> Wishes {
     for app in apps {
         let Some(revision) = state.winner(app) else { continue };
         let plan = view.plans.get(app).copied();
-        let scene = Scene { core, view: &view, app, revision, plan };
+        let scene = AppContext { core, view: &view, app, revision, plan };
         let sized = with_sizes(revision).map(|(service, ..)| service);
         let all: BTreeSet<_> = with_rules(revision).map(|(s, ..)| s).chain(sized).collect();
         for service in all {
@@ -224,7 +224,7 @@ fn wishes(core: &Core) -> Wishes {
 }
 
 /// The context of one app.
-struct Scene<'a> {
+struct AppContext<'a> {
     core: &'a Core,
     view: &'a ClusterView<'a>,
     app: &'a AppName,
@@ -232,13 +232,13 @@ struct Scene<'a> {
     plan: Option<&'a Plan>,
 }
 
-impl Scene<'_> {
-    fn add(&self, service: &ServiceName, wishes: &mut Wishes) {
+impl AppContext<'_> {
+    fn add(&self, service: &ServiceName, wishes: &mut CollectionPlan) {
         let deployment = &self.revision.deployments[service];
         let (rules, vertical) = (deployment.autoscale.as_ref(), deployment.vertical);
         let intervals = [rules.map(Autoscale::interval), vertical.map(|one| one.interval())];
         for interval in intervals.into_iter().flatten() {
-            wishes.every = wishes.every.min((interval / 3).max(OFTEN));
+            wishes.every = wishes.every.min((interval / 3).max(REPORT_INTERVAL_MIN));
         }
         let resources = &deployment.container.resources;
         let basis = Basis::of(resources);
@@ -246,7 +246,7 @@ impl Scene<'_> {
             let rule = rules?.rules.iter().find(|rule| rule.metric == *metric)?;
             basis.aim(rule)
         };
-        let given = vertical.map(|vertical| self.given(service, resources, vertical));
+        let given = vertical.map(|vertical| self.limits(service, resources, vertical));
         let cpus = of(&ScaleMetric::Cpu).or(given.map(|given| given.cpus));
         let memory = of(&ScaleMetric::Memory).or(given.map(|given| given.memory));
         let here = self.core.machine().seen().containers.iter().filter(|container| {
@@ -259,7 +259,7 @@ impl Scene<'_> {
             wishes.here.push((self.app.clone(), service.clone()));
         }
         if cpus.is_some() || memory.is_some() {
-            wishes.replicas.extend(here.map(|container| Wish {
+            wishes.replicas.extend(here.map(|container| UsageTarget {
                 replica: container.replica.clone(),
                 generation: container.generation,
                 container: container.id.clone(),
@@ -275,7 +275,7 @@ impl Scene<'_> {
         }
         for rule in rules.iter().flat_map(|rules| &rules.rules) {
             if let Some(source) = self.source(service, &rule.metric) {
-                wishes.numbers.push(Wanted {
+                wishes.numbers.push(MetricTarget {
                     app: self.app.clone(),
                     service: service.clone(),
                     metric: rule.metric.clone(),
@@ -287,7 +287,7 @@ impl Scene<'_> {
     }
 
     /// Returns the limits of the replicas, to which their usage is compared.
-    fn given(&self, service: &ServiceName, file: &Resources, vertical: Vertical) -> Peak {
+    fn limits(&self, service: &ServiceName, file: &Resources, vertical: Vertical) -> Peak {
         let given = self.plan.map(|plan| plan.size(service)).unwrap_or_default();
         let given = given.or(Size::of(file));
         let most = |given: Option<u64>, bounds: Option<Bounds>, else_: u64| {
@@ -322,7 +322,7 @@ impl Scene<'_> {
             Ok(url) => url,
             Err(reason) => return Source::Nowhere(reason.to_owned()),
         };
-        let Some(named) = self.named(&url.host) else {
+        let Some(named) = self.resolve_service(&url.host) else {
             return Source::Pages { url, of: Vec::new() };
         };
         let mut of: Vec<IpAddr> = self.addresses(named);
@@ -337,7 +337,7 @@ impl Scene<'_> {
 
     /// Returns the service to which a host name refers: by its name, with or without the app's name, or by a network
     /// alias.
-    fn named(&self, host: &str) -> Option<&ServiceName> {
+    fn resolve_service(&self, host: &str) -> Option<&ServiceName> {
         let bare = host.strip_suffix(".internal").unwrap_or(host);
         let bare = bare.strip_suffix(&format!(".{}", self.app)).unwrap_or(bare);
         let has = |(name, deployment): &(&ServiceName, &crate::model::Deployment)| {

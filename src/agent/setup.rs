@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
-use super::admission::Welcome;
+use super::admission::JoinResponse;
 use super::cluster::{Cluster, Settings};
 use super::handle::Agent;
 use super::ingress;
@@ -22,15 +22,15 @@ use crate::logic::core::Core;
 use crate::model::{Overlay, Record, SealedRevision, StoreWrite};
 use crate::network;
 use crate::swarm::{
-    self, Durability, Encryption, Identity, IdentityError, JoinAsk, Saved, Store, StoreError,
+    self, Durability, Encryption, Identity, IdentityError, JoinParams, Saved, Store, StoreError,
     Token, TokenError, TransportError, WallClock,
 };
 use crate::telemetry::chain;
 
 /// How long a removed host waits for the removal of its containers before it joins again.
-const LEAVE: Duration = Duration::from_secs(30);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for that.
-const LEAVE_LOOK: Duration = Duration::from_millis(50);
+const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns this machine's host name.
 pub(super) fn host_name() -> String {
@@ -45,13 +45,13 @@ pub(super) async fn init<E: Engine>(
 ) -> Result<Arc<Cluster<E>>, ApiError> {
     let InitRequest { name, advertise, advertise_more, pool, overlay, labels } = request;
     let overlay = overlay.unwrap_or(Overlay::Quic);
-    let pool = checked_pool(pool.unwrap_or_else(default_pool))?;
-    let name = checked_name(name)?;
+    let pool = validate_pool(pool.unwrap_or_else(default_pool))?;
+    let name = validate_name(name)?;
     preflight(pool, overlay)?;
     let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
-    let (advertise, advertised) = (given.main.unwrap_or_else(|| own_address(agent)), given.all);
+    let (advertise, advertised) = (given.main.unwrap_or_else(|| local_address(agent)), given.all);
     let now = WallClock::system().now();
-    let identity = Identity::make(now).map_err(|error| cannot_keep(&error))?;
+    let identity = Identity::make(now).map_err(|error| write_error(&error))?;
     let subnet = subnet_for(pool, identity.host(), &[].into()).ok_or_else(|| {
         ApiError::user(format!("the pool {pool} is too small"))
             .hint("use a /16 or larger, since each host needs a /20")
@@ -68,7 +68,7 @@ pub(super) async fn init<E: Engine>(
         labels,
         members,
     };
-    become_member(agent, identity, settings, Known::default()).await
+    become_member(agent, identity, settings, InitialState::default()).await
 }
 
 /// Joins the cluster of the token's issuer.
@@ -80,11 +80,11 @@ pub(super) async fn join<E: Engine>(
     let token: Token = token
         .parse()
         .map_err(|error: TokenError| ApiError::user(chain(&error)).hint(error.hint()))?;
-    let name = checked_name(name)?;
+    let name = validate_name(name)?;
     // Check this while the token is still valid.
-    network::preflight_of_any().map_err(unfit)?;
+    network::preflight_host().map_err(preflight_error)?;
     let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
-    let ask = JoinAsk {
+    let ask = JoinParams {
         name: Some(name.clone()),
         port: agent.config.listen.port(),
         advertise: given.main,
@@ -95,10 +95,11 @@ pub(super) async fn join<E: Engine>(
             ApiError::user(format!("the cluster did not admit this host: {}", chain(&error)));
         refusal.hint_if(error.hint())
     })?;
-    let Welcome { pool, subnet, overlay, members } = decode(&joined.welcome).map_err(|error| {
-        ApiError::cluster(format!("cannot parse the cluster's response: {error}"))
-            .hint("use the same version of muster on all hosts")
-    })?;
+    let JoinResponse { pool, subnet, overlay, members } =
+        decode(&joined.welcome).map_err(|error| {
+            ApiError::cluster(format!("cannot parse the cluster's response: {error}"))
+                .hint("use the same version of muster on all hosts")
+        })?;
     // The pool is only known after joining.
     preflight(pool, overlay).map_err(|error| {
         let hint = error.hint.clone().map(|hint| format!("{hint}; ")).unwrap_or_default();
@@ -121,12 +122,12 @@ pub(super) async fn join<E: Engine>(
         labels,
         members,
     };
-    become_member(agent, joined.identity, settings, Known::default()).await
+    become_member(agent, joined.identity, settings, InitialState::default()).await
 }
 
 /// What a host knows about its cluster when it joins.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct InitialState {
     pub(super) records: Vec<Record>,
     pub(super) revisions: Vec<SealedRevision>,
 }
@@ -137,13 +138,13 @@ pub(super) async fn become_member<E: Engine>(
     agent: &Agent<E>,
     identity: Identity,
     settings: Settings,
-    known: Known,
+    known: InitialState,
 ) -> Result<Arc<Cluster<E>>, ApiError> {
-    can_listen(agent.config.listen)?;
+    check_port(agent.config.listen)?;
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let kept = (identity.clone(), settings.clone());
     let keep = move || -> Result<(Store, Saved), DiskError> {
-        let ((identity, settings), Known { records, revisions }) = (kept, known);
+        let ((identity, settings), InitialState { records, revisions }) = (kept, known);
         std::fs::create_dir_all(&directory)?;
         set_aside(&directory, &encryption)?;
         let (store, saved) = Store::open(&state_folder(&directory), &encryption)?;
@@ -155,12 +156,12 @@ pub(super) async fn become_member<E: Engine>(
         identity.save(&directory, &encryption)?;
         Ok((store, Saved { records, revisions, ..saved }))
     };
-    let (store, saved) = blocking(keep).await?.map_err(|error| cannot_keep(&error))?;
+    let (store, saved) = blocking(keep).await?.map_err(|error| write_error(&error))?;
     startup::start(agent, Member { identity, settings, store, saved })
 }
 
 /// Checks that the port is free before anything is written to disk, since a member that cannot listen is useless.
-fn can_listen(address: SocketAddr) -> Result<(), ApiError> {
+fn check_port(address: SocketAddr) -> Result<(), ApiError> {
     UdpSocket::bind(address).map(drop).map_err(|cause| {
         let error = TransportError::Bind { address, cause };
         ApiError::user(chain(&error)).hint_if(error.hint())
@@ -176,19 +177,19 @@ pub(super) async fn leave<E: Engine>(
     let left_over = |core: &Core| core.machine().seen().containers.len();
     let emptied = async {
         loop {
-            match cluster.core.look(left_over).await {
+            match cluster.core.query(left_over).await {
                 Ok(0) | Err(_) => return,
-                Ok(_) => tokio::time::sleep(LEAVE_LOOK).await,
+                Ok(_) => tokio::time::sleep(LEAVE_POLL_INTERVAL).await,
             }
         }
     };
-    if tokio::time::timeout(LEAVE, emptied).await.is_err() {
-        let words = "containers of the former cluster are still being removed from this host";
-        return Err(ApiError::user(words)
+    if tokio::time::timeout(LEAVE_TIMEOUT, emptied).await.is_err() {
+        let message = "containers of the former cluster are still being removed from this host";
+        return Err(ApiError::user(message)
             .hint("wait until `docker ps` no longer shows them, then try again"));
     }
     cluster.supervisor.stop().await;
-    ingress::end(&agent.config.data_dir).await;
+    ingress::stop(&agent.config.data_dir).await;
     let directory = agent.config.data_dir.clone();
     let forget = move || -> std::io::Result<()> {
         // Delete the identity first: without it, the host is not a member, whatever else remains.
@@ -206,11 +207,11 @@ pub(super) async fn await_port<E: Engine>(agent: &Agent<E>) -> Result<(), ApiErr
     let listen = agent.config.listen;
     let freed = async {
         while UdpSocket::bind(listen).is_err() {
-            tokio::time::sleep(LEAVE_LOOK).await;
+            tokio::time::sleep(LEAVE_POLL_INTERVAL).await;
         }
     };
     let busy = || ApiError::cluster(format!("UDP {listen} is still in use")).hint("try again");
-    tokio::time::timeout(LEAVE, freed).await.map_err(|_| busy())
+    tokio::time::timeout(LEAVE_TIMEOUT, freed).await.map_err(|_| busy())
 }
 
 /// Finds or creates the key of the state on disk.
@@ -221,10 +222,10 @@ pub(super) async fn await_port<E: Engine>(agent: &Agent<E>) -> Result<(), ApiErr
 pub(super) async fn encryption<E: Engine>(agent: &Agent<E>) -> Result<Encryption, ApiError> {
     let AgentConfig { data_dir, state_key, .. } = agent.config.clone();
     let found = blocking(move || swarm::state_encryption(&data_dir, &state_key)).await?;
-    found.map_err(|error| unreadable(&error, error.hint()))
+    found.map_err(|error| read_error(&error, error.hint()))
 }
 
-fn unreadable(error: &dyn std::error::Error, hint: Option<String>) -> ApiError {
+fn read_error(error: &dyn std::error::Error, hint: Option<String>) -> ApiError {
     ApiError::cluster(format!("cannot read the state of this host: {}", chain(error))).hint_if(hint)
 }
 
@@ -250,7 +251,7 @@ pub(super) async fn resume<E: Engine>(
         let settings = store.load_settings()?;
         Ok(Some((identity, store, saved, settings)))
     };
-    let read = blocking(read).await?.map_err(|error| unreadable(&error, error.hint()))?;
+    let read = blocking(read).await?.map_err(|error| read_error(&error, error.hint()))?;
     let Some((identity, store, saved, settings)) = read else { return Ok(None) };
     let settings = settings.as_deref().map(decode::<Settings>).transpose();
     let settings = settings.ok().flatten().ok_or_else(|| {
@@ -309,7 +310,7 @@ fn set_aside(directory: &Path, encryption: &Encryption) -> Result<(), DiskError>
     Ok(std::fs::rename(&state, &aside)?)
 }
 
-fn cannot_keep(error: &dyn std::error::Error) -> ApiError {
+fn write_error(error: &dyn std::error::Error) -> ApiError {
     ApiError::user(format!("cannot keep the state of this host: {}", chain(error)))
         .hint("check that the data directory is writable, or choose another one with `--data-dir`")
 }
@@ -322,16 +323,16 @@ async fn blocking<T: Send + 'static>(
 }
 
 pub(super) fn preflight(pool: Ipv4Net, overlay: Overlay) -> Result<(), ApiError> {
-    network::preflight(pool, overlay).map_err(unfit)
+    network::preflight(pool, overlay).map_err(preflight_error)
 }
 
 /// Returns why this machine cannot be a host of the cluster.
-fn unfit(error: network::NetworkError) -> ApiError {
+fn preflight_error(error: network::NetworkError) -> ApiError {
     ApiError::user(chain(&error)).hint_if(error.hint())
 }
 
 /// Checks that containers can use the addresses of a pool.
-fn checked_pool(pool: Ipv4Net) -> Result<Ipv4Net, ApiError> {
+fn validate_pool(pool: Ipv4Net) -> Result<Ipv4Net, ApiError> {
     let (first, last) = (pool.network(), pool.broadcast());
     // The pool is either entirely or not at all in one of these ranges, except for its first and last address.
     let is_bad = |at: Ipv4Addr| {
@@ -346,7 +347,7 @@ fn checked_pool(pool: Ipv4Net) -> Result<Ipv4Net, ApiError> {
 }
 
 /// Returns the given name, or else the machine's, if it is valid in commands and constraints.
-pub(super) fn checked_name(name: Option<String>) -> Result<String, ApiError> {
+pub(super) fn validate_name(name: Option<String>) -> Result<String, ApiError> {
     let name = name.unwrap_or_else(host_name);
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if name.is_empty() || name.len() > 63 || !name.chars().all(good) {
@@ -358,7 +359,7 @@ pub(super) fn checked_name(name: Option<String>) -> Result<String, ApiError> {
 }
 
 /// Returns the address of the default route with the agent's port, or loopback if there is no route.
-pub(super) fn own_address<E: Engine>(agent: &Agent<E>) -> SocketAddr {
+pub(super) fn local_address<E: Engine>(agent: &Agent<E>) -> SocketAddr {
     let listen = agent.config.listen;
     location::default_address(listen).unwrap_or((Ipv4Addr::LOCALHOST, listen.port()).into())
 }
@@ -368,20 +369,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pool_that_containers_cannot_have_is_refused_and_one_with_a_host_in_it_is_cut() {
+    fn unusable_pool_is_rejected_and_host_bits_are_cleared() {
         for bad in ["0.0.0.0/0", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "0.0.0.0/8"] {
-            let error = checked_pool(bad.parse().unwrap()).unwrap_err();
+            let error = validate_pool(bad.parse().unwrap()).unwrap_err();
             assert!(error.message.contains(bad) && error.hint.is_some(), "{error:?}");
         }
-        let pool = checked_pool("10.209.3.4/12".parse().unwrap()).unwrap();
+        let pool = validate_pool("10.209.3.4/12".parse().unwrap()).unwrap();
         assert_eq!(pool.to_string(), "10.208.0.0/12");
     }
 
     #[test]
     fn names_that_would_break_a_command_are_refused() {
-        assert_eq!(checked_name(Some("pi-4.lan".to_owned())).unwrap(), "pi-4.lan");
+        assert_eq!(validate_name(Some("pi-4.lan".to_owned())).unwrap(), "pi-4.lan");
         for bad in ["", "a b", "ä", "a/b", &"x".repeat(64)] {
-            assert!(checked_name(Some(bad.to_owned())).is_err(), "{bad}");
+            assert!(validate_name(Some(bad.to_owned())).is_err(), "{bad}");
         }
     }
 }

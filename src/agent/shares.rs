@@ -13,7 +13,7 @@ use crate::logic::view::ClusterView;
 use crate::model::{Generation, HostId, ReplicaId};
 
 /// File systems that other hosts can also mount.
-const NETWORK: &[&str] = &[
+const NETWORK_FILE_SYSTEMS: &[&str] = &[
     "9p",
     "beegfs",
     "ceph",
@@ -27,7 +27,7 @@ const NETWORK: &[&str] = &[
 ];
 
 /// Time limit for an automounter. The next attempt finds a share that took longer.
-const AUTOMOUNT: Duration = Duration::from_secs(10);
+const AUTOMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
@@ -38,14 +38,15 @@ pub(super) async fn check_start(
     generation: Generation,
 ) -> Result<(), Failure> {
     let replica = replica.clone();
-    let paths = core.look(move |core| core.shares_of(&replica, generation)).await;
+    let paths = core.query(move |core| core.shares_of(&replica, generation)).await;
     for path in paths.map_err(|error| Failure::from(error.message))?? {
         let reason =
             format!("waiting for the file server with `{path}` to be mounted on this host");
         let look = move || {
             fs::read_to_string(MOUNT_TABLE).is_ok_and(|mounts| share(&path, &mounts).is_some())
         };
-        let is_mounted = tokio::time::timeout(AUTOMOUNT, tokio::task::spawn_blocking(look)).await;
+        let is_mounted =
+            tokio::time::timeout(AUTOMOUNT_TIMEOUT, tokio::task::spawn_blocking(look)).await;
         if !matches!(is_mounted, Ok(Ok(true))) {
             return Err(Failure::waiting(reason));
         }
@@ -61,7 +62,7 @@ pub(super) async fn check_restart(core: &CoreHandle, id: &str) -> Result<(), Fai
         let found = seen.containers.iter().chain(&seen.steps).find(|one| one.id == id)?;
         Some((found.replica.clone(), found.generation))
     };
-    match core.look(find).await.map_err(|error| Failure::from(error.message))? {
+    match core.query(find).await.map_err(|error| Failure::from(error.message))? {
         Some((replica, generation)) => check_start(core, &replica, generation).await,
         None => Err(Failure::from("its container no longer exists".to_owned())),
     }
@@ -85,7 +86,7 @@ pub(super) fn share(path: &str, mounts: &str) -> Option<String> {
         found = file_system(path, &fs::read_to_string(MOUNT_TABLE).ok()?)?;
     }
     let (kind, source) = found;
-    NETWORK.contains(&kind.as_str()).then(|| format!("{kind} {source}"))
+    NETWORK_FILE_SYSTEMS.contains(&kind.as_str()).then(|| format!("{kind} {source}"))
 }
 
 /// Returns the type of the file system with a path, and the source of the path.
@@ -93,8 +94,8 @@ fn file_system(path: &str, mounts: &str) -> Option<(String, String)> {
     let all = mounts.lines().filter_map(|line| {
         let (own, of_type) = line.split_once(" - ")?;
         let (mut own, mut of_type) = (own.split(' ').skip(3), of_type.split(' '));
-        let (root, at) = (unescaped(own.next()?), unescaped(own.next()?));
-        let (kind, source) = (of_type.next()?, unescaped(of_type.next()?));
+        let (root, at) = (unescape(own.next()?), unescape(own.next()?));
+        let (kind, source) = (of_type.next()?, unescape(of_type.next()?));
         let rest = path.strip_prefix(at.trim_end_matches('/'));
         let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
         Some((at.len(), (kind.to_owned(), format!("{source}{}{rest}", root.trim_end_matches('/')))))
@@ -104,7 +105,7 @@ fn file_system(path: &str, mounts: &str) -> Option<(String, String)> {
 }
 
 /// Decodes the kernel's escapes, such as `\040` for a space.
-fn unescaped(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
     escapes.iter().fold(text.to_owned(), |text, (escape, plain)| text.replace(escape, plain))
 }

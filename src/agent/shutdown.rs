@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::boot;
 use super::handle::Agent;
-use super::watchdog::{Manager, News};
+use super::watchdog::{Notification, ServiceManager};
 use crate::docker::Engine;
 use crate::logic::shutdown::is_drained;
 
@@ -19,17 +19,17 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns at once if only the agent is stopping.
-pub(super) async fn drain_if_shutting_down<E: Engine>(agent: &Agent<E>, manager: &Manager) {
+pub(super) async fn drain_if_shutting_down<E: Engine>(agent: &Agent<E>, manager: &ServiceManager) {
     let Ok(cluster) = agent.cluster() else { return };
     if !boot::is_shutting_down().await {
         return;
     }
     tracing::info!("the machine is shutting down; moving replicas to other hosts");
-    manager.tell(News::Extend(DRAIN_TIMEOUT + STOP_TIMEOUT));
+    manager.notify(Notification::Extend(DRAIN_TIMEOUT + STOP_TIMEOUT));
     let drain = async {
         cluster.observer.announce_shutdown().await;
         sleep(GRACE_PERIOD).await;
-        while cluster.core.look(|core| is_drained(&core.view())).await == Ok(false) {
+        while cluster.core.query(|core| is_drained(&core.view())).await == Ok(false) {
             sleep(POLL_INTERVAL).await;
         }
     };

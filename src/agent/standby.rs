@@ -12,6 +12,6 @@ pub(super) mod rounds;
 pub(super) mod serving;
 pub(super) mod takeover;
 
-pub(super) use self::age::age;
+pub(super) use self::age::format_age;
 pub(super) use self::copies::name_of;
 pub(super) use self::promotion::advice;

@@ -7,15 +7,15 @@ use std::time::Instant;
 
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::admission::given::Given;
+use super::admission::given::ReservedSubnets;
 use super::adoption::Adoptions;
-use super::certificates::held::Certificates;
-use super::changes::Changes;
+use super::certificates::held::CertificateCache;
+use super::changes::ChangeWriter;
 use super::clock::Clock;
 use super::cluster::{Cluster, Settings};
 use super::core_handle::CoreHandle;
-use super::counts::Counts;
-use super::driver::{self, Hands};
+use super::counts::GossipCounters;
+use super::driver::{self, EffectHandlers};
 use super::events::Events;
 use super::executor::Executor;
 use super::failures::Failures;
@@ -27,14 +27,14 @@ use super::images::spares;
 use super::inbox::Inbox;
 use super::ingress::Ingress;
 use super::logs::archive::Archive;
-use super::measures::Measures;
-use super::observer::Eyes;
+use super::measures::UsageMonitor;
+use super::observer::ObserverDeps;
 use super::probes::Prober;
 use super::renewal::Keys;
-use super::standby::pauses::Pauses;
+use super::standby::pauses::PausedContainers;
 use super::trends::sampler;
 use super::trends::shared::SharedTrends;
-use super::volume_backups::together::Together;
+use super::volume_backups::together::BackupCoordinator;
 use super::volumes::{Mover, arrivals, expiry};
 use super::{
     alerts, authority, boot, certificates, dashboard, git_deploys, location, log_sinks, observer,
@@ -53,7 +53,7 @@ use crate::telemetry::chain;
 use crate::version::Version;
 
 /// Capacity of the queue of incoming tunnels.
-const TUNNELS: usize = 64;
+const TUNNEL_QUEUE_SIZE: usize = 64;
 
 /// The data from which a member starts.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ pub(super) fn start<E: Engine>(
     let supervisor = &agent.supervisor.part();
     let listen = agent.config.listen;
     let tokens = Tokens::new(store.clone(), agent.audit.clone());
-    let identity = renewal::at_start(identity, &agent.config.data_dir, agent.encryption());
+    let identity = renewal::renew_at_start(identity, &agent.config.data_dir, agent.encryption());
     let start = TransportStart {
         identity: identity.clone(),
         listen,
@@ -92,7 +92,7 @@ pub(super) fn start<E: Engine>(
         .map_err(|error| ApiError::user(chain(&error)).hint_if(error.hint()))?;
     let known = settings.members.iter().chain(&saved.peers).map(|(host, _)| host.clone());
     transport.set_known(known.collect());
-    let mut facts = location::recall(&transport, &settings, &saved.records, facts(&settings));
+    let mut facts = location::restore(&transport, &settings, &saved.records, facts(&settings));
     facts.authority = Some(identity.authority_id());
     facts.state_problems = saved.problems().into_iter().chain(agent.panics.problem()).collect();
     let clock = Clock::new();
@@ -107,7 +107,7 @@ pub(super) fn start<E: Engine>(
     let (firewall, has_firewall) = watch::channel(false);
     let (names, tables) = watch::channel(Arc::<NameTable>::default());
     let (gone, removed) = watch::channel(false);
-    let (provide, asks) = mpsc::channel(provider::QUEUE);
+    let (provide, asks) = mpsc::channel(provider::QUEUE_SIZE);
     let managed = ManagedImages::load(&agent.config.data_dir);
     let images = ImageFetcher::start(
         Arc::clone(&agent.engine),
@@ -117,7 +117,7 @@ pub(super) fn start<E: Engine>(
         supervisor,
     );
     let mover = Arc::new(Mover::new(Arc::clone(&agent.engine), transport.clone()));
-    let pauses = Pauses::load(&agent.config.data_dir);
+    let pauses = PausedContainers::load(&agent.config.data_dir);
     let adoptions = Adoptions::load(Arc::clone(&agent.engine), &agent.config.data_dir);
     let archive = Archive::start(&agent.config.data_dir, agent.config.keep_logs, supervisor);
     let executor = Executor {
@@ -130,8 +130,8 @@ pub(super) fn start<E: Engine>(
         cluster: identity.cluster().to_owned(),
     };
     let events = Events::new();
-    let counts = Arc::new(Counts::default());
-    let hands = Hands {
+    let counts = Arc::new(GossipCounters::default());
+    let hands = EffectHandlers {
         executor: Arc::new(executor),
         prober: Arc::new(Prober::new(Arc::clone(&agent.engine))),
         observer: observer.clone(),
@@ -145,13 +145,13 @@ pub(super) fn start<E: Engine>(
         removed: gone,
         supervisor: supervisor.clone(),
     };
-    let life = (agent.end.clone(), agent.panics.is_any());
+    let life = (agent.end.clone(), agent.panics.has_panicked());
     let core = driver::start(core, clock, store.clone(), events.reporter(), hands, life);
     if let Some(frozen) = volume_backups::swap::interrupted(&agent.config.data_dir) {
         core.first_event(frozen);
     }
     let (told, _) = watch::channel(facts.clone());
-    let eyes = Eyes {
+    let eyes = ObserverDeps {
         engine: Arc::clone(&agent.engine),
         transport: transport.clone(),
         store: store.clone(),
@@ -161,7 +161,7 @@ pub(super) fn start<E: Engine>(
     };
     observer::start(eyes, core.clone(), told, requests, supervisor);
     let ingress = Ingress::start(&agent.config.data_dir, supervisor);
-    let measures = Measures::start(Arc::clone(&agent.engine), core.clone(), supervisor);
+    let measures = UsageMonitor::start(Arc::clone(&agent.engine), core.clone(), supervisor);
     scaling::start(
         Arc::clone(&agent.engine),
         core.clone(),
@@ -171,23 +171,23 @@ pub(super) fn start<E: Engine>(
     );
     let encryption = agent.encryption().clone();
     let keys = Keys::new(agent.config.data_dir.clone(), encryption, transport.clone());
-    let (tunnel, opened) = mpsc::channel(TUNNELS);
+    let (tunnel, opened) = mpsc::channel(TUNNEL_QUEUE_SIZE);
     let tunnels = (settings.overlay == Overlay::Quic).then(|| {
         let me = (identity.host().clone(), settings.pool);
         overlay::start(me, transport.clone(), intents.clone(), opened, supervisor)
     });
     let port = tunnels.is_some().then(|| transport.local_address()).transpose();
     let port = port.map_err(|error| ApiError::user(chain(&error)))?;
-    let held = Certificates::new(intents.clone());
+    let held = CertificateCache::new(intents.clone());
     let applied = network::start(
         intents.clone(),
-        adoptions.lent(),
+        adoptions.reclaimed_ports(),
         port.map(|address| address.port()),
         supervisor,
     );
     let reporting = ingress.clone().report_problems(core.clone());
     supervisor.spawn_essential("ingress problems", reporting);
-    let telling = tell_applied(applied, firewall, ingress.clone(), core.clone());
+    let telling = report_applied(applied, firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", telling);
     let resolver = resolver::start(settings.pool, settings.subnet, tables, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
@@ -197,7 +197,7 @@ pub(super) fn start<E: Engine>(
         keys,
         addresses: watch::channel(location::unchecked(&settings, &facts)).0,
         settings,
-        changes: Changes::new(core.clone(), store.clone(), supervisor.clone()),
+        changes: ChangeWriter::new(core.clone(), store.clone(), supervisor.clone()),
         core,
         observer,
         image_uploads: RateLimit::new(agent.config.image_rate),
@@ -217,12 +217,12 @@ pub(super) fn start<E: Engine>(
         ingress,
         certificates: held,
         backing_up: Semaphore::new(1),
-        together: Together::default(),
-        tries: Semaphore::new(paths::TRIES),
+        together: BackupCoordinator::default(),
+        tries: Semaphore::new(paths::REQUESTS_MAX),
         transport,
         tokens,
         tunnels,
-        given: Given::default(),
+        given: ReservedSubnets::default(),
         removed,
         supervisor: supervisor.clone(),
         engine: Arc::clone(&agent.engine),
@@ -238,7 +238,7 @@ pub(super) fn start<E: Engine>(
 
 fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
     agent.keep_running(cluster, "subnet", renumber::watch);
-    agent.keep_running(cluster, "authority", authority::hand_on);
+    agent.keep_running(cluster, "authority", authority::keep_distributing);
     agent.keep_running(cluster, "renewal", |_, cluster| cluster.keys.clone().renew());
     agent.keep_running(cluster, "backups", volume_backups::rounds::run);
     agent.keep_running(cluster, "spare images", spares::run);
@@ -265,12 +265,12 @@ fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>
     git_deploys::start(agent, cluster);
     dashboard::start(agent, cluster);
     if cluster.identity.is_restored() {
-        supervisor.spawn_until_stop("removals", removal::tell_removed(Arc::clone(cluster)));
+        supervisor.spawn_until_stop("removals", removal::notify_removed(Arc::clone(cluster)));
     }
 }
 
 /// Reports to the core which network configuration is applied.
-async fn tell_applied(
+async fn report_applied(
     mut applied: watch::Receiver<Option<Applied>>,
     firewall: watch::Sender<bool>,
     ingress: Ingress,
@@ -281,7 +281,7 @@ async fn tell_applied(
         if let Some(Applied { intent, own_addresses }) = now {
             firewall.send_replace(true);
             // A container that stops must have disappeared from here, too.
-            if let Err(reason) = ingress.serve(&intent).await {
+            if let Err(reason) = ingress.set_routes(&intent).await {
                 tracing::warn!(reason, "web addresses are not up to date");
             }
             core.event(Event::InPlace(Box::new(intent))).await;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ask::ASK;
+use super::ask::RPC_TIMEOUT;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use super::views;
 use crate::api::{
     ApiError, AppDetail, AppStats, HostStats, ReplicaStats, ServiceStats, SilentHost,
@@ -25,25 +25,25 @@ impl<E: Engine> Agent<E> {
         app: &AppName,
     ) -> Result<AppStats, ApiError> {
         let (name, wall) = (app.clone(), cluster.core.now().wall);
-        let detail = cluster.core.look(move |core| views::app(core, &name, wall)).await??;
+        let detail = cluster.core.query(move |core| views::app(core, &name, wall)).await??;
         let request = Request::Stats(app.clone());
         let read = |answer| match answer {
-            Answer::Stats(stats) => Some(*stats),
+            Response::Stats(stats) => Some(*stats),
             _ => None,
         };
-        let here = async { Ok(self.stats_here(cluster, Some(app)).await) };
-        let (told, silent) = self.ask_all(cluster, here, &request, ASK, read).await?;
+        let here = async { Ok(self.local_stats(cluster, Some(app)).await) };
+        let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT, read).await?;
         Ok(merge(detail, told.into_iter().map(|(_, stats)| stats).collect(), silent))
     }
 
     /// Measures the resource usage on this host.
-    pub(super) async fn stats_here(
+    pub(super) async fn local_stats(
         &self,
         cluster: &Cluster<E>,
         app: Option<&AppName>,
     ) -> HostStats {
         cluster.measures.refresh().await;
-        cluster.measures.of(app, &cluster.settings.name)
+        cluster.measures.stats(app, &cluster.settings.name)
     }
 }
 
@@ -95,7 +95,7 @@ fn total(values: impl Iterator<Item = f64>) -> f64 {
 mod tests {
     use super::*;
     use crate::api::fake::samples;
-    use crate::api::{HandedOutTo, ServiceView};
+    use crate::api::{ServiceConnections, ServiceView};
     use crate::model::Usage;
 
     fn detail() -> AppDetail {
@@ -115,7 +115,7 @@ mod tests {
             sent_per_second: twice.then_some(20.0),
             connections: 0,
         };
-        let to = HandedOutTo {
+        let to = ServiceConnections {
             app: "shop".into(),
             service: "web".into(),
             by_port: true,
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn every_host_counts_what_it_handed_out_wherever_it_went() {
+    fn connections_are_summed_across_source_hosts() {
         let told =
             vec![host("beta", 2, true, &[(1, 5), (2, 7)]), host("alpha", 1, true, &[(1, 1)])];
         let stats = merge(detail(), told, Vec::new());
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_measured_once_has_no_rate_and_silence_is_told() {
+    fn single_sample_has_no_rate_and_silent_hosts_are_listed() {
         let silent = SilentHost { host: "beta".to_owned(), reason: "gone".to_owned() };
         let stats = merge(detail(), vec![host("alpha", 1, false, &[])], vec![silent.clone()]);
         assert_eq!(format!("{:.1}", stats.services[0].cpus), "0.0");

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use data_encoding::BASE64;
 
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::preview::opened;
+use super::preview::unseal;
 use crate::api::{
-    ApiError, Asker, ConfigContent, ErrorKind, Refusal, StoreRequest, StoredChanged, StoredFiles,
-    StoredView, UnstoreRequest, did_you_mean,
+    ApiError, ConfigContent, ErrorKind, Principal, Refusal, StoreRequest, StoredChanged,
+    StoredFiles, StoredView, UnstoreRequest, did_you_mean,
 };
 use crate::docker::Engine;
 use crate::logic::Delta;
@@ -29,7 +29,7 @@ use crate::model::{
 #[async_trait]
 impl<E: Engine> StoredFiles for Agent<E> {
     async fn stored(&self) -> Result<Vec<StoredView>, ApiError> {
-        self.cluster()?.core.look(|core| views(core.state())).await
+        self.cluster()?.core.query(|core| views(core.state())).await
     }
 
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {
@@ -42,10 +42,14 @@ impl<E: Engine> StoredFiles for Agent<E> {
             });
             content.map(|content| ConfigContent { content })
         };
-        self.cluster()?.core.look(look).await?
+        self.cluster()?.core.query(look).await?
     }
 
-    async fn store(&self, asker: &Asker, request: StoreRequest) -> Result<StoredChanged, ApiError> {
+    async fn store(
+        &self,
+        asker: &Principal,
+        request: StoreRequest,
+    ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         if request.name.kind == StoredKind::Login {
             self.check_login(&request).await?;
@@ -53,27 +57,30 @@ impl<E: Engine> StoredFiles for Agent<E> {
         let verb = if request.replace { "rotate" } else { "create" };
         let what = format!("{} {verb} {}", request.name.kind, request.name.name);
         let now = cluster.core.now().wall;
-        let change = cluster.core.look(move |core| next(core.state(), request, now)).await?;
+        let change =
+            cluster.core.query(move |core| next_change(core.state(), request, now)).await?;
         let result = match change {
             Ok(changes) => self.change_stored(&cluster, changes.into_iter().collect()).await,
             Err(error) => Err(error),
         };
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
     async fn unstore(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("{} rm {}", request.kind, request.names.join(" "));
-        let result = match cluster.core.look(move |core| removals(core.state(), request)).await? {
+        let result = match cluster.core.query(move |core| removals(core.state(), request)).await? {
             Ok(changes) => self.change_stored(&cluster, changes).await,
             Err(error) => Err(error),
         };
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }
@@ -92,9 +99,9 @@ impl<E: Engine> Agent<E> {
         for change in changes {
             written
                 .records
-                .extend(cluster.changes.make(Event::Stored(Box::new(change))).await?.records);
+                .extend(cluster.changes.apply(Event::Stored(Box::new(change))).await?.records);
         }
-        let (stored, alive) = self.copy(cluster, written).await?;
+        let (stored, alive) = self.replicate(cluster, written).await?;
         Ok(StoredChanged { changed: true, stored, alive })
     }
 
@@ -108,7 +115,7 @@ impl<E: Engine> Agent<E> {
         if !files(&revision).any(|(_, file)| lacks_content(file)) {
             return Ok((revision, Vec::new()));
         }
-        let mut filled = opened(&revision)?;
+        let mut filled = unseal(&revision)?;
         let fill = move |core: &Core| {
             check_fill(core.state(), &filled)?;
             let missing = fill(core.state(), &mut filled);
@@ -119,7 +126,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns the change for a request, or `None` if the content is the same already.
-fn next(
+fn next_change(
     state: &State,
     request: StoreRequest,
     now: WallSeconds,
@@ -145,7 +152,7 @@ fn next(
                 format!("run `{} rotate {} FILE` to change it", name.kind.command(), name.name);
             return Err(ApiError::user(format!("{name} already exists")).hint(hint));
         }
-        (None, true) => return Err(unknown(state, &name)),
+        (None, true) => return Err(not_found(state, &name)),
         (Some(known), true) => known.clone(),
         (None, false) => StoredInfo { created: now, labels, ..StoredInfo::default() },
     };
@@ -169,7 +176,7 @@ fn removals(state: &State, request: UnstoreRequest) -> Result<Vec<StoredChange>,
     let users = users(state);
     for name in &names {
         if state.stored_info(name).is_none() {
-            return Err(unknown(state, name));
+            return Err(not_found(state, name));
         }
         if let Some(apps) = users.get(name) {
             let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
@@ -186,14 +193,14 @@ pub(super) fn check_name(name: &StoredName) -> Result<(), ApiError> {
     if name.is_valid() {
         return Ok(());
     }
-    let words = format!("`{}` is not a valid name for a {}", name.name, name.kind);
-    Err(ApiError::user(words).hint(
+    let message = format!("`{}` is not a valid name for a {}", name.name, name.kind);
+    Err(ApiError::user(message).hint(
         "use up to 64 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
     ))
 }
 
 /// Returns the error for an object that does not exist.
-pub(super) fn unknown(state: &State, name: &StoredName) -> ApiError {
+pub(super) fn not_found(state: &State, name: &StoredName) -> ApiError {
     let known = state.stored().filter(|(one, _)| one.kind == name.kind);
     let known = known.map(|(one, _)| one.name.as_str());
     let otherwise = format!("run `{} ls` to see all", name.kind.command());

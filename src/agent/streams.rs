@@ -7,47 +7,48 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
-use self::hosts::{Hosts, Reading, members};
+use self::hosts::{PeerReader, RemoteStream, members};
 use super::cluster::Cluster;
 use super::events::Item;
 use super::handle::Agent;
-use super::rpc::{Header, decode};
+use super::rpc::{StreamHeader, decode};
 use super::standby::serving;
 use super::{events, images, logs, views, volumes};
 use crate::api::{
-    ApiError, EventsQuery, EventsReader, Happening, LogLine, LogsQuery, LogsReader, Previous, Told,
+    ApiError, ClusterEvent, EventsQuery, EventsReader, FollowItem, LogLine, LogsQuery, LogsReader,
+    Previous,
 };
 use crate::docker::{BoxStream, Engine, stream_of};
 use crate::model::HostId;
 use crate::swarm::{RecvStream, SendStream};
 
-impl Reading for LogsReader {
-    type Item = Told<LogLine>;
+impl RemoteStream for LogsReader {
+    type Item = FollowItem<LogLine>;
 
-    fn ask(&mut self) -> Header {
-        Header::Logs(LogsReader::ask(self))
+    fn ask(&mut self) -> StreamHeader {
+        StreamHeader::Logs(LogsReader::ask(self))
     }
 
-    fn take(&mut self, line: &str) -> Option<Result<Told<LogLine>, ApiError>> {
+    fn take(&mut self, line: &str) -> Option<Result<FollowItem<LogLine>, ApiError>> {
         match serde_json::from_str(line) {
-            Ok(line) => LogsReader::take(self, line).map(|line| Ok(Told::Line(line))),
+            Ok(line) => LogsReader::take(self, line).map(|line| Ok(FollowItem::Line(line))),
             Err(error) => {
-                let words = format!("invalid line from another host: {error}");
-                Some(Err(ApiError::cluster(words)))
+                let message = format!("invalid line from another host: {error}");
+                Some(Err(ApiError::cluster(message)))
             }
         }
     }
 }
 
-impl Reading for EventsReader {
+impl RemoteStream for EventsReader {
     type Item = Item;
 
-    fn ask(&mut self) -> Header {
-        Header::Events(EventsReader::ask(self))
+    fn ask(&mut self) -> StreamHeader {
+        StreamHeader::Events(EventsReader::ask(self))
     }
 
     fn take(&mut self, line: &str) -> Option<Result<Item, ApiError>> {
-        match events::read(line)? {
+        match events::parse_line(line)? {
             Item::Happened(happening) => {
                 let is_new = EventsReader::take(self, &happening);
                 is_new.then_some(Ok(Item::Happened(happening)))
@@ -67,18 +68,18 @@ impl<E: Engine> Agent<E> {
         &self,
         cluster: &Cluster<E>,
         query: LogsQuery,
-    ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError> {
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
         // The output of removed containers outlives their app.
         if query.previous != Previous::Only {
             let app = query.app.clone();
-            cluster.core.look(move |core| views::revision(core.state(), &app).map(drop)).await??;
+            cluster.core.query(move |core| views::revision(core.state(), &app).map(drop)).await??;
         }
-        let (lines, inbox) = mpsc::channel(logs::LINES);
+        let (lines, inbox) = mpsc::channel(logs::QUEUE_SIZE);
         let mut local = logs::local(cluster, query.clone())?;
         let here = lines.clone();
         self.supervisor.spawn_until_stop("logs-here", async move {
             while let Some(line) = local.recv().await {
-                if here.send(Ok(Told::Line(line))).await.is_err() {
+                if here.send(Ok(FollowItem::Line(line))).await.is_err() {
                     return;
                 }
             }
@@ -98,16 +99,16 @@ impl<E: Engine> Agent<E> {
         &self,
         cluster: &Cluster<E>,
         query: EventsQuery,
-    ) -> Result<BoxStream<Result<Told<Happening>, ApiError>>, ApiError> {
-        let n = cluster.core.look(members).await?.len() + 1;
-        let (items, from) = mpsc::channel(events::LINES);
-        let here = events::tell(cluster.events.clone(), query.clone(), items.clone());
+    ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
+        let n = cluster.core.query(members).await?.len() + 1;
+        let (items, from) = mpsc::channel(events::QUEUE_SIZE);
+        let here = events::send_to(cluster.events.clone(), query.clone(), items.clone());
         self.supervisor.spawn_until_stop("events-here", here);
         // Merging needs to know which hosts are missing, even if the client does not ask.
         let hosts = self.hosts(cluster, query.follow, true, items);
         self.supervisor
             .spawn_until_stop("events-there", hosts.read(EventsReader::new(query.clone())));
-        let (lines, inbox) = mpsc::channel(events::LINES);
+        let (lines, inbox) = mpsc::channel(events::QUEUE_SIZE);
         self.supervisor.spawn_until_stop("events-merged", async move {
             events::merge(n, from, lines, &query).await;
         });
@@ -120,9 +121,9 @@ impl<E: Engine> Agent<E> {
         follow: bool,
         notes: bool,
         to: mpsc::Sender<Result<T, ApiError>>,
-    ) -> Hosts<T> {
+    ) -> PeerReader<T> {
         let (core, transport) = (cluster.core.clone(), cluster.transport.clone());
-        Hosts { core, transport, supervisor: self.supervisor.clone(), follow, notes, to }
+        PeerReader { core, transport, supervisor: self.supervisor.clone(), follow, notes, to }
     }
 }
 
@@ -138,59 +139,59 @@ impl<E: Engine> Agent<E> {
         let supervisor = &cluster.supervisor;
         let engine = Arc::clone(&cluster.engine);
         match decode(header) {
-            Ok(Header::Image { reference, by_layer }) => {
+            Ok(StreamHeader::Image { reference, by_layer }) => {
                 let send = cluster.image_uploads.apply(send);
                 supervisor.spawn_until_stop("image-out", async move {
                     images::serve(&*engine, (&reference, by_layer), send, receive).await;
                 });
             }
-            Ok(Header::Volume { name, last }) => {
+            Ok(StreamHeader::Volume { name, last }) => {
                 let cluster = Arc::clone(cluster);
                 supervisor.spawn_until_stop("volume-out", async move {
                     volumes::serving::serve(&cluster, from, (&name, last), send, receive).await;
                 });
             }
-            Ok(Header::Pause { volumes }) => {
+            Ok(StreamHeader::Pause { volumes }) => {
                 // Runs to completion, so that services continue when the agent stops.
                 let serve = serving::serve(Arc::clone(cluster), volumes, (send, receive));
                 drop(supervisor.spawn("pause", serve));
             }
-            Ok(Header::Logs(query)) => {
+            Ok(StreamHeader::Logs(query)) => {
                 // The requesting host has checked the query.
                 let Ok(lines) = logs::local(cluster, query) else { return };
                 supervisor.spawn_until_stop("logs-out", async move {
                     // Dropping both is fine: the reader has disconnected.
                     tokio::select! {
                         () = logs::serve(lines, send) => {}
-                        () = gone(receive) => {}
+                        () = peer_closed(receive) => {}
                     }
                 });
             }
-            Ok(Header::Events(query)) => {
-                let (items, inbox) = mpsc::channel(events::LINES);
-                let told = events::tell(cluster.events.clone(), query, items);
+            Ok(StreamHeader::Events(query)) => {
+                let (items, inbox) = mpsc::channel(events::QUEUE_SIZE);
+                let told = events::send_to(cluster.events.clone(), query, items);
                 supervisor.spawn_until_stop("events", told);
                 supervisor.spawn_until_stop("events-out", async move {
                     // The reader has disconnected.
                     tokio::select! {
                         () = events::serve(inbox, send) => {}
-                        () = gone(receive) => {}
+                        () = peer_closed(receive) => {}
                     }
                 });
             }
-            Ok(Header::Request) => {
+            Ok(StreamHeader::Request) => {
                 let (agent, cluster) = (self.clone(), Arc::clone(cluster));
                 supervisor.spawn_until_stop("request", async move {
                     agent.serve_request(&cluster, from, (send, receive)).await;
                 });
             }
-            Ok(Header::Console(order)) => {
+            Ok(StreamHeader::Console(order)) => {
                 let (agent, cluster) = (self.clone(), Arc::clone(cluster));
                 supervisor.spawn_until_stop("console-out", async move {
                     agent.serve_console(cluster, from, *order, (send, receive)).await;
                 });
             }
-            Ok(Header::Build(build)) => {
+            Ok(StreamHeader::Build(build)) => {
                 let (agent, cluster) = (self.clone(), Arc::clone(cluster));
                 supervisor.spawn_until_stop("build-out", async move {
                     agent.serve_build(cluster, from, *build, (send, receive)).await;
@@ -203,7 +204,7 @@ impl<E: Engine> Agent<E> {
 
 /// Completes when the peer has closed its half of a stream. Otherwise an idle stream would outlive its reader, and
 /// each reconnect would leak another one. Readers keep their half open and send nothing on it.
-async fn gone(mut from: impl AsyncRead + Unpin) {
+async fn peer_closed(mut from: impl AsyncRead + Unpin) {
     let mut rest = [0; 64];
     while matches!(from.read(&mut rest).await, Ok(n) if n > 0) {}
 }

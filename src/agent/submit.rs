@@ -19,18 +19,18 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 
-use super::ask::{ASK, AskError, alive};
-use super::audit::Changed;
+use super::ask::{RPC_TIMEOUT, RpcError, live_members};
+use super::audit::AuditChange;
 use super::changes::Draft;
 use super::cluster::Cluster;
-use super::data::Typed;
+use super::data::PathOrigin;
 use super::handle::Agent;
-use super::preview::{self, Wish, next_revision, opened};
+use super::preview::{self, SubmitOptions, next_revision, unseal};
 use super::projects::confine;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use super::{standby, views};
 use crate::api::{
-    ApiError, Asker, PlanPreview, PlanQuery, Refusal, SubmitRequest, Submitted, forbidden,
+    ApiError, PlanPreview, PlanQuery, Principal, Refusal, SubmitRequest, Submitted, forbidden,
 };
 use crate::docker::Engine;
 use crate::logic::Delta;
@@ -39,25 +39,25 @@ use crate::model::{
     HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
     limits,
 };
-use crate::swarm::By;
+use crate::swarm::Actor;
 
 /// Total timeout of a submit. A dead coordinator is detected much earlier.
-const SUBMIT: Duration = Duration::from_secs(15);
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout per attempt: the coordinator writes to disk and copies to another host.
-const SUBMIT_TRY: Duration = Duration::from_secs(8);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause between attempts.
-const SUBMIT_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Number of hosts that must have a revision on disk before `up` succeeds, if enough are alive.
-const COPIES: u32 = 2;
+const REPLICATION_FACTOR: u32 = 2;
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
 
 impl<E: Engine> Agent<E> {
     /// Sends a user's submit to the app's coordinator, unless it is rejected.
-    pub(super) async fn submit_from_here(
+    pub(super) async fn handle_submit(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         request.by = asker.name();
@@ -76,16 +76,20 @@ impl<E: Engine> Agent<E> {
             request.expected = request.expected.or(current);
         }
         if request.command == HANDOVER_COMMAND {
-            handover::permitted(asker)?;
+            handover::check_permitted(asker)?;
             let revision = request.revision.clone();
-            cluster.core.look(move |core| handover::possible(&core.view(), &revision)).await??;
+            cluster
+                .core
+                .query(move |core| handover::check_supported(&core.view(), &revision))
+                .await??;
         }
         // Other hosts fetch images from here that were just built or loaded.
         cluster.observer.refresh().await;
         let revision = self.with_digests(cluster, request.revision).await?;
         let (filled, missing) = self.with_stored(cluster, revision).await?;
         check_size(cluster, &filled).await?;
-        let outside = self.outside(cluster, asker, &filled, request.expected.clone()).await?;
+        let outside =
+            self.project_violations(cluster, asker, &filled, request.expected.clone()).await?;
         if let Some(refusal) = outside.into_iter().next() {
             return Err(forbidden(refusal.message).hint_if(refusal.hint));
         }
@@ -94,7 +98,7 @@ impl<E: Engine> Agent<E> {
         }
         request.revision = filled;
         let folder = request.folder.take();
-        let typed = Typed::new(&cluster.host, asker, &request.revision, folder);
+        let typed = PathOrigin::new(&cluster.host, asker, &request.revision, folder);
         // Both query other hosts. In parallel, a hanging host costs its timeout only once.
         let (found, refusals) = tokio::try_join!(
             self.find_data(cluster, &request.revision, typed),
@@ -105,7 +109,7 @@ impl<E: Engine> Agent<E> {
         }
         (request.revision, request.located) = (found.0.revision, true);
         if request.revision.origin.host.as_str().is_empty() {
-            let mut revision = opened(&request.revision)?;
+            let mut revision = unseal(&request.revision)?;
             revision.origin.host = cluster.host.clone();
             request.revision = revision.into();
         }
@@ -113,12 +117,12 @@ impl<E: Engine> Agent<E> {
             request.revision = revision.into();
         }
         // The coordinator may have just died without being noticed. Another host takes over within seconds.
-        let deadline = Instant::now() + SUBMIT;
+        let deadline = Instant::now() + SUBMIT_TIMEOUT;
         loop {
             match self.submit_to_coordinator(cluster, asker, &request).await {
-                Err(AskError::Silent(error)) if Instant::now() < deadline => {
+                Err(RpcError::Silent(error)) if Instant::now() < deadline => {
                     tracing::info!(%error, "no response from the app's coordinator; trying again");
-                    tokio::time::sleep(SUBMIT_PAUSE).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 answer => return answer.map_err(ApiError::from),
             }
@@ -126,10 +130,10 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns the effects of a submit, and why it would be rejected.
-    pub(super) async fn plan_from_here(
+    pub(super) async fn handle_plan(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
@@ -140,24 +144,24 @@ impl<E: Engine> Agent<E> {
         // A refusal must not tell a viewer how long the secrets are.
         check_size(cluster, &me.redact(revision.clone())).await?;
         let from = self.current_id(cluster, &revision).await?;
-        let refusals = self.outside(cluster, asker, &revision, from.clone()).await?;
+        let refusals = self.project_violations(cluster, asker, &revision, from.clone()).await?;
         if !refusals.is_empty() {
             // The other checks would tell a member about the hosts' files and about other projects.
             let (app, changes, notes) = (revision.app.clone(), Vec::new(), Vec::new());
             return Ok(PlanPreview { app, from, changes, refusals, notes });
         }
-        let typed = Typed::new(&cluster.host, asker, &revision, query.folder);
+        let typed = PathOrigin::new(&cluster.host, asker, &revision, query.folder);
         let (found, refusals) = tokio::try_join!(
             self.find_data(cluster, &revision, typed),
             self.refusals(cluster, &revision),
         )?;
         let refusals = missing.into_iter().chain(refusals).chain(found.refusals()).collect();
         let known = self.with_platforms(cluster, &found.0.revision).await?;
-        let revision = known.map_or_else(|| opened(&found.0.revision), Ok)?;
+        let revision = known.map_or_else(|| unseal(&found.0.revision), Ok)?;
         let wall = cluster.core.now().wall;
         let is_member = asker.member().is_some();
         let shown = move |core: &Core| {
-            let preview = preview::shown(core, revision, query.retry, wall)?;
+            let preview = preview::plan_changes(core, revision, query.retry, wall)?;
             let mut preview = found.explain(preview);
             preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
             if !is_member {
@@ -175,14 +179,14 @@ impl<E: Engine> Agent<E> {
         asked: &Revision,
     ) -> Result<Option<RevisionId>, ApiError> {
         let app = asked.app.clone();
-        cluster.core.look(move |core| Some(core.state().winner(&app)?.id().clone())).await
+        cluster.core.query(move |core| Some(core.state().winner(&app)?.id().clone())).await
     }
 
     /// Returns a refusal for each setting that reaches outside a member's project.
-    async fn outside(
+    async fn project_violations(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         asked: &SealedRevision,
         from: Option<RevisionId>,
     ) -> Result<Vec<Refusal>, ApiError> {
@@ -190,40 +194,40 @@ impl<E: Engine> Agent<E> {
             return Ok(Vec::new());
         }
         // Fails for settings of a newer version, which this one cannot check.
-        let asked = opened(asked)?;
-        let refused = move |core: &Core| confine::refused(core.state(), &asked, from.as_ref());
+        let asked = unseal(asked)?;
+        let refused = move |core: &Core| confine::violations(core.state(), &asked, from.as_ref());
         cluster.core.on_snapshot(refused).await
     }
 
     async fn submit_to_coordinator(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         request: &SubmitRequest,
-    ) -> Result<Submitted, AskError> {
+    ) -> Result<Submitted, RpcError> {
         let app = request.revision.app.clone();
-        let coordinator = cluster.core.look(move |core| core.coordinator(&app).clone()).await?;
+        let coordinator = cluster.core.query(move |core| core.coordinator(&app).clone()).await?;
         if coordinator == cluster.host {
-            return Ok(self.submit_here(cluster, &asker.by(), request.clone()).await?);
+            return Ok(self.submit_local(cluster, &asker.by(), request.clone()).await?);
         }
         let request = Box::new(request.clone());
         let request = match asker {
-            Asker::Local => Request::Submit(request),
-            Asker::Operator(_) => Request::SubmitFor(asker.by(), request),
+            Principal::Local => Request::Submit(request),
+            Principal::Operator(_) => Request::SubmitFor(asker.by(), request),
         };
-        let answer = self.ask(cluster, &coordinator, &request, SUBMIT_TRY).await?;
-        let Answer::Submitted(submitted) = answer else {
-            let words = "unexpected response from the app's coordinator";
-            return Err(ApiError::cluster(words).into());
+        let answer = self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await?;
+        let Response::Submitted(submitted) = answer else {
+            let message = "unexpected response from the app's coordinator";
+            return Err(ApiError::cluster(message).into());
         };
         Ok(submitted)
     }
 
     /// Accepts, at the coordinator, a submit that another host forwarded. Locates the data first if that host did not.
-    pub(super) async fn submit_for(
+    pub(super) async fn submit_forwarded(
         &self,
         cluster: &Cluster<E>,
-        by: &By,
+        by: &Actor,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         // The other host may have a version without limits.
@@ -231,39 +235,39 @@ impl<E: Engine> Agent<E> {
         if !request.located {
             // An older version always means the files on the host that it names.
             let host = request.revision.origin.host.clone();
-            let typed = Typed::On { host, folder: Some("/".to_owned()) };
+            let typed = PathOrigin::On { host, folder: Some("/".to_owned()) };
             let found = self.find_data(cluster, &request.revision, typed).await?;
             if let Some(refusal) = found.refusals().next() {
                 return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
             }
             request.revision = found.0.revision;
         }
-        self.submit_here(cluster, by, request).await
+        self.submit_local(cluster, by, request).await
     }
 
     /// Processes a submit at the coordinator, and records it in the audit log.
-    pub(super) async fn submit_here(
+    pub(super) async fn submit_local(
         &self,
         cluster: &Cluster<E>,
-        by: &By,
+        by: &Actor,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         let app = request.revision.app.clone();
         let what = format!("{} {app}", request.command);
         let old = cluster
             .core
-            .look(move |core| core.state().winner(&app).map(|winner| winner.id().clone()));
+            .query(move |core| core.state().winner(&app).map(|winner| winner.id().clone()));
         let old = old.await?;
-        let submitted = self.take_submit(cluster, request).await;
+        let submitted = self.commit_revision(cluster, request).await;
         let new = submitted.as_ref().map(|submitted| submitted.revision.to_string());
         let old = old.map(|id| id.to_string()).unwrap_or_default();
-        let changed = Changed { what, old, new: new.unwrap_or_default() };
-        self.note(by, changed, &submitted).await;
+        let changed = AuditChange { what, old, new: new.unwrap_or_default() };
+        self.audit_change(by, changed, &submitted).await;
         submitted
     }
 
     /// Applies the revision with a compare-and-set, then copies it to other disks.
-    async fn take_submit(
+    async fn commit_revision(
         &self,
         cluster: &Cluster<E>,
         request: SubmitRequest,
@@ -271,25 +275,25 @@ impl<E: Engine> Agent<E> {
         self.detect_proxies(cluster, &request.revision).await?;
         let app = request.revision.app.clone();
         let wall = cluster.core.now().wall;
-        let next = move |core: &Core| next(core, &request, wall);
-        let (changed, _) = cluster.changes.draft(next).await?;
+        let next = move |core: &Core| build_revision(core, &request, wall);
+        let (changed, _) = cluster.changes.apply_with(next).await?;
         let name = app.clone();
         let revision =
-            cluster.core.look(move |core| views::revision(core.state(), &name)).await??;
+            cluster.core.query(move |core| views::revision(core.state(), &name)).await??;
         let delta = Delta { records: Vec::new(), revisions: vec![revision.clone()] };
-        let (stored, alive) = self.copy(cluster, delta).await?;
+        let (stored, alive) = self.replicate(cluster, delta).await?;
         let (id, sequence) = (revision.id().clone(), revision.sequence);
         Ok(Submitted { revision: id, sequence, changed, stored, alive })
     }
 
     /// Sends data to other hosts until enough of them have it on disk. Returns the number of hosts that have it, and of
     /// live hosts.
-    pub(super) async fn copy(
+    pub(super) async fn replicate(
         &self,
         cluster: &Cluster<E>,
         delta: Delta,
     ) -> Result<(u32, u32), ApiError> {
-        let peers = cluster.core.look(alive).await?;
+        let peers = cluster.core.query(live_members).await?;
         let live = peers.len() as u32;
         let mut stored = 1;
         let request = &Request::Store(Box::new(delta));
@@ -297,11 +301,11 @@ impl<E: Engine> Agent<E> {
         // Two at a time, so that a hanging host does not block the rest.
         let mut answers = stream::iter(others)
             .map(|peer| async move {
-                let answer = self.ask(cluster, &peer, request, ASK).await;
+                let answer = self.call(cluster, &peer, request, RPC_TIMEOUT).await;
                 (peer, answer)
             })
-            .buffer_unordered(COPIES as usize);
-        while stored < COPIES.min(live)
+            .buffer_unordered(REPLICATION_FACTOR as usize);
+        while stored < REPLICATION_FACTOR.min(live)
             && let Some((peer, answer)) = answers.next().await
         {
             match answer {
@@ -324,13 +328,13 @@ impl<E: Engine> Agent<E> {
         }
         let asked = revision.clone();
         let (limits, ports, fixed, images) = tokio::try_join!(
-            self.limits_refused(cluster, revision),
-            self.ports_refused(cluster, revision),
+            self.exceeded_limits(cluster, revision),
+            self.port_refusals(cluster, revision),
             cluster.core.on_snapshot(move |core| {
-                let old = templates::refused(&core.view(), &asked);
-                fixed::refused(core, &asked).into_iter().chain(old).collect::<Vec<_>>()
+                let old = templates::check(&core.view(), &asked);
+                fixed::check(core, &asked).into_iter().chain(old).collect::<Vec<_>>()
             }),
-            self.images_refused(cluster, revision),
+            self.image_refusals(cluster, revision),
         )?;
         Ok([limits, ports, fixed, images].concat())
     }
@@ -344,15 +348,19 @@ async fn check_size<E>(cluster: &Cluster<E>, revision: &SealedRevision) -> Resul
 }
 
 /// Returns the revision for a request, and whether anything changes.
-fn next(core: &Core, request: &SubmitRequest, wall: WallSeconds) -> Result<Draft<bool>, ApiError> {
-    let asked = opened(&request.revision)?;
-    let wish = Wish {
+fn build_revision(
+    core: &Core,
+    request: &SubmitRequest,
+    wall: WallSeconds,
+) -> Result<Draft<bool>, ApiError> {
+    let asked = unseal(&request.revision)?;
+    let wish = SubmitOptions {
         expected: request.expected.as_ref(),
         retry: request.retry,
         order: request.order.as_ref(),
         by: request.by.as_deref(),
         asked: request.asked.as_ref(),
-        ..Wish::new(core.me(), &request.command, wall)
+        ..SubmitOptions::new(core.me(), &request.command, wall)
     };
     let next = next_revision(core.state(), asked, &wish)?;
     let next = next.map(|next| Event::Submitted(Box::new(SealedRevision::new(next))));

@@ -8,30 +8,34 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
-use super::ask::{ASK, AskError, alive};
-use super::audit::Changed;
+use super::ask::{RPC_TIMEOUT, RpcError, live_members};
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
-use crate::api::{ApiError, Asker, ClusterTokens, ErrorKind, IssuedTokens, TokenKind, TokenView};
+use super::rpc::{Request, Response};
+use crate::api::{
+    ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenKind, TokenView,
+};
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::HostId;
-use crate::swarm::{By, Dependencies, Issued, JoinRefused, Purpose, StoreError, Token, Tokens};
+use crate::swarm::{
+    Actor, Dependencies, IssuedToken, JoinRefused, Purpose, StoreError, Token, Tokens,
+};
 use crate::telemetry::chain;
 
 /// Number of other hosts that are asked before a token is accepted. Removals reach all connected hosts within seconds.
-const WITNESSES: usize = 3;
+const N_WITNESSES: usize = 3;
 
 #[async_trait]
 impl<E: Engine> IssuedTokens for Agent<E> {
     async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
-        self.ask_for_tokens(&cluster, list_here(&cluster), &Request::Tokens).await
+        self.collect_tokens(&cluster, list_local(&cluster), &Request::Tokens).await
     }
 
-    async fn remove_token(&self, asker: &Asker, id: &str) -> Result<TokenView, ApiError> {
+    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError> {
         let cluster = self.cluster()?;
         // Checked first, so that a secret that was sent by mistake stays out of the audit log.
         if !Token::is_id(id) {
@@ -40,10 +44,10 @@ impl<E: Engine> IssuedTokens for Agent<E> {
         }
         cluster.await_members().await;
         let request = Request::RevokeToken(id.to_owned());
-        let revoked = self.ask_for_tokens(&cluster, revoke_here(&cluster, id), &request).await;
-        let result = revoked.and_then(|revoked| only(revoked, id));
-        let changed = Changed { what: format!("token rm {id}"), ..Changed::default() };
-        self.note(&asker.by(), changed, &result).await;
+        let revoked = self.collect_tokens(&cluster, revoke_local(&cluster, id), &request).await;
+        let result = revoked.and_then(|revoked| revoked_token(revoked, id));
+        let changed = AuditChange { what: format!("token rm {id}"), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
         result
     }
 }
@@ -55,30 +59,30 @@ impl<E: Engine> IssuedTokens for Agent<E> {
 /// If it cannot be written to disk.
 pub(super) async fn create<E: Engine>(
     cluster: &Cluster<E>,
-    asker: &Asker,
+    asker: &Principal,
     lifetime: Duration,
     purpose: Purpose,
     uses: u32,
 ) -> Result<String, ApiError> {
     let (creator, of, now) = (asker.clone(), purpose.clone(), cluster.core.now().wall);
     let look = move |core: &Core| validity::dependencies(core.state(), &creator, &of, now);
-    let dependencies = cluster.core.look(look).await??;
+    let dependencies = cluster.core.query(look).await??;
     cluster.create_token(lifetime, purpose, uses, asker.by(), dependencies).await
 }
 
 impl<E: Engine> Agent<E> {
     /// Sends a request to all hosts and collects the tokens in their responses.
-    async fn ask_for_tokens(
+    async fn collect_tokens(
         &self,
         cluster: &Cluster<E>,
         here: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
         request: &Request,
     ) -> Result<ClusterTokens, ApiError> {
         let read = |answer| match answer {
-            Answer::Tokens(tokens) => Some(tokens),
+            Response::Tokens(tokens) => Some(tokens),
             _ => None,
         };
-        let (hosts, silent) = self.ask_all(cluster, here, request, ASK, read).await?;
+        let (hosts, silent) = self.call_all(cluster, here, request, RPC_TIMEOUT, read).await?;
         let tokens = hosts.into_iter().flat_map(|(_, tokens)| tokens).collect();
         Ok(ClusterTokens { tokens, silent })
     }
@@ -95,23 +99,23 @@ impl<E: Engine> Agent<E> {
     ) -> Result<(), JoinRefused> {
         let key = user.clone();
         let checked = async {
-            for token in on_disk(cluster, move |tokens| tokens.used_by(&key)).await? {
+            for token in run_blocking(cluster, move |tokens| tokens.used_by(&key)).await? {
                 let confirmed = self.confirm(cluster, token.clone()).await;
                 // Only now: this host may have just learned of its own removal, and then knows no other hosts.
                 let now = cluster.core.now().wall;
-                cluster.core.look(move |core| validity::check(core, &token, now)).await??;
+                cluster.core.query(move |core| validity::check(core, &token, now)).await??;
                 confirmed?;
             }
             Ok(())
         };
         let Err(error) = checked.await else { return Ok(()) };
-        self.note_refusal(&By::host(user), "token redeem", &error).await;
+        self.audit_denial(&Actor::host(user), "token redeem", &error).await;
         let ApiError { kind: _, message, hint } = error;
         Err(JoinRefused { message, hint })
     }
 
     /// Asks other hosts about a token. Its creator, or this host, may have been removed while this host was offline.
-    async fn confirm(&self, cluster: &Cluster<E>, token: Issued) -> Result<(), ApiError> {
+    async fn confirm(&self, cluster: &Cluster<E>, token: IssuedToken) -> Result<(), ApiError> {
         let is_of_the_host =
             token.purpose == Purpose::Host && token.dependencies == Dependencies::default();
         if is_of_the_host && token.is_since_start == Some(true) {
@@ -121,18 +125,19 @@ impl<E: Engine> Agent<E> {
         // tokens that an older version issued on its socket, as they did before the upgrade.
         let works_offline = token.is_since_start.unwrap_or(is_of_the_host);
         cluster.await_members().await;
-        let look = |core: &Core| (alive(core), core.membership().members().is_empty());
-        let (alive, is_alone) = cluster.core.look(look).await?;
+        let look = |core: &Core| (live_members(core), core.membership().members().is_empty());
+        let (alive, is_alone) = cluster.core.query(look).await?;
         let request = Request::CheckToken(Box::new(token));
-        let others = alive.iter().filter(|host| **host != cluster.host).take(WITNESSES);
-        let answers = join_all(others.map(|host| self.ask(cluster, host, &request, ASK))).await;
+        let others = alive.iter().filter(|host| **host != cluster.host).take(N_WITNESSES);
+        let answers =
+            join_all(others.map(|host| self.call(cluster, host, &request, RPC_TIMEOUT))).await;
         let mut is_connected = false;
         for answer in answers {
             match answer {
-                Ok(Answer::TokenEnded(Some(error))) => return Err(error),
+                Ok(Response::TokenEnded(Some(error))) => return Err(error),
                 // An older version rejects the request, but it would not respond to a removed host at all.
-                Ok(_) | Err(AskError::Refused(_)) => is_connected = true,
-                Err(AskError::Silent(_)) => {}
+                Ok(_) | Err(RpcError::Refused(_)) => is_connected = true,
+                Err(RpcError::Silent(_)) => {}
             }
         }
         if is_connected || is_alone || works_offline {
@@ -148,11 +153,13 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns the valid tokens that this host has issued.
-pub(super) async fn list_here<E: Engine>(cluster: &Cluster<E>) -> Result<Vec<TokenView>, ApiError> {
+pub(super) async fn list_local<E: Engine>(
+    cluster: &Cluster<E>,
+) -> Result<Vec<TokenView>, ApiError> {
     let (pin, now) = (cluster.transport.identity().pin(), cluster.core.now().wall);
-    let mut all = on_disk(cluster, move |tokens| tokens.usable(pin, now)).await?;
+    let mut all = run_blocking(cluster, move |tokens| tokens.usable(pin, now)).await?;
     all.sort_by_key(|token| token.expires);
-    let valid = cluster.core.look(move |core| {
+    let valid = cluster.core.query(move |core| {
         all.retain(|token| validity::check(core, token, now).is_ok());
         all
     });
@@ -160,17 +167,17 @@ pub(super) async fn list_here<E: Engine>(cluster: &Cluster<E>) -> Result<Vec<Tok
 }
 
 /// Revokes a token if this host has issued it, and returns it.
-pub(super) async fn revoke_here<E: Engine>(
+pub(super) async fn revoke_local<E: Engine>(
     cluster: &Cluster<E>,
     id: &str,
 ) -> Result<Vec<TokenView>, ApiError> {
     let id = id.to_owned();
-    let revoked = on_disk(cluster, move |tokens| tokens.revoke(&id)).await?;
+    let revoked = run_blocking(cluster, move |tokens| tokens.revoke(&id)).await?;
     Ok(revoked.into_iter().map(|token| view(token, &cluster.settings.name)).collect())
 }
 
 /// Returns the token that was revoked, or why there is none.
-fn only(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError> {
+fn revoked_token(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError> {
     let ClusterTokens { mut tokens, silent } = revoked;
     if let Some(token) = tokens.pop() {
         return Ok(token);
@@ -190,10 +197,10 @@ fn only(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError> {
     ))
 }
 
-async fn on_disk<E: Engine>(
+async fn run_blocking<E: Engine>(
     cluster: &Cluster<E>,
-    work: impl FnOnce(&Tokens) -> Result<Vec<Issued>, StoreError> + Send + 'static,
-) -> Result<Vec<Issued>, ApiError> {
+    work: impl FnOnce(&Tokens) -> Result<Vec<IssuedToken>, StoreError> + Send + 'static,
+) -> Result<Vec<IssuedToken>, ApiError> {
     let tokens = cluster.tokens.clone();
     let done = tokio::task::spawn_blocking(move || work(&tokens)).await;
     done.map_err(|error| ApiError::cluster(error.to_string()))?.map_err(|error| {
@@ -201,8 +208,8 @@ async fn on_disk<E: Engine>(
     })
 }
 
-fn view(token: Issued, host: &str) -> TokenView {
-    let Issued { id, purpose, expires, uses_left, created_by, .. } = token;
+fn view(token: IssuedToken, host: &str) -> TokenView {
+    let IssuedToken { id, purpose, expires, uses_left, created_by, .. } = token;
     let (kind, name, role) = match purpose {
         Purpose::Host => (TokenKind::Host, None, None),
         Purpose::Operator(person) => (TokenKind::Person, Some(person.name), Some(person.role)),

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
-use self::history::{Window, add_up};
+use self::history::{Window, accumulate};
 use self::ring::rounded;
-use super::ask::ASK;
+use super::ask::RPC_TIMEOUT;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use crate::api::{ApiError, Series, Trends, TrendsView};
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -26,7 +26,7 @@ use crate::model::AppName;
 impl<E: Engine> Trends for Agent<E> {
     async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError> {
         let (cluster, name) = (self.cluster()?, app.clone());
-        let services = cluster.core.look(move |core| services(core, &name)).await??;
+        let services = cluster.core.query(move |core| services(core, &name)).await??;
         self.merged_trends(&cluster, Some(app), &services, seconds).await
     }
 
@@ -50,11 +50,11 @@ impl<E: Engine> Agent<E> {
         let ask = || async move {
             let request = Request::Trends { app: app.cloned(), window };
             let read = |answer| match answer {
-                Answer::Trends(series) => Some(series),
+                Response::Trends(series) => Some(series),
                 _ => None,
             };
             let here = async { Ok(cluster.trends.read(app, window, &cluster.settings.name)) };
-            let (told, silent) = self.ask_all(cluster, here, &request, ASK, read).await?;
+            let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT, read).await?;
             let series = told.into_iter().flat_map(|(_, series)| series);
             let missing = silent.into_iter().map(|silent| silent.host).collect();
             Ok::<_, ApiError>(merge(window, expected, series, missing))
@@ -83,7 +83,7 @@ fn merge(
     for mut part in parts {
         let sum = sums.entry(part.name.clone()).or_insert_with_key(unknown);
         for (sums, values) in sum.lists().into_iter().zip(part.lists()) {
-            add_up(sums, values);
+            accumulate(sums, values);
         }
     }
     let mut series: Vec<Series> = sums.into_values().collect();

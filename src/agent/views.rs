@@ -11,17 +11,20 @@ mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::end::{Course, course, failed, left_over, started, stuck_networks, watched};
+use self::end::{
+    RolloutProgress, all_started, has_failed, leftover_replicas, monitored_services,
+    rollout_progress, stuck_networks,
+};
 pub use self::nodes::nodes;
 use self::replicas::{image, parse_replica};
-use self::rollouts::{rollout, targets_now};
+use self::rollouts::{current_targets, rollout};
 pub use self::scalings::autoscale;
 use self::scalings::scaling;
-use self::standbys::tell_of_copies;
+use self::standbys::annotate_standbys;
 use crate::api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
 pub use crate::deprecated::views::*;
 use crate::logic::core::Core;
-use crate::logic::drain::{Fate, leavers};
+use crate::logic::drain::{DrainOutcome, drain_outcomes};
 use crate::logic::host_autoscaler;
 use crate::logic::schedule::lost_port;
 use crate::logic::shares;
@@ -39,14 +42,14 @@ pub fn apps(core: &Core) -> Vec<AppSummary> {
     let apps = core.state().apps().filter_map(|app| {
         let revision = core.state().winner(app)?;
         let summary = summary(core, &view, app, revision);
-        let gone = revision.intent != Intent::Run && left_over(core, app) == 0;
+        let gone = revision.intent != Intent::Run && leftover_replicas(core, app) == 0;
         (!gone).then_some(summary)
     });
     apps.collect()
 }
 
 /// Marks replicas that are waiting for the provider to add a host.
-fn tell_of_new_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
+fn annotate_pending_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
     if !replicas.iter().any(|replica| replica.stuck) {
         return;
     }
@@ -64,21 +67,21 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
     let plan = view.plans.get(app).copied();
     let replicas = replicas(&view, revision, plan, wall);
     let mut replicas = replicas;
-    tell_of_drains(&view, &mut replicas);
-    tell_of_new_hosts(&view, &mut replicas);
-    tell_of_copies(&view, revision, plan, wall, &mut replicas);
+    annotate_drains(&view, &mut replicas);
+    annotate_pending_hosts(&view, &mut replicas);
+    annotate_standbys(&view, revision, plan, wall, &mut replicas);
     let services = services(&view, app, revision, plan);
     let summary = summary(core, &view, app, revision);
-    let course = course(core, &view, app, revision, plan);
+    let course = rollout_progress(core, &view, app, revision, plan);
     let watched_ms = match course {
-        Course::Watched(left) => Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
-        Course::Moving | Course::Settled => None,
+        RolloutProgress::Watched(left) => Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
+        RolloutProgress::Moving | RolloutProgress::Settled => None,
     };
-    let settled = course == Course::Settled;
-    let started = started(&view, revision, plan);
-    let watched = if settled { None } else { watched(&view, revision, plan) };
+    let settled = course == RolloutProgress::Settled;
+    let started = all_started(&view, revision, plan);
+    let watched = if settled { None } else { monitored_services(&view, revision, plan) };
     let watched = watched.into_iter().flatten().collect();
-    let failed = failed(&view, revision, plan);
+    let failed = has_failed(&view, revision, plan);
     let warnings = match revision.intent {
         Intent::Run => plan.map(|plan| reach::warnings(&view, revision, plan)).unwrap_or_default(),
         Intent::Remove | Intent::RemoveWithVolumes => stuck_networks(&view, app),
@@ -105,12 +108,12 @@ pub(super) fn replicas_on(core: &Core, host: &str, wall: WallSeconds) -> Vec<Rep
         let of_app = replicas(&view, revision, view.plans.get(app).copied(), wall);
         all.extend(of_app.into_iter().filter(|replica| replica.host == host));
     }
-    tell_of_drains(&view, &mut all);
+    annotate_drains(&view, &mut all);
     all
 }
 
 /// Returns the services of every running app.
-pub(super) fn services_of_all(core: &Core) -> Vec<(AppName, Vec<ServiceView>)> {
+pub(super) fn all_services(core: &Core) -> Vec<(AppName, Vec<ServiceView>)> {
     let view = core.view();
     let apps = core.state().apps().filter_map(|app| {
         let revision = core.state().winner(app).filter(|winner| winner.intent == Intent::Run)?;
@@ -120,26 +123,27 @@ pub(super) fn services_of_all(core: &Core) -> Vec<(AppName, Vec<ServiceView>)> {
 }
 
 /// Explains why replicas are still on drained hosts.
-fn tell_of_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
+fn annotate_drains(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) {
     let drained = view.hosts.iter().filter(|(_, h)| h.availability() == Availability::Drain);
     for (id, host) in drained {
         let name = &host.facts.name;
-        let fates: BTreeMap<ReplicaId, Fate> = leavers(view, id).into_iter().collect();
+        let fates: BTreeMap<ReplicaId, DrainOutcome> =
+            drain_outcomes(view, id).into_iter().collect();
         for replica in replicas.iter_mut().filter(|replica| replica.host == *name) {
-            let words = match fates.get(&replica.replica) {
-                Some(Fate::HasData { data, .. }) => {
+            let message = match fates.get(&replica.replica) {
+                Some(DrainOutcome::HasData { data, .. }) => {
                     format!("its local data `{data}` keeps it on `{name}`, which is being drained")
                 }
-                Some(Fate::NoHostFits(_)) => {
+                Some(DrainOutcome::NoHostFits(_)) => {
                     format!("`{name}` is being drained, but no other host is suitable")
                 }
-                Some(Fate::Moves(_) | Fate::Ends) => {
+                Some(DrainOutcome::Moves(_) | DrainOutcome::Ends) => {
                     format!("is moving away from `{name}`, which is being drained")
                 }
                 None => continue,
             };
             // The reason why it is not running is more important.
-            replica.reason.get_or_insert(words);
+            replica.reason.get_or_insert(message);
         }
     }
 }
@@ -192,7 +196,7 @@ fn services(
         let up = assignments.iter().filter(|a| view.is_up(a));
         let completed = assignments.iter().filter(|a| has_completed(view, a));
         let deployment = &target.deployment;
-        let waiting = plan.map_or(0, |plan| waiting_of(plan, app, service));
+        let waiting = plan.map_or(0, |plan| count_waiting(plan, app, service));
         let held = revision.hold(service).map(|hold| hold.state);
         let wanted = match deployment.replicas {
             _ if held.is_some_and(Held::is_stopped) => 0,
@@ -212,7 +216,7 @@ fn services(
             held,
         }
     };
-    targets_now(view, revision, plan).iter().map(one).collect()
+    current_targets(view, revision, plan).iter().map(one).collect()
 }
 
 fn has_completed(view: &ClusterView<'_>, assignment: &Assignment) -> bool {
@@ -220,7 +224,7 @@ fn has_completed(view: &ClusterView<'_>, assignment: &Assignment) -> bool {
     assignment.done || status.is_some_and(|status| status.phase == Phase::Completed)
 }
 
-fn waiting_of(plan: &Plan, app: &AppName, service: &ServiceName) -> usize {
+fn count_waiting(plan: &Plan, app: &AppName, service: &ServiceName) -> usize {
     let prefix = format!("{app}/{service}/");
     let assigned: BTreeSet<String> =
         plan.assignments.iter().map(|a| a.replica.to_string()).collect();
@@ -244,7 +248,7 @@ fn replicas(
     let mut seen: BTreeSet<(ReplicaId, u64)> = BTreeSet::new();
     let mut all = Vec::new();
     let assignments = plan.map(|plan| plan.assignments.as_slice()).unwrap_or_default();
-    let targets = targets_now(view, revision, plan);
+    let targets = current_targets(view, revision, plan);
     let is_over = |a: &Assignment| {
         plan.and_then(|plan| plan.run(&a.replica)).is_some_and(|run| run.state.is_over())
     };
@@ -258,7 +262,7 @@ fn replicas(
         let target = targets.get(&assignment.replica.service);
         let is_run = plan.is_some_and(|plan| plan.run(&assignment.replica).is_some());
         let is_wanted = target.is_some_and(|target| target.spec_hash == assignment.spec_hash);
-        let mut shown = assigned(view, revision, plan, assignment, wall);
+        let mut shown = assigned_view(view, revision, plan, assignment, wall);
         shown.current = !assignment.outgoing && (is_wanted || is_run);
         all.push(shown);
     }
@@ -274,7 +278,7 @@ fn replicas(
     for (name, reason) in plan.iter().flat_map(|plan| &plan.waiting) {
         let replica = parse_replica(name).filter(|replica| !shown.contains(replica));
         if let Some(replica) = replica {
-            let mut shown = waiting(view, revision, replica, reason.to_string());
+            let mut shown = waiting_view(view, revision, replica, reason.to_string());
             shown.stuck = reason.needs_somebody();
             all.push(shown);
         }
@@ -283,7 +287,7 @@ fn replicas(
     all
 }
 
-fn assigned(
+fn assigned_view(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: Option<&Plan>,
@@ -293,7 +297,7 @@ fn assigned(
     let waits = plan.and_then(|plan| plan.waiting.get(&assignment.replica.to_string()));
     let mut shown = match view.status(assignment) {
         Some(status) => from_status(view, revision, &assignment.host, status, wall),
-        None => waiting(view, revision, assignment.replica.clone(), String::new()),
+        None => waiting_view(view, revision, assignment.replica.clone(), String::new()),
     };
     shown.host = view.host_name(&assignment.host);
     let deployment = revision.deployment(&assignment.replica.service);
@@ -301,8 +305,8 @@ fn assigned(
     if let Some((port, protocol)) = deployment.zip(host).and_then(|(one, on)| lost_port(one, on)) {
         // It is running but unreachable on this port. The reason why it is not running would be more important.
         let (protocol, name) = (protocol.as_str(), &shown.host);
-        let words = format!("port {port}/{protocol} on `{name}` is in use by another program");
-        shown.reason.get_or_insert(words);
+        let message = format!("port {port}/{protocol} on `{name}` is in use by another program");
+        shown.reason.get_or_insert(message);
     }
     if let Some(waits) = waits {
         let rollout = plan.and_then(|plan| plan.rollouts.get(&assignment.replica.service));
@@ -314,9 +318,9 @@ fn assigned(
             waits => waits.to_string(),
         });
         shown.stuck = waits.needs_somebody();
-    } else if let Some(words) = plan.and_then(|plan| set_back(view, plan, assignment)) {
+    } else if let Some(message) = plan.and_then(|plan| failed_move(view, plan, assignment)) {
         // The reason why it is not running is more important.
-        shown.reason.get_or_insert(words);
+        shown.reason.get_or_insert(message);
     } else if shown.phase.is_none() {
         shown.reason = Some("its host has not reported a status yet".to_owned());
     }
@@ -325,7 +329,7 @@ fn assigned(
 }
 
 /// Returns on which host a replica failed to start, so that it was not moved.
-fn set_back(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option<String> {
+fn failed_move(view: &ClusterView<'_>, plan: &Plan, assignment: &Assignment) -> Option<String> {
     let mut hosts = plan.setbacks.get(&assignment.replica.service)?.iter();
     let (host, setback) = hosts.find(|(host, setback)| {
         setback.index == assignment.replica.index && **host != assignment.host
@@ -353,7 +357,7 @@ fn from_status(
         restarts: status.restarts,
         container: status.container.clone(),
         age_seconds: wall.0.saturating_sub(status.since.0),
-        reason: with_next_try(status, wall),
+        reason: with_next_restart(status, wall),
         stuck: false,
         held: status.held,
         exit_code: status.exit_code,
@@ -363,17 +367,17 @@ fn from_status(
 }
 
 /// Maximum plausible restart delay in seconds. If it is exceeded, a clock is wrong.
-const PAUSE_MAX: u64 = 90;
+const RESTART_DELAY_MAX: u64 = 90;
 
 /// Returns why a replica is not ready, and when it is restarted.
-fn with_next_try(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
+fn with_next_restart(status: &ReplicaStatus, wall: WallSeconds) -> Option<String> {
     let left = status.again.and_then(|again| again.0.checked_sub(wall.0));
-    let left = left.filter(|left| (1..=PAUSE_MAX).contains(left));
+    let left = left.filter(|left| (1..=RESTART_DELAY_MAX).contains(left));
     let reason = status.reason.as_ref()?;
     Some(left.map_or_else(|| reason.clone(), |left| format!("{reason}; retrying in {left} s")))
 }
 
-fn waiting(
+fn waiting_view(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     replica: ReplicaId,

@@ -29,15 +29,15 @@ use tokio::sync::oneshot;
 use self::restic::Restic;
 use self::settings::read;
 pub(in crate::agent) use self::temporary::original_of;
-use super::audit::Changed;
+use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::core_handle::stopping;
 use super::handle::Agent;
 use super::jobs::running;
-use super::rpc::{Answer, Request};
+use super::rpc::{Request, Response};
 use crate::api::{
-    ApiError, Asker, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups,
-    HostBackedUp, HostBackupsView, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
+    ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
+    HostBackupsView, Principal, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
     VolumeBackups, VolumesRestored,
 };
 use crate::docker::Engine;
@@ -45,12 +45,12 @@ use crate::logic::core::{Core, Event};
 use crate::model::{HostBackups, Snapshot};
 
 /// Timeout for backups and restores on another host.
-const COPY: Duration = Duration::from_secs(24 * 3600);
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 #[async_trait]
 impl<E: Engine> VolumeBackups for Agent<E> {
     async fn volume_backups(&self) -> Result<ClusterBackups, ApiError> {
-        self.cluster()?.core.look(overview).await
+        self.cluster()?.core.query(overview).await
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
@@ -58,55 +58,62 @@ impl<E: Engine> VolumeBackups for Agent<E> {
         let list = move |cluster: Arc<Cluster<E>>| async move {
             Restic::new(&agent, &cluster).await?.snapshots().await.map_err(ApiError::from)
         };
-        whole(&cluster, list).await
+        run_detached(&cluster, list).await
     }
 
     async fn set_backups(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let set = move |cluster: Arc<Cluster<E>>| async move {
-            agent.set_backups_here(&cluster, request).await
+            agent.store_backup_settings(&cluster, request).await
         };
-        let result = whole(&cluster, set).await;
+        let result = run_detached(&cluster, set).await;
         let what = "backup set".to_owned();
         let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
-        self.note(&asker.by(), Changed { what, new, ..Changed::default() }, &result).await;
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
         result
     }
 
-    async fn unset_backups(&self, asker: &Asker) -> Result<StoredChanged, ApiError> {
+    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.forget_backup_settings(&cluster).await;
+        let result = self.remove_backup_settings(&cluster).await;
         let what = "backup rm".to_owned();
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
-    async fn back_up(&self, asker: &Asker, request: BackUp) -> Result<BackedUp, ApiError> {
+    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let names: Vec<&str> = request.apps.iter().map(|app| app.as_str()).collect();
         let what = format!("backup run {}", names.join(" ")).trim_end().to_owned();
         let run = move |cluster: Arc<Cluster<E>>| async move {
             agent.back_up_all(&cluster, request).await
         };
-        let result = whole(&cluster, run).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        let result = run_detached(&cluster, run).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
-    async fn check_backups(&self, _: &Asker) -> Result<BackupsChecked, ApiError> {
+    async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let check =
-            move |cluster: Arc<Cluster<E>>| async move { agent.check_backups_here(&cluster).await };
-        whole(&cluster, check).await
+            move |cluster: Arc<Cluster<E>>| async move { agent.verify_backups(&cluster).await };
+        run_detached(&cluster, check).await
     }
 
     async fn restore_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
@@ -114,16 +121,17 @@ impl<E: Engine> VolumeBackups for Agent<E> {
         let restore = move |cluster: Arc<Cluster<E>>| async move {
             agent.restore_all(&cluster, request).await
         };
-        let result = whole(&cluster, restore).await;
+        let result = run_detached(&cluster, restore).await;
         if !dry_run {
-            self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+                .await;
         }
         result
     }
 }
 
 /// Runs work in a task of its own, so that it is completed even if the client disconnects.
-async fn whole<E, T, F>(
+async fn run_detached<E, T, F>(
     cluster: &Arc<Cluster<E>>,
     work: impl FnOnce(Arc<Cluster<E>>) -> F,
 ) -> Result<T, ApiError>
@@ -151,18 +159,18 @@ impl<E: Engine> Agent<E> {
         let apps = request.apps.clone();
         let look = move |core: &Core| {
             apps.iter().try_for_each(|app| running(core.state(), app).map(|_| ()))?;
-            read(core.state()).ok_or_else(settings::missing)
+            read(core.state()).ok_or_else(settings::not_configured)
         };
-        let settings = cluster.core.look(look).await??;
+        let settings = cluster.core.query(look).await??;
         // One error instead of one for each volume.
-        Restic::with(self, cluster, settings.clone()).open().await?;
+        Restic::with_settings(self, cluster, settings.clone()).open().await?;
         let read = |answer| match answer {
-            Answer::BackedUp(saved) => Some(saved),
+            Response::BackedUp(saved) => Some(saved),
             _ => None,
         };
-        let here = self.back_up_here(cluster, &request, false);
+        let here = self.back_up_local(cluster, &request, false);
         let ask = Request::BackUp(request.clone());
-        let (all, silent) = self.ask_all(cluster, here, &ask, COPY, read).await?;
+        let (all, silent) = self.call_all(cluster, here, &ask, COPY_TIMEOUT, read).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {
             self.remove_old_backups(cluster, cluster.core.now().wall).await?;
@@ -175,20 +183,20 @@ impl<E: Engine> Agent<E> {
 impl<E: Engine> Cluster<E> {
     /// Changes what this host reports about its backups. The caller holds [`Cluster::backing_up`].
     async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
-        let mut report = self.core.look(own_report).await?;
+        let mut report = self.core.query(local_report).await?;
         change(&mut report);
         self.core.event(Event::BackedUp(Box::new(report))).await;
         Ok(())
     }
 
     /// Reports the current action to users.
-    async fn tell_backup(&self, doing: Option<String>) {
+    async fn report_backup_progress(&self, doing: Option<String>) {
         // Fails only if the agent is stopping.
         let _ = self.report_backups(|report| report.doing = doing).await;
     }
 }
 
-fn own_report(core: &Core) -> HostBackups {
+fn local_report(core: &Core) -> HostBackups {
     let own = core.state().backups().find(|(host, _)| *host == core.me());
     own.map(|(_, report)| report.clone()).unwrap_or_default()
 }

@@ -26,13 +26,13 @@ use tokio_util::io::SyncIoBridge;
 
 use self::aside::{Reason, set_aside};
 use self::size::disk_usage;
-use self::starts::Starts;
+use self::starts::StartGate;
 use super::core_handle::CoreHandle;
 use super::progress::Progress;
-use super::rpc::{Header, encode};
+use super::rpc::{StreamHeader, encode};
 use crate::docker::{CreateVolume, Engine, VolumeInfo};
 use crate::doctor::space_of;
-use crate::logic::core::{Event, StandbyNews};
+use crate::logic::core::{Event, StandbyEvent};
 use crate::logic::operation::Failure;
 use crate::logic::volumes::moves;
 use crate::model::{HostId, Reach, VolumeSpec, WallSeconds};
@@ -41,13 +41,13 @@ use crate::swarm::{RecvStream, SendStream, Transport};
 /// Timeout for copying a volume.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Maximum wait for an interrupted copy of a volume. A connection to a failed host times out sooner.
-pub(super) const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time to wait until the containers of a volume have stopped.
-pub(super) const STOP: Duration = Duration::from_secs(300);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// Polling interval for both.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the progress of a copy is reported.
-const REPORT: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Copies volumes from other hosts to this one.
 #[derive(Debug)]
@@ -57,16 +57,16 @@ pub(super) struct Mover<E> {
     /// Names of the volumes that are being copied.
     busy: Mutex<BTreeSet<String>>,
     /// The containers that are starting.
-    pub(super) starts: Starts,
+    pub(super) starts: StartGate,
 }
 
 /// Prevents other copies of a volume until it is dropped.
-pub(super) struct Turn<'m, E> {
+pub(super) struct CopyGuard<'m, E> {
     mover: &'m Mover<E>,
     name: String,
 }
 
-impl<E> Drop for Turn<'_, E> {
+impl<E> Drop for CopyGuard<'_, E> {
     fn drop(&mut self) {
         self.mover.busy().remove(&self.name);
     }
@@ -80,7 +80,7 @@ impl<E> Mover<E> {
 
 impl<E: Engine> Mover<E> {
     pub(super) fn new(engine: Arc<E>, transport: Transport) -> Self {
-        Self { engine, transport, busy: Mutex::default(), starts: Starts::default() }
+        Self { engine, transport, busy: Mutex::default(), starts: StartGate::default() }
     }
 
     /// Prevents other copies of a volume.
@@ -88,28 +88,28 @@ impl<E: Engine> Mover<E> {
     /// # Errors
     ///
     /// If one is in progress.
-    pub(super) fn turn(&self, name: &str) -> Result<Turn<'_, E>, Failure> {
+    pub(super) fn try_lock(&self, name: &str) -> Result<CopyGuard<'_, E>, Failure> {
         match self.busy().insert(name.to_owned()) {
-            true => Ok(Turn { mover: self, name: name.to_owned() }),
+            true => Ok(CopyGuard { mover: self, name: name.to_owned() }),
             false => Err(format!("volume `{name}` is already being copied").into()),
         }
     }
 
-    /// Like [`Self::turn`], but first waits for a copy in progress.
+    /// Like [`Self::try_lock`], but first waits for a copy in progress.
     ///
     /// # Errors
     ///
     /// If it does not end in time.
-    pub(super) async fn wait_for_turn(
+    pub(super) async fn lock(
         &self,
         name: &str,
         timeout: Duration,
-    ) -> Result<Turn<'_, E>, Failure> {
+    ) -> Result<CopyGuard<'_, E>, Failure> {
         let deadline = Instant::now() + timeout;
         while self.busy().contains(name) && Instant::now() < deadline {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.turn(name)
+        self.try_lock(name)
     }
 
     /// Returns true if a copy of a volume is in progress.
@@ -132,7 +132,7 @@ impl<E: Engine> Mover<E> {
     ) -> Result<Arc<Copied>, Failure> {
         let name = &volume.spec.name;
         // A standby copy of the volume may be in the middle of an update.
-        let _turn = self.wait_for_turn(name, TURN_TIMEOUT).await?;
+        let _turn = self.lock(name, LOCK_TIMEOUT).await?;
         if self.engine.volume(name).await?.is_some() {
             let now = replace.ok_or_else(|| format!("this host already has a volume `{name}`"))?;
             self.replace(volume, now).await?;
@@ -192,7 +192,7 @@ impl<E: Engine> Mover<E> {
         }
         let name = &volume.spec.name;
         // Both the start of a container and `arrivals` get here.
-        let _turn = self.wait_for_turn(name, COPY_TIMEOUT).await?;
+        let _turn = self.lock(name, COPY_TIMEOUT).await?;
         if !self.has_content(volume).await? && self.engine.volume(name).await?.is_some() {
             return self.remove_incoming(volume).await;
         }
@@ -200,7 +200,7 @@ impl<E: Engine> Mover<E> {
         let folder = self.create_incoming(volume).await?;
         let copy = self.copy((name, folder.clone()), from, Pass::Last, &copied);
         tokio::pin!(copy);
-        let mut report = tokio::time::interval(REPORT);
+        let mut report = tokio::time::interval(PROGRESS_INTERVAL);
         loop {
             // Both branches are cancel-safe: the copy is only pinned here.
             tokio::select! {
@@ -208,11 +208,11 @@ impl<E: Engine> Mover<E> {
                 _ = report.tick() => {}
             }
             if let Some(progress) = progress {
-                progress.tell_received(words(name, &copied)).await;
+                progress.report_received(describe_progress(name, &copied)).await;
             }
         }
         // First, so that no two hosts ever name each other for a complete volume.
-        note(core, StandbyNews::Arrived(name.clone())).await?;
+        commit(core, StandbyEvent::Arrived(name.clone())).await?;
         self.install(volume, folder).await?;
         tracing::info!(volume = name, host = %from.0, "moved a volume to this host");
         Ok(())
@@ -237,7 +237,7 @@ impl<E: Engine> Mover<E> {
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let name = &volume.spec.name;
-        let _turn = self.turn(name)?;
+        let _turn = self.try_lock(name)?;
         if self.engine.volume(name).await?.is_some() {
             let is_empty = aside::is_empty(&find(&*self.engine, name).await?.folder).await?;
             if !is_empty || !self.has_content(volume).await? {
@@ -257,7 +257,7 @@ impl<E: Engine> Mover<E> {
     }
 
     /// Returns the temporary volume of a copy. A volume of the user with that name has other labels, and does not count.
-    async fn begun(&self, volume: &CreateVolume) -> Result<Option<VolumeInfo>, Failure> {
+    async fn find_incoming(&self, volume: &CreateVolume) -> Result<Option<VolumeInfo>, Failure> {
         let name = moves::incoming(&volume.spec.name);
         let all = self.engine.volumes().await?;
         match all
@@ -271,7 +271,7 @@ impl<E: Engine> Mover<E> {
 
     /// Returns true if there is a temporary volume whose content has not moved to the actual one yet.
     async fn has_content(&self, volume: &CreateVolume) -> Result<bool, Failure> {
-        let Some(copy) = self.begun(volume).await? else { return Ok(false) };
+        let Some(copy) = self.find_incoming(volume).await? else { return Ok(false) };
         tokio::fs::try_exists(&copy.folder).await.map_err(|error| failed(&error))
     }
 
@@ -280,7 +280,7 @@ impl<E: Engine> Mover<E> {
         let name = moves::incoming(&volume.spec.name);
         let spec = VolumeSpec { name: name.clone(), ..volume.spec.clone() };
         self.engine.ensure_volume(&CreateVolume { spec, ..volume.clone() }).await?;
-        if self.begun(volume).await?.is_none() {
+        if self.find_incoming(volume).await?.is_none() {
             return Err(
                 format!("the copy needs the name `{name}`, but another volume has it").into()
             );
@@ -291,7 +291,7 @@ impl<E: Engine> Mover<E> {
     }
 
     async fn remove_incoming(&self, volume: &CreateVolume) -> Result<(), Failure> {
-        if self.begun(volume).await?.is_some() {
+        if self.find_incoming(volume).await?.is_some() {
             self.engine.remove_volume(&moves::incoming(&volume.spec.name)).await?;
         }
         Ok(())
@@ -304,7 +304,7 @@ impl<E: Engine> Mover<E> {
         (host, address): &(HostId, SocketAddr),
         pass: Pass,
     ) -> Result<(SyncIoBridge<RecvStream>, SyncIoBridge<SendStream>), Failure> {
-        let header = Header::Volume { name: name.to_owned(), last: pass == Pass::Last };
+        let header = StreamHeader::Volume { name: name.to_owned(), last: pass == Pass::Last };
         let opened = self.transport.open(host, *address, encode(&header)).await;
         let (send, receive) = opened.map_err(|error| Failure::from(error.to_string()))?;
         Ok((SyncIoBridge::new(receive), SyncIoBridge::new(send)))
@@ -339,7 +339,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Describes the progress for users.
-fn words(name: &str, copied: &Copied) -> String {
+fn describe_progress(name: &str, copied: &Copied) -> String {
     let [done, total] =
         [&copied.done, &copied.total].map(|bytes| bytes.load(Ordering::Relaxed) / 1_000_000);
     format!("copying volume `{name}`: {done} of {total} MB")
@@ -365,8 +365,8 @@ fn sync_parents(folders: [&Path; 2]) -> io::Result<()> {
 }
 
 /// Returns once the core has written the news to the disk.
-async fn note(core: &CoreHandle, news: StandbyNews) -> Result<(), String> {
-    core.keep(Event::Standby(Box::new(news))).await.map_err(|error| error.message)
+async fn commit(core: &CoreHandle, news: StandbyEvent) -> Result<(), String> {
+    core.commit(Event::Standby(Box::new(news))).await.map_err(|error| error.message)
 }
 
 /// Waits until all containers that use a volume have stopped.
@@ -401,7 +401,7 @@ pub(super) async fn await_others<E: Engine>(
             Some(user) if Instant::now() >= until => {
                 return Err(format!("container `{user}` still uses it"));
             }
-            Some(_) => tokio::time::sleep(LOOK).await,
+            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

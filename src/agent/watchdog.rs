@@ -11,11 +11,11 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 /// Number of messages within the watchdog timeout.
-const PINGS: u32 = 3;
+const PINGS_PER_TIMEOUT: u32 = 3;
 
 /// States to report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum Notification {
     /// Startup is complete.
     Ready,
     /// The agent is working.
@@ -26,8 +26,8 @@ pub(super) enum News {
     Extend(Duration),
 }
 
-impl News {
-    fn words(self) -> String {
+impl Notification {
+    fn message(self) -> String {
         match self {
             Self::Ready => "READY=1".to_owned(),
             Self::Well => "WATCHDOG=1".to_owned(),
@@ -44,14 +44,14 @@ pub(super) fn notify_socket() -> Option<OsString> {
 
 /// Connection to the service manager.
 #[derive(Debug)]
-pub(super) struct Manager {
+pub(super) struct ServiceManager {
     socket: UnixDatagram,
     address: SocketAddr,
     /// Watchdog timeout of the service manager; `None` if it is disabled.
     limit: Option<Duration>,
 }
 
-impl Manager {
+impl ServiceManager {
     /// Returns the service manager that started this process, if it expects messages.
     ///
     /// # Errors
@@ -81,8 +81,8 @@ impl Manager {
     }
 
     /// Sends a message. Failures are logged; the service manager handles missing messages.
-    pub(super) fn tell(&self, news: News) {
-        if let Err(error) = self.socket.send_to_addr(news.words().as_bytes(), &self.address) {
+    pub(super) fn notify(&self, news: Notification) {
+        if let Err(error) = self.socket.send_to_addr(news.message().as_bytes(), &self.address) {
             tracing::warn!(%error, ?news, "cannot notify the service manager");
         }
     }
@@ -90,10 +90,10 @@ impl Manager {
     /// Sends watchdog messages as long as `is_well` completes in time. Never returns.
     pub(super) async fn watch<F: Future<Output = ()>>(&self, is_well: impl Fn() -> F) {
         let Some(limit) = self.limit else { return std::future::pending().await };
-        let every = limit / PINGS;
+        let every = limit / PINGS_PER_TIMEOUT;
         loop {
             match tokio::time::timeout(every, is_well()).await {
-                Ok(()) => self.tell(News::Well),
+                Ok(()) => self.notify(Notification::Well),
                 Err(_) => tracing::error!("the core does not respond; skipping a watchdog message"),
             }
             tokio::time::sleep(every).await;
@@ -109,16 +109,16 @@ mod tests {
     use super::super::core_handle::CoreHandle;
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(9);
+    const TIMEOUT: Duration = Duration::from_secs(9);
 
-    fn manager(folder: &std::path::Path) -> (UnixDatagram, Manager) {
+    fn manager(folder: &std::path::Path) -> (UnixDatagram, ServiceManager) {
         let path = folder.join("notify");
         let ears = UnixDatagram::bind(&path).unwrap();
         ears.set_nonblocking(true).unwrap();
-        (ears, Manager::new(path.as_os_str().as_bytes(), Some(LIMIT)).unwrap())
+        (ears, ServiceManager::new(path.as_os_str().as_bytes(), Some(TIMEOUT)).unwrap())
     }
 
-    fn heard(ears: &UnixDatagram) -> Vec<String> {
+    fn received(ears: &UnixDatagram) -> Vec<String> {
         let mut heard = Vec::new();
         let mut buffer = [0; 64];
         while let Ok(length) = ears.recv(&mut buffer) {
@@ -128,29 +128,29 @@ mod tests {
     }
 
     #[test]
-    fn the_manager_hears_that_the_agent_starts_and_ends() {
+    fn manager_is_notified_of_start_and_stop() {
         let folder = tempfile::tempdir().unwrap();
         let (ears, manager) = manager(folder.path());
-        manager.tell(News::Ready);
-        manager.tell(News::Stopping);
-        assert_eq!(heard(&ears), ["READY=1", "STOPPING=1"]);
+        manager.notify(Notification::Ready);
+        manager.notify(Notification::Stopping);
+        assert_eq!(received(&ears), ["READY=1", "STOPPING=1"]);
         // The test no longer listens, which must not stop the agent.
         drop(ears);
-        manager.tell(News::Well);
+        manager.notify(Notification::Well);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_manager_that_does_not_wait_is_not_pinged() {
+    async fn manager_without_watchdog_is_not_pinged() {
         let folder = tempfile::tempdir().unwrap();
         let (ears, mut manager) = manager(folder.path());
         manager.limit = None;
         let watch = manager.watch(|| std::future::ready(()));
-        assert!(tokio::time::timeout(LIMIT * 10, watch).await.is_err());
-        assert_eq!(heard(&ears), [""; 0]);
+        assert!(tokio::time::timeout(TIMEOUT * 10, watch).await.is_err());
+        assert_eq!(received(&ears), [""; 0]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn row_52_a_stalled_core_is_not_said_to_be_well() {
+    async fn row_52_stalled_core_stops_watchdog_pings() {
         let folder = tempfile::tempdir().unwrap();
         let (ears, manager) = manager(folder.path());
         let stalled = Arc::new(AtomicBool::new(false));
@@ -158,22 +158,22 @@ mod tests {
         let core = CoreHandle::stalled();
         let is_well = || async {
             if stalled.load(Ordering::Relaxed) {
-                let _ = core.look(|_| ()).await;
+                let _ = core.query(|_| ()).await;
             }
         };
         let watch = manager.watch(is_well);
         let check = async {
-            tokio::time::sleep(LIMIT).await;
-            assert!(heard(&ears).len() >= 2, "in time while it is well");
+            tokio::time::sleep(TIMEOUT).await;
+            assert!(received(&ears).len() >= 2, "in time while it is well");
             stalled.store(true, Ordering::Relaxed);
-            tokio::time::sleep(LIMIT).await;
+            tokio::time::sleep(TIMEOUT).await;
             // One message may have been on its way.
-            assert!(heard(&ears).len() <= 1, "silent once it is stuck");
-            tokio::time::sleep(LIMIT).await;
-            assert_eq!(heard(&ears), [""; 0]);
+            assert!(received(&ears).len() <= 1, "silent once it is stuck");
+            tokio::time::sleep(TIMEOUT).await;
+            assert_eq!(received(&ears), [""; 0]);
             stalled.store(false, Ordering::Relaxed);
-            tokio::time::sleep(LIMIT).await;
-            assert!(!heard(&ears).is_empty(), "well again");
+            tokio::time::sleep(TIMEOUT).await;
+            assert!(!received(&ears).is_empty(), "well again");
         };
         tokio::select! {
             () = watch => {}

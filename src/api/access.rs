@@ -7,28 +7,29 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 
-use super::permissions::{Me, forbidden, read_only};
-use super::shared::Shared;
+use super::permissions::{Permissions, forbidden, read_only};
+use super::shared::ApiState;
 use super::{ApiError, Backend, ErrorKind, did_you_mean};
+pub use crate::deprecated::access::*;
 use crate::model::{AppName, Intent, ProjectRole, Role};
-use crate::swarm::{By, Caller};
+use crate::swarm::{Actor, Caller};
 
 /// The client of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Asker {
+pub enum Principal {
     /// A user of this host's socket.
     Local,
     /// An operator, authenticated by certificate.
     Operator(Caller),
 }
 
-impl Asker {
+impl Principal {
     /// Returns the client as recorded in the audit log.
-    pub fn by(&self) -> By {
+    pub fn by(&self) -> Actor {
         match self {
-            Self::Local => By::local(),
+            Self::Local => Actor::local(),
             Self::Operator(Caller { id, public_key: _, name, role: _, address }) => {
-                By { who: format!("{name} ({id})"), from: address.to_string() }
+                Actor { who: format!("{name} ({id})"), from: address.to_string() }
             }
         }
     }
@@ -69,7 +70,7 @@ impl Asker {
     /// # Errors
     ///
     /// If the roles of a member cannot be read.
-    pub async fn me(&self, backend: &dyn Backend) -> Result<Me, ApiError> {
+    pub async fn me(&self, backend: &dyn Backend) -> Result<Permissions, ApiError> {
         let (name, role) = match self {
             Self::Local => ("local", Role::Operator),
             Self::Operator(caller) => (caller.name.as_str(), caller.role),
@@ -78,7 +79,7 @@ impl Asker {
             Some(name) => backend.roles_of(name).await?,
             None => <_>::default(),
         };
-        Ok(Me { name: name.to_owned(), role, projects })
+        Ok(Permissions { name: name.to_owned(), role, projects })
     }
 }
 
@@ -95,9 +96,9 @@ pub enum Access {
     ChangeApp,
     /// Like `Change`, and admins of the project `{app}` in the path.
     ManageApp,
-    /// Everybody. The handler uses [`Me`] to filter its response, or to check the app that the request names.
+    /// Everybody. The handler uses [`Permissions`] to filter its response, or to check the app that the request names.
     Any,
-    /// Like `Change`, and members. The handler uses [`Me`] to check the app that the request names.
+    /// Like `Change`, and members. The handler uses [`Permissions`] to check the app that the request names.
     ChangeNamed,
     /// Like `Change`, and admins of any project. The backend checks the app that the request names.
     ManageNamed,
@@ -113,13 +114,18 @@ impl Access {
     /// # Errors
     ///
     /// Returns an error if the client has insufficient access.
-    pub fn judge(self, asker: &Asker, me: &Me, app: Option<&AppName>) -> Result<(), ApiError> {
+    pub fn judge(
+        self,
+        asker: &Principal,
+        me: &Permissions,
+        app: Option<&AppName>,
+    ) -> Result<(), ApiError> {
         let in_project = |role| match app {
             Some(app) => me.require(app, role),
             None => Err(ApiError::user("the path has no valid name of an app")),
         };
         match (self, me.role) {
-            (Self::Own, _) if *asker == Asker::Local => {
+            (Self::Own, _) if *asker == Principal::Local => {
                 Err(forbidden("a connection through a host's socket has no certificate to renew"))
             }
             (Self::Here, _) => asker.require_local(),
@@ -151,33 +157,33 @@ pub(super) struct Route {
     /// Required access.
     pub(super) access: Access,
     /// Its handler.
-    pub(super) handler: MethodRouter<Shared>,
+    pub(super) handler: MethodRouter<ApiState>,
 }
 
 impl Route {
-    pub(super) fn new(access: Access, path: &'static str, handler: MethodRouter<Shared>) -> Self {
+    pub(super) fn new(access: Access, path: &'static str, handler: MethodRouter<ApiState>) -> Self {
         Self { path, access, handler }
     }
 
     /// Returns path and handler, protected by the access check.
-    pub(super) fn guarded(self, shared: &Shared) -> (&'static str, MethodRouter<Shared>) {
+    pub(super) fn into_guarded(self, shared: &ApiState) -> (&'static str, MethodRouter<ApiState>) {
         let Self { path, access, handler } = self;
         let guard = Guard { shared: shared.clone(), access, path };
-        (path, handler.route_layer(middleware::from_fn_with_state(guard, guarded)))
+        (path, handler.route_layer(middleware::from_fn_with_state(guard, check_access)))
     }
 }
 
 #[derive(Clone)]
 struct Guard {
-    shared: Shared,
+    shared: ApiState,
     access: Access,
     path: &'static str,
 }
 
-async fn guarded(State(guard): State<Guard>, mut request: Request, next: Next) -> Response {
+async fn check_access(State(guard): State<Guard>, mut request: Request, next: Next) -> Response {
     let Guard { shared, access, path } = guard;
     // Without a client, nobody can be authorized. This is a bug in the listener.
-    let Some(asker) = request.extensions().get::<Asker>().cloned() else {
+    let Some(asker) = request.extensions().get::<Principal>().cloned() else {
         return ApiError::cluster("bug: the request has no client").into_response();
     };
     let me = match asker.me(&*shared.backend).await {
@@ -214,7 +220,7 @@ async fn guarded(State(guard): State<Guard>, mut request: Request, next: Next) -
 pub(super) async fn with_similar_app(
     error: ApiError,
     app: &AppName,
-    me: &Me,
+    me: &Permissions,
     backend: &dyn Backend,
 ) -> ApiError {
     if error != ApiError::unknown_app(app) {

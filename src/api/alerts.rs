@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{ApiError, StoredChanged};
 use crate::model::{Channel, OpenAlert};
 
@@ -15,11 +15,15 @@ pub trait Alerts: Send + Sync + 'static {
     /// Adds or replaces a channel. Stores it durably on min(2, live) hosts.
     async fn add_channel(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddChannel,
     ) -> Result<StoredChanged, ApiError>;
     /// Removes a channel.
-    async fn remove_channel(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError>;
+    async fn remove_channel(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError>;
     /// Sends a test message from the host that sends alerts.
     async fn test_channel(&self, name: &str) -> Result<ChannelTested, ApiError>;
 }
@@ -80,7 +84,7 @@ pub struct ChannelTested {
 
 /// A request about a channel or a log sink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named {
+pub struct NameRequest {
     /// Its name.
     pub name: String,
 }

@@ -13,7 +13,7 @@ use futures_util::{Stream, StreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::docker::{Answer, BoxStream, BuildImage, Wanted};
+use crate::docker::{Answer, BoxStream, BuildImage, BuildInput};
 use crate::model::HostId;
 
 /// Header of a build request with [`BuildOptions`] as JSON in base64, since build arguments may contain any character.
@@ -22,7 +22,7 @@ pub const BUILD_HEADER: &str = "muster-build";
 /// Maximum size of a frame's content in bytes.
 const FRAME_MAX: usize = 1024 * 1024;
 /// Size of the type, the channel and the length.
-const HEAD: usize = 9;
+const HEADER_LEN: usize = 9;
 
 /// Channel of the build context.
 pub const CONTEXT_CHANNEL: u32 = 0;
@@ -71,7 +71,7 @@ pub enum BuildLine {
         /// The channel.
         channel: u32,
         /// The requested data.
-        wanted: Wanted,
+        wanted: BuildInput,
     },
     /// Bytes for the client's SSH agent.
     Input {
@@ -86,20 +86,20 @@ pub enum BuildLine {
     Done,
 }
 
-const PIECE: u8 = 1;
+const CHUNK: u8 = 1;
 const END: u8 = 2;
 const FAILED: u8 = 3;
 
 /// Encodes a part of an answer. Content above the maximum size is split into several frames.
 pub fn encode_answer(channel: u32, answer: &Answer) -> Bytes {
     let (kind, content) = match answer {
-        Answer::Piece(bytes) => (PIECE, bytes.clone()),
+        Answer::Piece(bytes) => (CHUNK, bytes.clone()),
         Answer::End => (END, Bytes::new()),
         Answer::Failed(reason) => {
             (FAILED, Bytes::copy_from_slice(&reason.as_bytes()[..reason.len().min(FRAME_MAX)]))
         }
     };
-    let mut encoded = BytesMut::with_capacity(HEAD + content.len());
+    let mut encoded = BytesMut::with_capacity(HEADER_LEN + content.len());
     let mut rest = content;
     loop {
         let piece = rest.split_to(rest.len().min(FRAME_MAX));
@@ -123,10 +123,10 @@ where
         (pieces, BytesMut::new()),
         |(mut pieces, mut held)| async move {
             loop {
-                while let Some(frame) = take(&mut held)? {
+                while let Some(frame) = take_frame(&mut held)? {
                     let (kind, channel, content) = frame;
                     let answer = match kind {
-                        PIECE => Answer::Piece(content),
+                        CHUNK => Answer::Piece(content),
                         END => Answer::End,
                         FAILED => Answer::Failed(String::from_utf8_lossy(&content).into_owned()),
                         // Later versions may add types.
@@ -141,16 +141,16 @@ where
 }
 
 /// Returns a complete frame, or `Some(None)` if there is none yet. `None` means that the frame is invalid.
-fn take(held: &mut BytesMut) -> Option<Option<(u8, u32, Bytes)>> {
-    let Some(mut head) = held.get(..HEAD) else { return Some(None) };
+fn take_frame(held: &mut BytesMut) -> Option<Option<(u8, u32, Bytes)>> {
+    let Some(mut head) = held.get(..HEADER_LEN) else { return Some(None) };
     let (kind, channel, length) = (head.get_u8(), head.get_u32(), head.get_u32() as usize);
     if length > FRAME_MAX {
         return None;
     }
-    if held.len() < HEAD + length {
+    if held.len() < HEADER_LEN + length {
         return Some(None);
     }
-    held.advance(HEAD);
+    held.advance(HEADER_LEN);
     Some(Some((kind, channel, held.split_to(length).freeze())))
 }
 
@@ -159,10 +159,10 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::docker::KitOptions;
+    use crate::docker::BuildKitOptions;
 
     #[test]
-    fn build_options_survive_the_header() {
+    fn build_options_round_trip_through_the_header() {
         let image = BuildImage {
             reference: "shop-web:muster-1".to_owned(),
             dockerfile: "Dockerfile".to_owned(),
@@ -173,9 +173,9 @@ mod tests {
             no_cache: false,
             network: Some("host".to_owned()),
             shm_size: Some(64 * 1024 * 1024),
-            kit: KitOptions {
+            kit: BuildKitOptions {
                 secrets: BTreeSet::from(["token".to_owned()]),
-                ..KitOptions::default()
+                ..BuildKitOptions::default()
             },
         };
         let options = BuildOptions { image, host: Some("h2".into()) };
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_come_whole_however_they_are_cut() {
+    async fn answers_decode_across_any_chunk_boundary() {
         let long = Bytes::from(vec![7; FRAME_MAX + 1]);
         let sent = [
             (CONTEXT_CHANNEL, Answer::Piece(Bytes::from_static(b"tar"))),
@@ -205,8 +205,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_follows_what_is_invalid() {
-        let mut bytes = vec![PIECE, 0, 0, 0, 0, 255, 0, 0, 0];
+    async fn decoding_stops_at_an_invalid_frame() {
+        let mut bytes = vec![CHUNK, 0, 0, 0, 0, 255, 0, 0, 0];
         bytes.extend(encode_answer(0, &Answer::End));
         let pieces = futures_util::stream::iter([Ok::<_, ()>(Bytes::from(bytes))]);
         assert_eq!(decode_answers(pieces).collect::<Vec<_>>().await, []);

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use super::access::Asker;
+use super::access::Principal;
 
 /// Checks of the machines in a cluster.
 #[async_trait]
@@ -12,7 +12,7 @@ pub trait Checks: Send + Sync + 'static {
     /// Lets every live host check itself.
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError>;
     /// Lets every live host repair what is [`Finding::fixable`]. Returns the result of each repair.
-    async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError>;
+    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError>;
 }
 
 /// Result of a check.

@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_a_meaning_in_a_path_is_escaped() {
+    fn reserved_path_characters_are_escaped() {
         assert_eq!(escape("shop_1"), "shop_1");
         assert_eq!(escape("a/b:c@d e"), "a%2Fb%3Ac%40d%20e");
         assert_eq!(escape("ü"), "%C3%BC");

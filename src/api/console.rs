@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
+pub use crate::deprecated::console::*;
 use crate::docker::BoxStream;
 use crate::model::{AppName, Hook, ServiceName, TerminalSize};
 
@@ -18,13 +19,13 @@ use crate::model::{AppName, Hook, ServiceName, TerminalSize};
 pub const CONSOLE_HEADER: &str = "muster-console";
 
 /// Maximum size of a request in bytes, which must fit into the header of a stream between hosts.
-pub const QUESTION_MAX: usize = 48 * 1024;
+pub const REQUEST_SIZE_MAX: usize = 48 * 1024;
 
 /// Maximum size of a frame's content in bytes.
 pub const FRAME_MAX: usize = 64 * 1024;
 
 /// Length of type and length fields.
-const HEAD: usize = 5;
+const HEADER_LEN: usize = 5;
 
 /// `muster exec`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,12 +88,12 @@ pub type Frames = BoxStream<Result<Frame, ApiError>>;
 const INPUT: u8 = 1;
 const INPUT_END: u8 = 2;
 const RESIZE: u8 = 3;
-const BEGUN: u8 = 4;
-const OUTPUT: u8 = 5;
-const ERRORS: u8 = 6;
-const ENDED: u8 = 7;
+const STARTED: u8 = 4;
+const STDOUT: u8 = 5;
+const STDERR: u8 = 6;
+const EXITED: u8 = 7;
 const FAILED: u8 = 8;
-const ALIVE: u8 = 9;
+const KEEPALIVE: u8 = 9;
 
 impl Frame {
     /// Returns true for a frame that ends the stream.
@@ -118,10 +119,10 @@ impl Frame {
                 let (columns, rows) = (columns.to_be_bytes(), rows.to_be_bytes());
                 (RESIZE, Bytes::from([columns, rows].concat()))
             }
-            Self::Begun => (BEGUN, Bytes::new()),
-            Self::Output(bytes) => (OUTPUT, bytes.clone()),
-            Self::Errors(bytes) => (ERRORS, bytes.clone()),
-            Self::Ended(code) => (ENDED, Bytes::copy_from_slice(&code.to_be_bytes())),
+            Self::Begun => (STARTED, Bytes::new()),
+            Self::Output(bytes) => (STDOUT, bytes.clone()),
+            Self::Errors(bytes) => (STDERR, bytes.clone()),
+            Self::Ended(code) => (EXITED, Bytes::copy_from_slice(&code.to_be_bytes())),
             Self::Failed(error) => {
                 let json = serde_json::to_vec(error).expect("errors contain only strings");
                 // A truncated JSON document would be invalid.
@@ -130,10 +131,10 @@ impl Frame {
                 let short = || serde_json::to_vec(&words).expect("errors contain only strings");
                 (FAILED, Bytes::from(if json.len() > FRAME_MAX { short() } else { json }))
             }
-            Self::Alive => (ALIVE, Bytes::new()),
+            Self::Alive => (KEEPALIVE, Bytes::new()),
         };
         let n_frames = content.len().div_ceil(FRAME_MAX).max(1);
-        let mut encoded = BytesMut::with_capacity(n_frames * HEAD + content.len());
+        let mut encoded = BytesMut::with_capacity(n_frames * HEADER_LEN + content.len());
         let mut rest = content;
         loop {
             let piece = rest.split_to(rest.len().min(FRAME_MAX));
@@ -149,7 +150,7 @@ impl Frame {
     /// Returns `None` if the type is unknown.
     fn decode(kind: u8, mut content: Bytes) -> Result<Option<Self>, ApiError> {
         let fits = |length| {
-            if content.len() == length { Ok(()) } else { Err(broken("wrong length")) }
+            if content.len() == length { Ok(()) } else { Err(protocol_error("wrong length")) }
         };
         Ok(Some(match kind {
             INPUT => Self::Input(content),
@@ -158,23 +159,24 @@ impl Frame {
                 fits(4)?;
                 Self::Resize(TerminalSize { columns: content.get_u16(), rows: content.get_u16() })
             }
-            BEGUN => Self::Begun,
-            OUTPUT => Self::Output(content),
-            ERRORS => Self::Errors(content),
-            ENDED => {
+            STARTED => Self::Begun,
+            STDOUT => Self::Output(content),
+            STDERR => Self::Errors(content),
+            EXITED => {
                 fits(8)?;
                 Self::Ended(content.get_i64())
             }
             FAILED => Self::Failed(
-                serde_json::from_slice(&content).map_err(|error| broken(&error.to_string()))?,
+                serde_json::from_slice(&content)
+                    .map_err(|error| protocol_error(&error.to_string()))?,
             ),
-            ALIVE => Self::Alive,
+            KEEPALIVE => Self::Alive,
             _ => return Ok(None),
         }))
     }
 }
 
-fn broken(detail: &str) -> ApiError {
+fn protocol_error(detail: &str) -> ApiError {
     ApiError::cluster(format!("invalid frame: {detail}"))
 }
 
@@ -200,9 +202,9 @@ struct Reader<S> {
 impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
     async fn next(&mut self) -> Option<Result<Frame, ApiError>> {
         while !self.ended {
-            match self.take().transpose() {
+            match self.take_frame().transpose() {
                 Some(frame) => return Some(frame),
-                None if self.is_whole() => continue,
+                None if self.has_full_frame() => continue,
                 None => {}
             }
             match self.pieces.next().await {
@@ -213,7 +215,7 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
                 None => {
                     self.ended = true;
                     // A connection that closes within a frame did not end properly.
-                    return (!self.held.is_empty()).then(|| Err(broken("incomplete")));
+                    return (!self.held.is_empty()).then(|| Err(protocol_error("incomplete")));
                 }
             }
         }
@@ -221,24 +223,24 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
     }
 
     fn length(&self) -> Option<usize> {
-        let length = self.held.get(1..HEAD)?;
+        let length = self.held.get(1..HEADER_LEN)?;
         Some(u32::from_be_bytes(length.try_into().expect("the slice has four bytes")) as usize)
     }
 
-    fn is_whole(&self) -> bool {
-        self.length().is_some_and(|length| self.held.len() >= HEAD + length)
+    fn has_full_frame(&self) -> bool {
+        self.length().is_some_and(|length| self.held.len() >= HEADER_LEN + length)
     }
 
     /// Returns a complete frame, or `None` if there is none yet or its type is unknown.
-    fn take(&mut self) -> Result<Option<Frame>, ApiError> {
+    fn take_frame(&mut self) -> Result<Option<Frame>, ApiError> {
         let Some(length) = self.length() else { return Ok(None) };
         if length > FRAME_MAX {
-            return Err(broken("too long"));
+            return Err(protocol_error("too long"));
         }
-        if !self.is_whole() {
+        if !self.has_full_frame() {
             return Ok(None);
         }
-        let head = self.held.split_to(HEAD);
+        let head = self.held.split_to(HEADER_LEN);
         Frame::decode(head[0], self.held.split_to(length).freeze())
     }
 }
@@ -247,14 +249,16 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
 ///
 /// # Errors
 ///
-/// If it exceeds [`QUESTION_MAX`].
+/// If it exceeds [`REQUEST_SIZE_MAX`].
 pub fn to_header<T: Serialize>(question: &T) -> Result<String, ApiError> {
     let json =
         serde_json::to_vec(question).expect("requests contain only strings, numbers and maps");
-    if json.len() > QUESTION_MAX {
-        let words =
-            format!("the command and its environment variables exceed {} KiB", QUESTION_MAX / 1024);
-        return Err(ApiError::user(words).hint("pass large data through standard input"));
+    if json.len() > REQUEST_SIZE_MAX {
+        let message = format!(
+            "the command and its environment variables exceed {} KiB",
+            REQUEST_SIZE_MAX / 1024
+        );
+        return Err(ApiError::user(message).hint("pass large data through standard input"));
     }
     Ok(BASE64.encode(&json))
 }
@@ -275,7 +279,7 @@ pub fn from_header<T: DeserializeOwned>(value: &[u8]) -> Result<T, ApiError> {
 mod tests {
     use super::*;
 
-    fn all() -> Vec<Frame> {
+    fn sample_frames() -> Vec<Frame> {
         vec![
             Frame::Begun,
             Frame::Input(Bytes::from_static(b"\0\xff typed")),
@@ -295,9 +299,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_come_whole_however_they_are_cut() {
-        let bytes: Vec<u8> = all().iter().flat_map(|frame| frame.encode().to_vec()).collect();
-        let whole: Vec<_> = all().into_iter().map(Ok).collect();
+    async fn frames_decode_across_any_chunk_boundary() {
+        let bytes: Vec<u8> =
+            sample_frames().iter().flat_map(|frame| frame.encode().to_vec()).collect();
+        let whole: Vec<_> = sample_frames().into_iter().map(Ok).collect();
         for size in [1, 3, 7, 4096] {
             let pieces = bytes.chunks(size).map(|piece| Ok(Bytes::copy_from_slice(piece)));
             assert_eq!(read(pieces.collect()).await, whole, "in pieces of {size}");
@@ -305,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_long_is_several_frames() {
+    async fn long_payload_is_split_into_frames() {
         let long = Bytes::from(vec![7; 2 * FRAME_MAX + 1]);
         let frames = read(vec![Ok(Frame::Output(long.clone()).encode())]).await;
         assert_eq!(frames.len(), 3);
@@ -317,30 +322,30 @@ mod tests {
             })
             .collect();
         assert_eq!(all, long);
-        let words = "x".repeat(FRAME_MAX);
-        let failed = read(vec![Ok(Frame::Failed(ApiError::user(words)).encode())]).await;
+        let message = "x".repeat(FRAME_MAX);
+        let failed = read(vec![Ok(Frame::Failed(ApiError::user(message)).encode())]).await;
         assert_eq!(failed, [Ok(Frame::Failed(ApiError::user("it failed")))]);
     }
 
     #[tokio::test]
-    async fn an_unknown_kind_is_passed_over_and_what_is_broken_is_an_error() {
+    async fn unknown_frame_is_skipped_and_malformed_frame_fails() {
         let known = Frame::Ended(3).encode();
         let unknown = Bytes::from_static(&[200, 0, 0, 0, 2, 1, 2]);
         assert_eq!(read(vec![Ok(unknown), Ok(known.clone())]).await, [Ok(Frame::Ended(3))]);
-        for (bytes, words) in [
-            (&[OUTPUT, 0, 1, 0, 1][..], "invalid frame: too long"),
+        for (bytes, message) in [
+            (&[STDOUT, 0, 1, 0, 1][..], "invalid frame: too long"),
             (&[RESIZE, 0, 0, 0, 1, 1], "invalid frame: wrong length"),
-            (&[OUTPUT, 0, 0, 0, 9, 1], "invalid frame: incomplete"),
+            (&[STDOUT, 0, 0, 0, 9, 1], "invalid frame: incomplete"),
         ] {
             let frames = read(vec![Ok(Bytes::copy_from_slice(bytes))]).await;
-            assert_eq!(frames, [Err(words.to_owned())]);
+            assert_eq!(frames, [Err(message.to_owned())]);
         }
         let frames = read(vec![Err("reset".to_owned()), Ok(known)]).await;
         assert_eq!(frames, [Err("the connection broke: reset".to_owned())]);
     }
 
     #[test]
-    fn a_question_survives_the_header_and_is_not_too_long() {
+    fn request_header_round_trips_and_has_a_size_limit() {
         let mut request = ExecRequest {
             app: "shop".into(),
             service: "web".into(),
@@ -352,7 +357,7 @@ mod tests {
         let header = to_header(&request).unwrap();
         assert_eq!(from_header::<ExecRequest>(header.as_bytes()), Ok(request.clone()));
         assert!(from_header::<AttachRequest>(b"?").is_err());
-        request.hook.command.push("x".repeat(QUESTION_MAX));
+        request.hook.command.push("x".repeat(REQUEST_SIZE_MAX));
         assert!(to_header(&request).unwrap_err().hint.is_some());
     }
 }

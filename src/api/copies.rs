@@ -28,7 +28,7 @@ pub struct CopyRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyStep {
-    /// Inspects a path. The output is a [`Looked`] as JSON.
+    /// Inspects a path. The output is a [`StatResponse`] as JSON.
     Look {
         /// The path.
         path: String,
@@ -71,7 +71,7 @@ impl CopyStep {
 
 /// Response to [`CopyStep::Look`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Looked {
+pub struct StatResponse {
     /// The number of the replica.
     pub index: u32,
     /// Name of its host.

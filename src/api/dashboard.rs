@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{ApiError, StoredChanged};
 use crate::model::Role;
 
@@ -15,13 +15,17 @@ pub trait Dashboard: Send + Sync + 'static {
     /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
     async fn set_dashboard(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         settings: Option<DashboardSettings>,
     ) -> Result<StoredChanged, ApiError>;
     /// Creates a link that signs in one browser.
-    async fn create_link(&self, asker: &Asker, request: LinkRequest) -> Result<Link, ApiError>;
+    async fn create_link(&self, asker: &Principal, request: LinkRequest) -> Result<Link, ApiError>;
     /// Ends the sessions and links of a person.
-    async fn revoke_sessions(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError>;
+    async fn revoke_sessions(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError>;
 }
 
 /// Where agents serve the dashboard.

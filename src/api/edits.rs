@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{ApiError, one_of};
 use crate::model::limits::{Limit, REPLICAS_MAX};
 use crate::model::{
-    AskedReplicas, Autoscale, ContainerAction, ContainerRequest, Intent, Origin, Replicas,
+    Autoscale, ContainerAction, ContainerRequest, Intent, ManualReplicas, Origin, Replicas,
     Revision, SealedRevision, ServiceName, WallSeconds,
 };
 
@@ -149,12 +149,12 @@ pub fn scale(revision: &mut Revision, service: &str, count: u32) -> Result<(), A
 fn continue_from(rules: &mut Autoscale, service: &str, count: u32) -> Result<(), ApiError> {
     let (min, max) = (rules.min, rules.max);
     if rules.clamp(count) != count {
-        let words = format!("service `{service}` can have {min} to {max} replicas");
-        return Err(ApiError::user(words)
+        let message = format!("service `{service}` can have {min} to {max} replicas");
+        return Err(ApiError::user(message)
             .hint("change `min` or `max` of its `x-autoscale`, then `muster up`"));
     }
     // The agent sets the number of the request.
-    rules.asked = Some(AskedReplicas { replicas: count, number: 0 });
+    rules.asked = Some(ManualReplicas { replicas: count, number: 0 });
     Ok(())
 }
 

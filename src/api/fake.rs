@@ -31,16 +31,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use self::shown::{changes, detail, host_id, index_of, leavers, node, unknown};
+use self::shown::{changes, detail, drain_plan, host_id, index_of, node, unknown};
 pub use self::state::FakeState;
 use super::{
-    Action, ApiError, AppDetail, AppStats, AppSummary, Asker, AuditLog, Authority, AutoscaleView,
-    Backend, Change, Difference, ErrorKind, EventsQuery, Happening, HostChange, HostChanged,
-    HostDetail, HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, Left, LogLine,
-    LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest, OperatorToken,
-    OperatorView, PeerReport, PlanPreview, PlanQuery, Removal, RemoveOperatorRequest,
-    RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView, Status, SubmitRequest,
-    Submitted, Token, TokenRequest, Told,
+    Action, ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
+    Change, ClusterEvent, Difference, ErrorKind, EventsQuery, FollowItem, HostChange, HostChanged,
+    HostDetail, HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse,
+    LogLine, LogsQuery, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest,
+    OperatorToken, OperatorView, PeerReport, PlanPreview, PlanQuery, Principal, Removal,
+    RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView,
+    Status, SubmitRequest, Submitted, Token, TokenRequest,
 };
 use crate::docker::{BoxStream, BuildEvent, BuildImage};
 use crate::model::{AppName, HostId, Intent, ReplicaId, SealedRevision};
@@ -80,7 +80,7 @@ impl FakeBackend {
     }
 
     /// Returns the state for a request that requires a cluster.
-    fn ready(&self) -> Result<MutexGuard<'_, FakeState>, ApiError> {
+    fn require_cluster(&self) -> Result<MutexGuard<'_, FakeState>, ApiError> {
         let mut state = self.state();
         if let Some(error) = state.next_error.take() {
             return Err(error);
@@ -98,7 +98,7 @@ impl FakeBackend {
         Ok(state)
     }
 
-    fn enter(&self, in_cluster: bool) -> Result<(), ApiError> {
+    fn set_in_cluster(&self, in_cluster: bool) -> Result<(), ApiError> {
         let mut state = self.state();
         if state.in_cluster && in_cluster {
             return Err(ApiError::user("this host already belongs to cluster `fake`"));
@@ -107,7 +107,7 @@ impl FakeBackend {
         Ok(())
     }
 
-    fn status_now(&self) -> Status {
+    fn current_status(&self) -> Status {
         let in_cluster = self.state().in_cluster;
         Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -135,12 +135,12 @@ impl Default for FakeBackend {
 #[async_trait]
 impl Backend for FakeBackend {
     async fn status(&self) -> Result<Status, ApiError> {
-        Ok(self.status_now())
+        Ok(self.current_status())
     }
 
     async fn init(&self, _: InitRequest) -> Result<Status, ApiError> {
-        self.enter(true)?;
-        Ok(self.status_now())
+        self.set_in_cluster(true)?;
+        Ok(self.current_status())
     }
 
     async fn join(&self, request: JoinRequest) -> Result<Status, ApiError> {
@@ -148,76 +148,80 @@ impl Backend for FakeBackend {
             return Err(ApiError::user("the token is unknown or was used")
                 .hint("make another one with `muster token create`"));
         }
-        self.enter(true)?;
-        Ok(self.status_now())
+        self.set_in_cluster(true)?;
+        Ok(self.current_status())
     }
 
-    async fn leave(&self, request: LeaveRequest) -> Result<Left, ApiError> {
-        let apps: Vec<AppName> = self.ready()?.apps.keys().cloned().collect();
+    async fn leave(&self, request: LeaveRequest) -> Result<LeaveResponse, ApiError> {
+        let apps: Vec<AppName> = self.require_cluster()?.apps.keys().cloned().collect();
         if !request.force && !apps.is_empty() {
             return Err(ApiError::user("an app still runs here"));
         }
-        self.enter(false)?;
-        Ok(Left { cluster: "fake".to_owned(), apps })
+        self.set_in_cluster(false)?;
+        Ok(LeaveResponse { cluster: "fake".to_owned(), apps })
     }
 
-    async fn create_token(&self, asker: &Asker, request: TokenRequest) -> Result<Token, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+    async fn create_token(
+        &self,
+        asker: &Principal,
+        request: TokenRequest,
+    ) -> Result<Token, ApiError> {
+        self.require_cluster()?.askers.push(asker.clone());
         let TokenRequest { ttl_seconds, uses } = request;
         Ok(Token { token: "good-token".to_owned(), ttl_seconds, uses })
     }
 
     async fn operators(&self) -> Result<Vec<OperatorView>, ApiError> {
-        Ok(self.ready()?.operators.clone())
+        Ok(self.require_cluster()?.operators.clone())
     }
 
     async fn create_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: OperatorRequest,
     ) -> Result<OperatorToken, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(asker.clone());
         let OperatorRequest { name, role, ttl_seconds } = request;
         Ok(OperatorToken { token: "good-invitation".to_owned(), name, role, ttl_seconds })
     }
 
     async fn remove_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(asker.clone());
         self.remove_one(&request.operator)
     }
 
     async fn authority(&self) -> Result<Authority, ApiError> {
-        self.shown_authority()
+        self.authority_view()
     }
 
-    async fn rotate_authority(&self, asker: &Asker) -> Result<Authority, ApiError> {
-        let mut state = self.ready()?;
+    async fn rotate_authority(&self, asker: &Principal) -> Result<Authority, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         state.rotations += 1;
         drop(state);
-        self.shown_authority()
+        self.authority_view()
     }
 
     async fn renew(&self, _: &Caller, _: RenewRequest) -> Result<Renewal, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(Renewal { grant: None, members: Vec::new() })
     }
 
-    async fn note_refused(&self, asker: &Asker, what: &str, _: &ApiError) {
+    async fn note_refused(&self, asker: &Principal, what: &str, _: &ApiError) {
         self.state().refused.push((asker.clone(), what.to_owned()));
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
-        Ok(shown::nodes(&*self.ready()?))
+        Ok(shown::nodes(&*self.require_cluster()?))
     }
 
     async fn remove_node(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         if !request.dry_run {
@@ -231,47 +235,47 @@ impl Backend for FakeBackend {
     }
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(seeing::peers())
     }
 
     async fn network_report(&self) -> Result<NetworkReport, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(seeing::network())
     }
 
     async fn resolver(&self) -> Result<ResolverReport, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(seeing::resolver(0))
     }
 
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.measured += 1;
         let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        Ok(seeing::stats(&detail(revision, *looks), state.measured, seeing::silent(&state)))
+        Ok(seeing::stats(&detail(revision, *looks), state.measured, seeing::silent_hosts(&state)))
     }
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
         Ok(seeing::autoscale(revision, &detail(revision, *looks)))
     }
 
     async fn metrics(&self) -> Result<String, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(seeing::metrics())
     }
 
     async fn networks(&self) -> Result<Vec<NetworkView>, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         Ok(state.apps.values().flat_map(|(revision, _)| shown::networks(revision)).collect())
     }
 
     async fn host(&self, host: &str) -> Result<HostDetail, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         let index = index_of(host)?;
-        let (leaving, stays) = leavers(&state, index);
+        let (leaving, stays) = drain_plan(&state, index);
         let asked = state.host_changes.last().and_then(|change| change.availability);
         let moves = asked.is_some_and(|asked| asked != node(index).availability);
         let looks = if moves { state.host_looks } else { usize::MAX };
@@ -284,13 +288,13 @@ impl Backend for FakeBackend {
     }
 
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let index = index_of(&change.host)?;
         let host = HOSTS[index].to_owned();
         if change.availability == Some(node(index).availability) {
             return Ok(HostPlan { host, ..HostPlan::default() });
         }
-        let (leaving, stays) = leavers(&state, index);
+        let (leaving, stays) = drain_plan(&state, index);
         let change = |replica: &ReplicaId, action, to: usize, reason: &str| Change {
             reload: false,
             action,
@@ -306,10 +310,10 @@ impl Backend for FakeBackend {
 
     async fn change_host(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let index = index_of(&change.host)?;
         let changed = change.availability != Some(node(index).availability);
@@ -319,7 +323,7 @@ impl Backend for FakeBackend {
     }
 
     async fn apps(&self) -> Result<Vec<AppSummary>, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         if state.lags() {
             return Ok(Vec::new());
         }
@@ -327,34 +331,34 @@ impl Backend for FakeBackend {
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
-        shown::next_detail(&mut *self.ready()?, app)
+        shown::next_detail(&mut *self.require_cluster()?, app)
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         state.apps.get(app).map(|(revision, _)| revision.clone()).ok_or_else(|| unknown(app))
     }
 
     async fn history(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
-        self.shown_history(app)
+        self.history_views(app)
     }
 
     async fn revision_at(&self, app: &AppName, which: &str) -> Result<SealedRevision, ApiError> {
-        self.kept_revision(app, which)
+        self.find_revision(app, which)
     }
 
     async fn diff(&self, app: &AppName, from: &str, to: &str) -> Result<Vec<Difference>, ApiError> {
-        let (from, to) = (self.kept_revision(app, from)?, self.kept_revision(app, to)?);
+        let (from, to) = (self.find_revision(app, from)?, self.find_revision(app, to)?);
         Ok(history::differences(&from, &to))
     }
 
     async fn plan(
         &self,
-        _: &Asker,
+        _: &Principal,
         revision: SealedRevision,
         _: PlanQuery,
     ) -> Result<PlanPreview, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let old = state.apps.get(&revision.app).map(|(old, _)| old);
         Ok(PlanPreview {
             app: revision.app.clone(),
@@ -365,8 +369,12 @@ impl Backend for FakeBackend {
         })
     }
 
-    async fn submit(&self, asker: &Asker, request: SubmitRequest) -> Result<Submitted, ApiError> {
-        let mut state = self.ready()?;
+    async fn submit(
+        &self,
+        asker: &Principal,
+        request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let mut revision = request.revision.open().expect("it was made by this version");
         let old = state.apps.get(&revision.app).map(|(old, _)| old.clone());
@@ -403,8 +411,8 @@ impl Backend for FakeBackend {
     async fn logs(
         &self,
         query: LogsQuery,
-    ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError> {
-        let mut state = self.ready()?;
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
+        let mut state = self.require_cluster()?;
         state.logs_asked.push(query.clone());
         Ok(seeing::logs(&state, &query))
     }
@@ -412,23 +420,23 @@ impl Backend for FakeBackend {
     async fn events(
         &self,
         query: EventsQuery,
-    ) -> Result<BoxStream<Result<Told<Happening>, ApiError>>, ApiError> {
-        Ok(seeing::events(&*self.ready()?, &query))
+    ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
+        Ok(seeing::events(&*self.require_cluster()?, &query))
     }
 
     async fn build(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         build: BuildImage,
         _: Option<HostId>,
         context: BoxStream<Bytes>,
     ) -> Result<BoxStream<Result<BuildEvent, ApiError>>, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(builds::build(Arc::clone(&self.state), asker.clone(), build, context))
     }
 
     async fn image_known(&self, reference: &str) -> Result<ImageKnown, ApiError> {
-        let known = self.ready()?.images.contains(reference);
+        let known = self.require_cluster()?.images.contains(reference);
         Ok(ImageKnown { hosts: known.then(|| HOSTS[0].to_owned()).into_iter().collect() })
     }
 }

@@ -10,13 +10,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use super::{EventsQuery, Happening, LogLine, LogsQuery};
+use super::{ClusterEvent, EventsQuery, LogLine, LogsQuery};
 use crate::docker::leading_time;
 use crate::model::ReplicaId;
 
 /// Maximum number of remembered outputs. The ones idle for longest are dropped first: containers that exited long
 /// ago, such as job runs, write nothing more.
-const PLACES_MAX: usize = 10_000;
+const CURSORS_MAX: usize = 10_000;
 /// Maximum number of containers in a request, which must fit into the 64 KiB header of a stream between hosts.
 /// Others are read from the start, and known lines are dropped.
 const RESUMED_MAX: usize = 1_000;
@@ -29,7 +29,7 @@ const SECOND: i128 = 1_000_000_000;
 
 /// An item of a cluster-wide stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told<T> {
+pub enum FollowItem<T> {
     /// A line or event.
     Line(T),
     /// A host went missing or is back.
@@ -46,29 +46,29 @@ pub struct HostNote {
     pub missing: Option<String>,
 }
 
-impl<T> From<HostNote> for Told<T> {
+impl<T> From<HostNote> for FollowItem<T> {
     fn from(note: HostNote) -> Self {
         Self::Host(note)
     }
 }
 
 /// Number of occurrences of each line, by hash.
-type Lines = BTreeMap<u64, u32>;
+type LineCounts = BTreeMap<u64, u32>;
 
 /// Read position in one output.
 #[derive(Debug, Clone, Default)]
-struct Place {
+struct Cursor {
     /// Timestamp of the last line, in nanoseconds since 1970.
     at: i128,
     /// Lines with that timestamp.
-    same: Lines,
+    same: LineCounts,
     /// After a disconnect, the ones that have not been received again yet.
-    left: Option<Lines>,
+    left: Option<LineCounts>,
     /// Timestamp of the previous line, new or not.
     before: i128,
 }
 
-impl Place {
+impl Cursor {
     /// Returns true if a line was not read before the last disconnect. A line without a timestamp gets that of the
     /// previous line.
     fn is_new(&mut self, at: Option<i128>, line: u64) -> bool {
@@ -78,7 +78,7 @@ impl Place {
             if at < self.at {
                 return false;
             }
-            if at == self.at && take(left, line) {
+            if at == self.at && advance(left, line) {
                 if left.is_empty() {
                     // The last known line. Everything after it is new, even if the clock was set back.
                     self.left = None;
@@ -100,7 +100,7 @@ impl Place {
     }
 }
 
-fn take(lines: &mut Lines, line: u64) -> bool {
+fn advance(lines: &mut LineCounts, line: u64) -> bool {
     let Some(n) = lines.get_mut(&line) else { return false };
     *n -= 1;
     if *n == 0 {
@@ -111,22 +111,22 @@ fn take(lines: &mut Lines, line: u64) -> bool {
 
 /// Read positions in several outputs.
 #[derive(Debug, Clone)]
-struct Places<K>(BTreeMap<K, Place>);
+struct Cursors<K>(BTreeMap<K, Cursor>);
 
-impl<K: Ord + Clone> Places<K> {
+impl<K: Ord + Clone> Cursors<K> {
     fn new() -> Self {
         Self(BTreeMap::new())
     }
 
     /// The stream was reopened and may repeat lines.
-    fn begin_again(&mut self) {
+    fn rewind(&mut self) {
         for place in self.0.values_mut() {
             place.left = Some(place.same.clone());
         }
     }
 
     fn is_new(&mut self, of: K, at: Option<i128>, line: u64) -> bool {
-        if self.0.len() >= PLACES_MAX && !self.0.contains_key(&of) {
+        if self.0.len() >= CURSORS_MAX && !self.0.contains_key(&of) {
             let oldest = self.0.iter().min_by_key(|(_, place)| place.at);
             let oldest = oldest.map(|(of, _)| of.clone());
             oldest.and_then(|oldest| self.0.remove(&oldest));
@@ -155,13 +155,13 @@ pub struct LogsReader {
     began: u64,
     asked: bool,
     /// By source and whether it is stderr.
-    places: Places<(Source, bool)>,
+    places: Cursors<(Source, bool)>,
 }
 
 impl LogsReader {
     /// Creates a reader for `query`. `began` is the current time in seconds since 1970.
     pub fn new(query: LogsQuery, began: u64) -> Self {
-        Self { query, began, asked: false, places: Places::new() }
+        Self { query, began, asked: false, places: Cursors::new() }
     }
 
     /// Returns the next request: the original one at first, later only the part that is missing.
@@ -174,7 +174,7 @@ impl LogsReader {
         if !std::mem::replace(&mut self.asked, true) {
             return query;
         }
-        self.places.begin_again();
+        self.places.rewind();
         // The tail was read already. Request everything since then.
         if query.tail.take().is_some() {
             query.since = query.since.max(Some(self.began));
@@ -232,24 +232,24 @@ impl LogsReader {
 pub struct EventsReader {
     query: EventsQuery,
     /// By the reporting host; `None` for events that every host reports.
-    places: Places<Option<String>>,
+    places: Cursors<Option<String>>,
 }
 
 impl EventsReader {
     /// Creates a reader for `query`.
     pub fn new(query: EventsQuery) -> Self {
-        Self { query, places: Places::new() }
+        Self { query, places: Cursors::new() }
     }
 
     /// Returns the next request.
     pub fn ask(&mut self) -> EventsQuery {
-        self.places.begin_again();
+        self.places.rewind();
         EventsQuery { notes: true, ..self.query.clone() }
     }
 
     /// Returns true if the event was not read before.
-    pub fn take(&mut self, event: &Happening) -> bool {
-        let Happening { at, host, kind, subject, app: _, message } = event;
+    pub fn take(&mut self, event: &ClusterEvent) -> bool {
+        let ClusterEvent { at, host, kind, subject, app: _, message } = event;
         let teller = (!kind.is_seen_by_all()).then(|| host.clone());
         let at = i128::from(*at) * SECOND;
         self.places.is_new(teller, Some(at), hash_of((subject, message)))

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{ApiError, Change, StoredChanged};
 use crate::model::{AppName, RevisionId};
 
@@ -19,20 +19,29 @@ pub trait GitDeploys: Send + Sync + 'static {
     /// Returns one of them.
     async fn git_source(&self, app: &AppName) -> Result<GitView, ApiError>;
     /// Fetches the branch and plans its newest commit. Changes nothing.
-    async fn plan_git(&self, asker: &Asker, request: GitRequest) -> Result<GitPreview, ApiError>;
+    async fn plan_git(
+        &self,
+        asker: &Principal,
+        request: GitRequest,
+    ) -> Result<GitPreview, ApiError>;
     /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
-    async fn set_git(&self, asker: &Asker, request: GitRequest) -> Result<GitAccepted, ApiError>;
+    async fn set_git(
+        &self,
+        asker: &Principal,
+        request: GitRequest,
+    ) -> Result<GitAccepted, ApiError>;
     /// Stops following. The app keeps running.
-    async fn remove_git(&self, asker: &Asker, app: &AppName) -> Result<StoredChanged, ApiError>;
+    async fn remove_git(&self, asker: &Principal, app: &AppName)
+    -> Result<StoredChanged, ApiError>;
     /// Approves the pending commit. Returns `Conflict` if another one is pending.
     async fn approve_git(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
         request: ApproveCommit,
     ) -> Result<GitAccepted, ApiError>;
     /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending commit.
-    async fn sync_git(&self, asker: &Asker, app: &AppName) -> Result<GitAccepted, ApiError>;
+    async fn sync_git(&self, asker: &Principal, app: &AppName) -> Result<GitAccepted, ApiError>;
 }
 
 /// `muster deploy git`.
@@ -254,7 +263,7 @@ pub(crate) struct CheckoutJob {
 
 /// Its output, unless it fails.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct CheckoutDone {
+pub(crate) struct CheckoutResult {
     pub(crate) plan: GitPlan,
     pub(crate) submitted: Option<super::Submitted>,
 }

@@ -1,7 +1,7 @@
 //! Errors for requests that exceed the limits for apps.
 
 use super::ApiError;
-use crate::model::limits::{Exceeded, Limit};
+use crate::model::limits::{Limit, LimitExceeded};
 
 impl From<Limit> for ApiError {
     fn from(limit: Limit) -> Self {
@@ -9,8 +9,8 @@ impl From<Limit> for ApiError {
     }
 }
 
-impl From<Exceeded> for ApiError {
-    fn from(Exceeded { limit, service }: Exceeded) -> Self {
+impl From<LimitExceeded> for ApiError {
+    fn from(LimitExceeded { limit, service }: LimitExceeded) -> Self {
         let place = service.map(|name| format!("service `{name}` exceeds a limit: "));
         Self { message: format!("{}{limit}", place.unwrap_or_default()), ..limit.into() }
     }

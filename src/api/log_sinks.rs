@@ -6,7 +6,7 @@ use std::fmt;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{ApiError, DeliveryFailure, StoredChanged};
 use crate::model::AppName;
 
@@ -18,11 +18,15 @@ pub trait LogSinks: Send + Sync + 'static {
     /// Adds or replaces a sink. Stores it durably on min(2, live) hosts.
     async fn add_log_sink(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddLogSink,
     ) -> Result<StoredChanged, ApiError>;
     /// Removes a sink.
-    async fn remove_log_sink(&self, asker: &Asker, name: &str) -> Result<StoredChanged, ApiError>;
+    async fn remove_log_sink(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError>;
 }
 
 /// A sink, without credentials.

@@ -43,7 +43,7 @@ mod types;
 mod unknown;
 
 pub use crate::model::Liveness;
-pub use access::{Access, Asker};
+pub use access::{Access, Principal};
 pub use actions::*;
 pub use alerts::*;
 pub use checks::*;
@@ -56,7 +56,7 @@ pub use log_sinks::*;
 pub use networks::*;
 pub use operate::*;
 pub use paths::*;
-pub use permissions::{Me, forbidden};
+pub use permissions::{Permissions, forbidden};
 pub use projects::*;
 pub use stats::*;
 pub use tokens::*;
@@ -68,6 +68,7 @@ pub use unknown::*;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+pub use crate::deprecated::api::*;
 use crate::docker::{BoxStream, BuildEvent, BuildImage};
 use crate::model::{
     AdoptionStage, AppName, Backup, ComposeContainer, HostId, SealedRevision, Snapshot,
@@ -80,9 +81,9 @@ pub trait Jobs: Send + Sync + 'static {
     /// Returns every job of an app with its runs, and one-off runs of its services.
     async fn jobs(&self, app: &AppName) -> Result<Vec<JobView>, ApiError>;
     /// Starts a run of a job, or a one-off container of a service. Returns once the coordinator has created it.
-    async fn start_run(&self, asker: &Asker, request: StartRun) -> Result<RunName, ApiError>;
+    async fn start_run(&self, asker: &Principal, request: StartRun) -> Result<RunName, ApiError>;
     /// Stops a run if necessary, and deletes it with its logs.
-    async fn forget_run(&self, asker: &Asker, request: ForgetRun) -> Result<RunName, ApiError>;
+    async fn forget_run(&self, asker: &Principal, request: ForgetRun) -> Result<RunName, ApiError>;
 }
 
 /// API for interactive programs. `input` is the user's input. If it ends without [`Frame::InputEnd`], the user has
@@ -92,35 +93,35 @@ pub trait Consoles: Send + Sync + 'static {
     /// Runs a command in a running container of a service on any host. Returns once the command has started.
     async fn exec(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ExecRequest,
         input: Frames,
     ) -> Result<Frames, ApiError>;
     /// Attaches to a run that has started. Returns `NotFound` if this is no longer possible.
     async fn attach(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AttachRequest,
         input: Frames,
     ) -> Result<Frames, ApiError>;
     /// Opens a session that forwards connections to a replica of a service, with the protocol of [`tunnel`].
     async fn forward(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ForwardRequest,
         input: Frames,
     ) -> Result<Frames, ApiError>;
     /// Creates a volume with files of the user's machine, unless the host has one with this name. `input` contains them.
     async fn fill(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: FillVolume,
         input: Frames,
     ) -> Result<Frames, ApiError>;
     /// Copies files from or to a container of a service, running or stopped. `input` contains the files to write.
     async fn copy(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError>;
@@ -134,7 +135,7 @@ pub trait Machines: Send + Sync + 'static {
     /// Changes its settings, and stores them durably on min(2, live) hosts.
     async fn set_provider(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError>;
 }
@@ -147,11 +148,15 @@ pub trait StoredFiles: Send + Sync + 'static {
     /// Returns the content of a config.
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError>;
     /// Creates a config or secret, or changes its content. Stores it durably on min(2, live) hosts.
-    async fn store(&self, asker: &Asker, request: StoreRequest) -> Result<StoredChanged, ApiError>;
+    async fn store(
+        &self,
+        asker: &Principal,
+        request: StoreRequest,
+    ) -> Result<StoredChanged, ApiError>;
     /// Deletes configs or secrets that no app uses.
     async fn unstore(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError>;
 }
@@ -164,13 +169,17 @@ pub trait Images: Send + Sync + 'static {
     /// Removes images from all hosts.
     async fn remove_images(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveImages,
     ) -> Result<ImagesRemoved, ApiError>;
     /// Looks up the current version of an image and pulls it to one host. The next `up` uses it.
-    async fn pull_image(&self, asker: &Asker, request: PullImage) -> Result<PulledImage, ApiError>;
+    async fn pull_image(
+        &self,
+        asker: &Principal,
+        request: PullImage,
+    ) -> Result<PulledImage, ApiError>;
     /// Pushes an image that a host has to a registry.
-    async fn push_image(&self, asker: &Asker, request: PushImage) -> Result<(), ApiError>;
+    async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError>;
 }
 
 /// Volumes on all hosts.
@@ -181,20 +190,20 @@ pub trait Volumes: Send + Sync + 'static {
     /// Removes volumes from all hosts.
     async fn remove_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveVolumes,
     ) -> Result<VolumesRemoved, ApiError>;
     /// Copies a volume to another host while containers are using it. To complete the move, submit a revision with the
     /// old host as [`Placement::data_from`](crate::model::Placement::data_from).
     async fn copy_volume(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyVolume,
     ) -> Result<VolumeCopied, ApiError>;
     /// Lets a volume of a failed host continue from a standby copy on another one.
     async fn promote_volume(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError>;
 }
@@ -209,19 +218,19 @@ pub trait VolumeBackups: Send + Sync + 'static {
     /// Changes the settings, and creates the repository if it does not exist.
     async fn set_backups(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError>;
     /// Removes the settings. The repository is kept.
-    async fn unset_backups(&self, asker: &Asker) -> Result<StoredChanged, ApiError>;
+    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError>;
     /// Backs up volumes on all hosts, and returns when they have finished.
-    async fn back_up(&self, asker: &Asker, request: BackUp) -> Result<BackedUp, ApiError>;
+    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError>;
     /// Checks the repository, and restores one snapshot as a test.
-    async fn check_backups(&self, asker: &Asker) -> Result<BackupsChecked, ApiError>;
+    async fn check_backups(&self, asker: &Principal) -> Result<BackupsChecked, ApiError>;
     /// Restores volumes of an app, and returns when the services run with them.
     async fn restore_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError>;
 }
@@ -236,24 +245,24 @@ pub trait WebAddresses: Send + Sync + 'static {
     /// Replaces that authority. All hosts then reissue the certificates that it has signed.
     async fn rotate_local_authority(
         &self,
-        _asker: &Asker,
+        _asker: &Principal,
         _request: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
         // For implementations that were written before this method existed.
         Err(ApiError::user("this agent cannot replace its authority for web addresses"))
     }
     /// Changes the account that gets certificates from a public authority, or registers one.
-    async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError>;
+    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError>;
     /// Stores a certificate, which replaces others for its names.
     async fn add_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError>;
     /// Removes a certificate that a user has added.
     async fn remove_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError>;
 }
@@ -273,11 +282,19 @@ pub trait ComposeProjects: Send + Sync + 'static {
     /// Returns the containers of all projects, except for those that muster has replaced.
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, ApiError>;
     /// Prepares to replace the containers of a project. Begins once the app is submitted.
-    async fn adopt(&self, asker: &Asker, request: AdoptProject) -> Result<AdoptedImages, ApiError>;
+    async fn adopt(
+        &self,
+        asker: &Principal,
+        request: AdoptProject,
+    ) -> Result<AdoptedImages, ApiError>;
     /// Returns who runs a project; `None` unless muster is about to take it over.
     async fn adoption(&self, app: &AppName) -> Result<Option<AdoptionStage>, ApiError>;
     /// Removes the old containers of a project that muster has taken over. Returns their names.
-    async fn remove_adopted(&self, asker: &Asker, app: &AppName) -> Result<Vec<String>, ApiError>;
+    async fn remove_adopted(
+        &self,
+        asker: &Principal,
+        app: &AppName,
+    ) -> Result<Vec<String>, ApiError>;
 }
 
 /// API of an agent. Implemented by the agent's handle, and by a fake for tests.
@@ -309,31 +326,35 @@ pub trait Backend:
     /// Joins this host to the cluster of the token.
     async fn join(&self, request: JoinRequest) -> Result<Status, ApiError>;
     /// Deletes the cluster if this host is its only member, so that the host can join another one.
-    async fn leave(&self, request: LeaveRequest) -> Result<Left, ApiError>;
+    async fn leave(&self, request: LeaveRequest) -> Result<LeaveResponse, ApiError>;
     /// Creates a join token.
-    async fn create_token(&self, asker: &Asker, request: TokenRequest) -> Result<Token, ApiError>;
+    async fn create_token(
+        &self,
+        asker: &Principal,
+        request: TokenRequest,
+    ) -> Result<Token, ApiError>;
     /// Returns all remote operators.
     async fn operators(&self) -> Result<Vec<OperatorView>, ApiError>;
     /// Creates an invitation for an operator.
     async fn create_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: OperatorRequest,
     ) -> Result<OperatorToken, ApiError>;
     /// Removes an operator, whose certificate is then rejected by all hosts.
     async fn remove_operator(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveOperatorRequest,
     ) -> Result<OperatorRemoved, ApiError>;
     /// Returns the cluster's certificate authority, and which hosts use it.
     async fn authority(&self) -> Result<Authority, ApiError>;
     /// Creates a new authority and sends it to all members.
-    async fn rotate_authority(&self, asker: &Asker) -> Result<Authority, ApiError>;
+    async fn rotate_authority(&self, asker: &Principal) -> Result<Authority, ApiError>;
     /// Renews an operator's certificate for the same key, and returns the members' addresses.
     async fn renew(&self, caller: &Caller, request: RenewRequest) -> Result<Renewal, ApiError>;
     /// Records a request that was denied.
-    async fn note_refused(&self, asker: &Asker, what: &str, error: &ApiError);
+    async fn note_refused(&self, asker: &Principal, what: &str, error: &ApiError);
     /// Returns every known host.
     async fn nodes(&self) -> Result<Vec<Node>, ApiError>;
     /// Contacts every other host and returns the results.
@@ -355,15 +376,21 @@ pub trait Backend:
     /// Returns what a change of a host would do, without applying it.
     async fn plan_host(&self, change: HostChange) -> Result<HostPlan, ApiError>;
     /// Drains or labels a host, and stores the change durably on min(2, live) hosts. The host may be offline.
-    async fn change_host(&self, asker: &Asker, change: HostChange)
-    -> Result<HostChanged, ApiError>;
+    async fn change_host(
+        &self,
+        asker: &Principal,
+        change: HostChange,
+    ) -> Result<HostChanged, ApiError>;
     /// Triggers a reboot, or only returns the plan for a dry run.
-    async fn reboot_host(&self, _: &Asker, _: RebootRequest) -> Result<RebootPlan, ApiError> {
+    async fn reboot_host(&self, _: &Principal, _: RebootRequest) -> Result<RebootPlan, ApiError> {
         Err(ApiError::user("this agent cannot reboot hosts"))
     }
     /// Permanently removes a host from the cluster, or returns what that would change.
-    async fn remove_node(&self, asker: &Asker, request: RemoveRequest)
-    -> Result<Removal, ApiError>;
+    async fn remove_node(
+        &self,
+        asker: &Principal,
+        request: RemoveRequest,
+    ) -> Result<Removal, ApiError>;
     /// Returns the latest lines of this host's audit log.
     async fn audit(&self, limit: usize) -> Result<AuditLog, ApiError>;
     /// Returns every app.
@@ -381,29 +408,33 @@ pub trait Backend:
     /// Returns what submitting this revision would change, without applying it.
     async fn plan(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
     ) -> Result<PlanPreview, ApiError>;
     /// Makes this the app's current revision: sets its parents and sequence, plans, and stores it durably on min(2,
     /// live) hosts.
-    async fn submit(&self, asker: &Asker, request: SubmitRequest) -> Result<Submitted, ApiError>;
+    async fn submit(
+        &self,
+        asker: &Principal,
+        request: SubmitRequest,
+    ) -> Result<Submitted, ApiError>;
     /// Returns the container output of an app, merged from all hosts. With `follow`, includes hosts that come back or
     /// join later.
     async fn logs(
         &self,
         query: LogsQuery,
-    ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ApiError>;
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError>;
     /// Returns the events of all hosts, oldest first. With `follow`, continues with new ones, including those of hosts
     /// that come back or join later.
     async fn events(
         &self,
         query: EventsQuery,
-    ) -> Result<BoxStream<Result<Told<Happening>, ApiError>>, ApiError>;
+    ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError>;
     /// Builds an image on `host` or this one. The context is a tar stream.
     async fn build(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         build: BuildImage,
         host: Option<HostId>,
         context: BoxStream<Bytes>,

@@ -33,7 +33,7 @@ pub struct HostPlan {
     /// Replicas that would move to other hosts.
     pub leaving: Vec<ReplicaId>,
     /// Replicas that cannot move.
-    pub stays: Vec<Stays>,
+    pub stays: Vec<PinnedReplica>,
     /// Those of `leaving` whose volumes without a name are deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub loses_data: Vec<ReplicaId>,
@@ -41,7 +41,7 @@ pub struct HostPlan {
 
 /// A replica that cannot leave a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stays {
+pub struct PinnedReplica {
     /// Id of the replica.
     pub replica: ReplicaId,
     /// Whether its local data prevents the move. Otherwise, no other host is currently suitable.
@@ -105,7 +105,7 @@ pub struct HostDetail {
     /// Replicas that are moving to another host or being stopped.
     pub leaving: Vec<ReplicaId>,
     /// Replicas that should leave the host but cannot.
-    pub stays: Vec<Stays>,
+    pub stays: Vec<PinnedReplica>,
 }
 
 /// `muster events`.
@@ -127,13 +127,13 @@ pub struct EventsQuery {
 
 /// An event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Happening {
+pub struct ClusterEvent {
     /// Time in seconds since 1970, by the clock of the reporting host.
     pub at: u64,
     /// Name of the reporting host.
     pub host: String,
     /// Type of the event, for programs.
-    pub kind: HappeningKind,
+    pub kind: ClusterEventKind,
     /// What it concerns: a host name, an app, or a replica such as `app/service/1`.
     pub subject: String,
     /// The app, if it concerns one.
@@ -146,7 +146,7 @@ pub struct Happening {
 /// Type of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum HappeningKind {
+pub enum ClusterEventKind {
     /// An agent started.
     AgentStarted,
     /// A host responds, possibly again.
@@ -221,7 +221,7 @@ pub enum HappeningKind {
     ReplicaGone,
 }
 
-impl HappeningKind {
+impl ClusterEventKind {
     /// Returns true if every host observes the event, so a report from one of them is enough.
     pub fn is_seen_by_all(self) -> bool {
         match self {

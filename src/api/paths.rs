@@ -26,7 +26,7 @@ pub struct HostPaths {
     /// Its liveness according to the contacted host.
     pub liveness: Liveness,
     /// Its results, or `None` if it returned none.
-    pub found: Option<Found>,
+    pub found: Option<PathResults>,
     /// Why it returned no results.
     #[serde(default)]
     pub error: Option<String>,
@@ -34,7 +34,7 @@ pub struct HostPaths {
 
 /// The test results of a host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Found {
+pub struct PathResults {
     /// Paths to every other known host, by name.
     pub paths: Vec<PathReport>,
     /// Its resolver.

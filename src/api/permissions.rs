@@ -10,7 +10,7 @@ use crate::model::{AppName, Intent, ProjectRole, Revision, Role};
 
 /// A client with its roles. Handlers get it as an extension of the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Me {
+pub struct Permissions {
     /// Name of the person; `local` for a user of the socket.
     pub name: String,
     /// Role in the cluster; `operator` for a user of the socket.
@@ -19,7 +19,7 @@ pub struct Me {
     pub projects: BTreeMap<AppName, ProjectRole>,
 }
 
-impl Me {
+impl Permissions {
     /// Returns true if the client only has its roles in projects.
     pub fn is_member(&self) -> bool {
         self.role == Role::Member
@@ -39,7 +39,7 @@ impl Me {
         self.has(app, ProjectRole::Viewer)
     }
 
-    /// Checks [`Me::has`].
+    /// Checks [`Permissions::has`].
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ impl Me {
     ///
     /// # Errors
     ///
-    /// See [`Me::require`].
+    /// See [`Permissions::require`].
     pub fn require_submit(&self, revision: &Revision) -> Result<(), ApiError> {
         let needed = match revision.intent {
             Intent::Run | Intent::Remove => ProjectRole::Deployer,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{Advice, ApiError, StoredChanged};
 use crate::model::{AppName, ProjectAmounts, ProjectResource, ProjectRole};
 
@@ -21,7 +21,7 @@ pub trait Projects: Send + Sync + 'static {
     /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
     async fn set_role(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
         name: &str,
         role: Option<ProjectRole>,
@@ -29,7 +29,7 @@ pub trait Projects: Send + Sync + 'static {
     /// Changes limits, and stores them durably on min(2, live) hosts.
     async fn set_limits(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         app: &AppName,
         request: SetLimits,
     ) -> Result<ProjectChanged, ApiError>;

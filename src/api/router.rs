@@ -33,8 +33,8 @@ use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
 use self::bodies::{json, rejection_as_error, with_body};
-use super::access::{Access, Asker, Route};
-use super::shared::{Asker_, Me_, Shared, Shared_};
+use super::access::{Access, Principal, Route};
+use super::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
 use super::{ApiError, Backend, ErrorKind, RemoveRequest, RemoveToken, secrets};
 use crate::model::{AppName, Role};
 
@@ -42,12 +42,12 @@ use crate::model::{AppName, Role};
 pub(super) const METRICS: &str = "/metrics";
 
 /// Returns the API of `backend`. Streams end with an error when `stop` is cancelled. The listener has to add an
-/// [`Asker`] to the extensions of each request; clients cannot set it.
+/// [`Principal`] to the extensions of each request; clients cannot set it.
 pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
-    let shared = Shared { backend, stop };
+    let shared = ApiState { backend, stop };
     let mut router = Router::new();
     for route in routes() {
-        let (path, handler) = route.guarded(&shared);
+        let (path, handler) = route.into_guarded(&shared);
         router = router.route(path, handler);
     }
     router
@@ -74,7 +74,7 @@ pub(super) fn routes() -> Vec<Route> {
     let look_app = |path, handler| Route::new(Access::LookApp, path, handler);
     let change_named = |path, handler| Route::new(Access::ChangeNamed, path, handler);
     let mut routes = vec![
-        any("/v1/status", get(async |State(s): Shared_| json(s.backend.status().await))),
+        any("/v1/status", get(async |State(s): SharedState| json(s.backend.status().await))),
         Route::new(Access::Here, "/v1/init", post(init)),
         Route::new(Access::Here, "/v1/join", post(join)),
         Route::new(Access::Here, "/v1/leave", post(leave)),
@@ -82,22 +82,25 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Access::Here, "/v1/backup", get(backups::backup)),
         Route::new(Access::Here, "/v1/restore", post(backups::restore)),
         change("/v1/tokens", post(create_token)),
-        look("/v1/tokens/all", get(async |State(s): Shared_| json(s.backend.tokens().await))),
+        look("/v1/tokens/all", get(async |State(s): SharedState| json(s.backend.tokens().await))),
         change("/v1/tokens/remove", post(remove_token)),
         look("/v1/operators", get(operators)),
         change("/v1/operators/create", post(create_operator)),
         change("/v1/operators/remove", post(remove_operator)),
         Route::new(Access::Own, "/v1/operators/renew", post(renew)),
-        look("/v1/ca", get(async |State(s): Shared_| json(s.backend.authority().await))),
+        look("/v1/ca", get(async |State(s): SharedState| json(s.backend.authority().await))),
         change("/v1/ca/rotate", post(rotate_authority)),
-        look("/v1/nodes", get(async |State(s): Shared_| json(s.backend.nodes().await))),
-        look("/v1/peers", get(async |State(s): Shared_| json(s.backend.peers().await))),
-        look("/v1/paths", get(async |State(s): Shared_| json(s.backend.network_report().await))),
-        look("/v1/resolver", get(async |State(s): Shared_| json(s.backend.resolver().await))),
+        look("/v1/nodes", get(async |State(s): SharedState| json(s.backend.nodes().await))),
+        look("/v1/peers", get(async |State(s): SharedState| json(s.backend.peers().await))),
+        look(
+            "/v1/paths",
+            get(async |State(s): SharedState| json(s.backend.network_report().await)),
+        ),
+        look("/v1/resolver", get(async |State(s): SharedState| json(s.backend.resolver().await))),
         any("/v1/networks", get(members::networks)),
         look("/v1/nodes/plan", post(plan_host)),
         change("/v1/nodes/change", post(change_host)),
-        look("/v1/provider", get(async |State(s): Shared_| json(s.backend.provider().await))),
+        look("/v1/provider", get(async |State(s): SharedState| json(s.backend.provider().await))),
         // Agents run the provider's program as root, so only local users may choose it.
         Route::new(Access::Here, "/v1/provider/set", post(set_provider)),
         look("/v1/stored", get(stored::all)),
@@ -168,21 +171,24 @@ pub(super) fn routes() -> Vec<Route> {
         change("/v1/ingress/set", post(web_addresses::set)),
         change("/v1/ingress/certificates/add", post(web_addresses::add)),
         change("/v1/ingress/certificates/remove", post(web_addresses::remove)),
-        look("/v1/alerts", get(async |State(s): Shared_| json(s.backend.alerts().await))),
+        look("/v1/alerts", get(async |State(s): SharedState| json(s.backend.alerts().await))),
         change("/v1/alerts/channels/add", post(care::add_channel)),
         change("/v1/alerts/channels/remove", post(care::remove_channel)),
         change("/v1/alerts/channels/test", post(care::test_channel)),
-        look("/v1/logs/sinks", get(async |State(s): Shared_| json(s.backend.log_sinks().await))),
+        look(
+            "/v1/logs/sinks",
+            get(async |State(s): SharedState| json(s.backend.log_sinks().await)),
+        ),
         change("/v1/logs/sinks/add", post(care::add_sink)),
         change("/v1/logs/sinks/remove", post(care::remove_sink)),
-        look("/v1/doctor", get(async |State(s): Shared_| json(s.backend.check_hosts().await))),
+        look("/v1/doctor", get(async |State(s): SharedState| json(s.backend.check_hosts().await))),
         change("/v1/doctor/fix", post(care::fix)),
         // Containers and their data belong to this host.
         Route::new(Access::Here, "/v1/compose", get(compose::all)),
         Route::new(Access::Here, "/v1/compose/adopt", post(compose::adopt)),
         Route::new(Access::Here, "/v1/compose/clean", post(compose::clean)),
         Route::new(Access::Here, "/v1/compose/{app}", get(compose::stage)),
-        look(METRICS, get(async |State(s): Shared_| metrics(&*s.backend).await)),
+        look(METRICS, get(async |State(s): SharedState| metrics(&*s.backend).await)),
     ];
     routes.extend(projects::routes());
     routes.extend(git_deploys::routes());
@@ -192,23 +198,31 @@ pub(super) fn routes() -> Vec<Route> {
     routes
 }
 
-async fn init(State(shared): Shared_, body: Body) -> Response {
+async fn init(State(shared): SharedState, body: Body) -> Response {
     with_body(body, async |request| shared.backend.init(request).await).await
 }
 
-async fn join(State(shared): Shared_, body: Body) -> Response {
+async fn join(State(shared): SharedState, body: Body) -> Response {
     with_body(body, async |request| shared.backend.join(request).await).await
 }
 
-async fn leave(State(shared): Shared_, body: Body) -> Response {
+async fn leave(State(shared): SharedState, body: Body) -> Response {
     with_body(body, async |request| shared.backend.leave(request).await).await
 }
 
-async fn create_token(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn create_token(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.create_token(&asker, request).await).await
 }
 
-async fn remove_token(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn remove_token(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |RemoveToken { id }| shared.backend.remove_token(&asker, &id).await).await
 }
 
@@ -219,68 +233,88 @@ struct OperatorsQuery {
     all: bool,
 }
 
-async fn operators(State(shared): Shared_, Query(query): Query<OperatorsQuery>) -> Response {
+async fn operators(State(shared): SharedState, Query(query): Query<OperatorsQuery>) -> Response {
     json(shared.backend.operators().await.map(|mut operators| {
         operators.retain(|one| query.all || one.role != Role::Member);
         operators
     }))
 }
 
-async fn create_operator(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn create_operator(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.create_operator(&asker, request).await).await
 }
 
-async fn remove_operator(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn remove_operator(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.remove_operator(&asker, request).await).await
 }
 
-async fn renew(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn renew(State(shared): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
     with_body(body, async |request| match &asker {
-        Asker::Operator(caller) => shared.backend.renew(caller, request).await,
+        Principal::Operator(caller) => shared.backend.renew(caller, request).await,
         // The access check has already rejected it.
-        Asker::Local => Err(ApiError::cluster("bug: the request has no client")),
+        Principal::Local => Err(ApiError::cluster("bug: the request has no client")),
     })
     .await
 }
 
-async fn rotate_authority(State(shared): Shared_, Extension(asker): Asker_) -> Response {
+async fn rotate_authority(State(shared): SharedState, Extension(asker): PrincipalExt) -> Response {
     json(shared.backend.rotate_authority(&asker).await)
 }
 
-async fn host(State(shared): Shared_, Path(host): Path<String>) -> Response {
+async fn host(State(shared): SharedState, Path(host): Path<String>) -> Response {
     json(shared.backend.host(&host).await)
 }
 
-async fn plan_host(State(shared): Shared_, body: Body) -> Response {
+async fn plan_host(State(shared): SharedState, body: Body) -> Response {
     with_body(body, async |change| shared.backend.plan_host(change).await).await
 }
 
-async fn change_host(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn change_host(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |change| shared.backend.change_host(&asker, change).await).await
 }
 
-async fn set_provider(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn set_provider(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |change| shared.backend.set_provider(&asker, change).await).await
 }
 
-async fn plan_removal(State(shared): Shared_, body: Body) -> Response {
+async fn plan_removal(State(shared): SharedState, body: Body) -> Response {
     with_body(body, async |request| {
         let request = RemoveRequest { dry_run: true, ..request };
         // Nothing is changed, so the client does not matter.
-        shared.backend.remove_node(&Asker::Local, request).await
+        shared.backend.remove_node(&Principal::Local, request).await
     })
     .await
 }
 
-async fn remove_node(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn remove_node(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.remove_node(&asker, request).await).await
 }
 
-async fn stats(State(shared): Shared_, Path(app): Path<String>) -> Response {
+async fn stats(State(shared): SharedState, Path(app): Path<String>) -> Response {
     json(shared.backend.stats(&AppName::new(app)).await)
 }
 
-async fn autoscale(State(shared): Shared_, Path(app): Path<String>) -> Response {
+async fn autoscale(State(shared): SharedState, Path(app): Path<String>) -> Response {
     json(shared.backend.autoscale(&AppName::new(app)).await)
 }
 
@@ -292,7 +326,7 @@ pub(super) async fn metrics(backend: &dyn Backend) -> Response {
     }
 }
 
-async fn jobs(State(shared): Shared_, Path(app): Path<String>) -> Response {
+async fn jobs(State(shared): SharedState, Path(app): Path<String>) -> Response {
     json(shared.backend.jobs(&AppName::new(app)).await)
 }
 
@@ -302,13 +336,13 @@ struct AuditQuery {
 }
 
 async fn audit(
-    State(shared): Shared_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(me): PermissionsExt,
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Response {
     match query {
         Ok(Query(query)) => json(shared.backend.audit(query.limit).await.map(|mut log| {
-            secrets::audit(&me, &mut log);
+            secrets::redact_audit(&me, &mut log);
             log
         })),
         Err(_) => ApiError::user("the query parameter `limit` is missing").into_response(),

@@ -18,11 +18,11 @@ use super::router::{METRICS, metrics, no_such_endpoint};
 use crate::supervisor::Supervisor;
 
 /// Maximum number of concurrent connections. Further scrapers have to wait.
-const CONNECTIONS: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 /// Idle timeout. Scrapers reuse their connection, and may only scrape once a minute.
-const READ: Duration = Duration::from_secs(75);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A bound address that does not answer requests yet.
 #[derive(Debug)]
@@ -60,12 +60,12 @@ impl Listener {
     }
 
     async fn accept(self, router: Router, supervisor: Supervisor) {
-        let room = Arc::new(Semaphore::new(CONNECTIONS));
+        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let permit = Arc::clone(&room).acquire_owned().await;
             match self.0.accept().await {
                 Ok((stream, _)) => {
-                    let answer = answer(stream, router.clone());
+                    let answer = respond(stream, router.clone());
                     supervisor.spawn_until_stop("scraper", async move {
                         answer.await;
                         drop(permit);
@@ -73,17 +73,17 @@ impl Listener {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 }
 
-async fn answer(stream: TcpStream, router: Router) {
+async fn respond(stream: TcpStream, router: Router) {
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(READ)
+        .header_read_timeout(IDLE_TIMEOUT)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     if let Err(error) = connection.await {
         tracing::debug!(%error, "a scraper disconnected early");
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use crate::api::fake::FakeBackend;
 
-    async fn ask(address: SocketAddr, request: &str) -> String {
+    async fn send_request(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let head = format!("{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
@@ -107,19 +107,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn metrics_are_told_and_nothing_else() {
+    async fn listener_serves_only_metrics() {
         let supervisor = Supervisor::new();
         let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
         let address = listener.address().unwrap();
         listener.serve(Arc::new(FakeBackend::new()), &supervisor);
-        let answer = ask(address, "GET /metrics").await;
+        let answer = send_request(address, "GET /metrics").await;
         assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
         assert!(answer.contains("content-type: text/plain; version=0.0.4"), "{answer}");
         assert!(answer.ends_with("muster_hosts 3\n"), "{answer}");
         for other in ["GET /v1/status", "POST /v1/init", "GET /"] {
-            assert!(ask(address, other).await.starts_with("HTTP/1.1 404"), "{other}");
+            assert!(send_request(address, other).await.starts_with("HTTP/1.1 404"), "{other}");
         }
-        assert!(ask(address, "POST /metrics").await.starts_with("HTTP/1.1 405"));
+        assert!(send_request(address, "POST /metrics").await.starts_with("HTTP/1.1 405"));
         supervisor.stop().await;
     }
 }

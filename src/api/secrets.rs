@@ -8,8 +8,8 @@ mod credentials;
 use std::collections::BTreeMap;
 
 use super::{
-    Advice, ApiError, AppSummary, AuditLog, Backend, Difference, ErrorKind, GitView, Happening,
-    HappeningKind, Me, PlanPreview, RevisionView, StoredView,
+    Advice, ApiError, AppSummary, AuditLog, Backend, ClusterEvent, ClusterEventKind, Difference,
+    ErrorKind, GitView, Permissions, PlanPreview, RevisionView, StoredView,
 };
 use crate::model::{
     AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId, Role,
@@ -17,13 +17,13 @@ use crate::model::{
 };
 
 /// Stands for a hidden text.
-const HIDDEN: &str = "(secret)";
+const REDACTED: &str = "(secret)";
 /// Number of digits of a revision's id.
 const ID_DIGITS: usize = 64;
 /// Minimum number of digits by which users can name a revision.
 const ID_DIGITS_MIN: usize = 4;
 
-impl Me {
+impl Permissions {
     /// Returns a revision as the client may see it. For viewers, fields that only newer versions know are removed too,
     /// as they might contain secrets.
     pub(crate) fn redact(&self, revision: SealedRevision) -> SealedRevision {
@@ -32,7 +32,7 @@ impl Me {
 }
 
 /// Returns true if secrets are hidden from a client. Deployers could read them in the containers anyway.
-pub(super) fn are_hidden_from(me: &Me, app: &AppName) -> bool {
+pub(super) fn are_hidden_from(me: &Permissions, app: &AppName) -> bool {
     !me.has(app, ProjectRole::Deployer)
 }
 
@@ -86,8 +86,8 @@ fn restore(container: &mut ContainerSpec, known: &ContainerSpec) {
         // Only once, so that repeating a target cannot multiply the size.
         file.content = contents.remove(&file.target).cloned().unwrap_or_default();
     }
-    for (key, value) in container.labels.iter_mut().filter(|(_, value)| *value == HIDDEN) {
-        value.clone_from(known.labels.get(key).unwrap_or(&HIDDEN.to_owned()));
+    for (key, value) in container.labels.iter_mut().filter(|(_, value)| *value == REDACTED) {
+        value.clone_from(known.labels.get(key).unwrap_or(&REDACTED.to_owned()));
     }
     for (step, known) in container.hooks.pre_start.iter_mut().zip(&known.hooks.pre_start) {
         restore(&mut step.container, &known.container);
@@ -101,7 +101,7 @@ fn deployments(revision: &mut Revision) -> impl Iterator<Item = (&ServiceName, &
 }
 
 /// Returns the plan of [`without_guesses`] for its viewer.
-pub(super) fn plan(mut plan: PlanPreview, current: Option<&SealedRevision>) -> PlanPreview {
+pub(super) fn redact_plan(mut plan: PlanPreview, current: Option<&SealedRevision>) -> PlanPreview {
     let sequence = current.map_or(0, SealedRevision::sequence);
     plan.from = plan.from.map(|_| alias(&plan.app, sequence));
     if current.is_some_and(|current| current.files().any(|file| file.secret)) {
@@ -111,27 +111,27 @@ pub(super) fn plan(mut plan: PlanPreview, current: Option<&SealedRevision>) -> P
     plan
 }
 
-pub(super) fn summary(me: &Me, summary: &mut AppSummary) {
+pub(super) fn redact_summary(me: &Permissions, summary: &mut AppSummary) {
     if are_hidden_from(me, &summary.app) {
         summary.revision = alias(&summary.app, summary.sequence);
         summary.conflicts.fill(summary.revision.clone());
     }
 }
 
-pub(super) fn history(me: &Me, app: &AppName, history: &mut [RevisionView]) {
+pub(super) fn redact_history(me: &Permissions, app: &AppName, history: &mut [RevisionView]) {
     for one in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
         one.revision = alias(app, one.sequence);
-        differences(me, app, &mut one.changes);
+        redact_differences(me, app, &mut one.changes);
     }
 }
 
 /// The content of secret files is already hidden from everybody.
-pub(super) fn differences(me: &Me, app: &AppName, all: &mut [Difference]) {
+pub(super) fn redact_differences(me: &Permissions, app: &AppName, all: &mut [Difference]) {
     for Difference { key, before, after, .. } in all.iter_mut().filter(|_| are_hidden_from(me, app))
     {
         let values = before.iter_mut().chain(after);
         let hidden = values.filter(|value| credentials::is_in_setting(key, value));
-        hidden.for_each(|value| HIDDEN.clone_into(value));
+        hidden.for_each(|value| REDACTED.clone_into(value));
     }
 }
 
@@ -142,7 +142,7 @@ pub(super) fn differences(me: &Me, app: &AppName, all: &mut [Difference]) {
 ///
 /// If a viewer names a revision that does not exist.
 pub(super) async fn resolve(
-    me: &Me,
+    me: &Permissions,
     backend: &dyn Backend,
     app: &AppName,
     which: String,
@@ -164,15 +164,15 @@ pub(super) async fn resolve(
 }
 
 /// Removes the id from "app `shop` has revision 2 (ID): `up`". Other hosts write that text, also older ones.
-pub(super) fn event(me: &Me, event: &mut Happening) {
+pub(super) fn redact_event(me: &Permissions, event: &mut ClusterEvent) {
     let is_hidden = event.app.as_ref().is_none_or(|app| are_hidden_from(me, app));
-    if is_hidden && event.kind == HappeningKind::RevisionTaken {
+    if is_hidden && event.kind == ClusterEventKind::RevisionTaken {
         let (start, rest) = event.message.split_once(" (").unwrap_or((&event.message, ""));
         event.message = format!("{start}{}", rest.split_once(')').map_or("", |(_, end)| end));
     }
 }
 
-pub(super) fn audit(me: &Me, log: &mut AuditLog) {
+pub(super) fn redact_audit(me: &Permissions, log: &mut AuditLog) {
     let entries = log.entries.iter_mut().filter(|_| me.role != Role::Operator);
     for value in entries.flat_map(|entry| [&mut entry.old, &mut entry.new]) {
         if value.len() == ID_DIGITS && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -182,14 +182,14 @@ pub(super) fn audit(me: &Me, log: &mut AuditLog) {
 }
 
 /// The size of a secret is the length of a password.
-pub(super) fn stored(me: &Me, stored: &mut StoredView) {
+pub(super) fn redact_stored(me: &Permissions, stored: &mut StoredView) {
     if me.role != Role::Operator && stored.name.kind != StoredKind::Config {
         stored.size = 0;
     }
 }
 
 /// Drift, notes and errors quote the settings of the app.
-pub(super) fn git(me: &Me, view: &mut GitView) {
+pub(super) fn redact_git(me: &Permissions, view: &mut GitView) {
     if !are_hidden_from(me, &view.app) {
         return;
     }
@@ -231,12 +231,12 @@ mod tests {
     }
 
     #[test]
-    fn a_redacted_revision_is_the_same_for_all_secrets() {
+    fn redacted_revision_does_not_depend_on_secrets() {
         assert_eq!(redacted(&with_token("right")), redacted(&with_token("wrong")));
     }
 
     #[test]
-    fn a_guess_is_replaced_with_the_current_secret_or_with_none() {
+    fn guessed_secret_is_replaced_or_dropped() {
         let (current, guess) = (SealedRevision::new(with_token("right")), with_token("wrong"));
         assert_eq!(without_guesses(&guess, Some(&current)).deployments, current.deployments);
         // Replicas of older revisions may still have it.

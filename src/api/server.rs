@@ -19,25 +19,26 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 
 use super::router::router;
-use super::{Asker, Backend};
+use super::{Backend, Principal};
+pub use crate::deprecated::server::*;
 use crate::supervisor::Supervisor;
 use crate::swarm::Caller;
 
 /// Socket permissions: owner and group. Administrators grant access through the group.
-const MODE: u32 = 0o660;
+const SOCKET_MODE: u32 = 0o660;
 /// Maximum number of concurrent local connections, which limits broken scripts.
-const CONNECTIONS: usize = 256;
+const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of concurrent operator requests, which are counted separately so that they cannot lock out local
 /// users.
-const CALLS: usize = 256;
+const OPERATOR_REQUESTS_MAX: usize = 256;
 /// Timeout for receiving the request headers.
-const READ: Duration = Duration::from_secs(30);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for pending requests to complete when the agent stops.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the client to close the connection after the response.
-const CLOSING: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why the API cannot be served. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -83,14 +84,14 @@ impl Listener {
         if let Some(folder) = socket.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             std::fs::create_dir_all(folder).map_err(failed)?;
         }
-        clear(socket).await?;
+        remove_stale_socket(socket).await?;
         // First bind under another name, so that the socket is never visible with wider permissions.
         let mut name = socket.as_os_str().to_owned();
         name.push(format!(".{}", std::process::id()));
         let temporary = PathBuf::from(name);
         let bind = || {
             let listener = UnixListener::bind(&temporary)?;
-            std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(MODE))?;
+            std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(SOCKET_MODE))?;
             std::fs::rename(&temporary, socket)?;
             Ok(listener)
         };
@@ -111,7 +112,7 @@ impl Listener {
     async fn accept(self, backend: Arc<dyn Backend>, supervisor: Supervisor) {
         let stop = supervisor.stop_token();
         let router = router(backend, stop.clone());
-        let room = Arc::new(Semaphore::new(CONNECTIONS));
+        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let next = async {
                 let permit = Arc::clone(&room).acquire_owned().await;
@@ -125,13 +126,15 @@ impl Listener {
             };
             match accepted {
                 Ok((stream, _)) => {
-                    let service = (router.clone(), Asker::Local);
-                    supervisor
-                        .spawn("api-connection", answer(stream, service, permit, stop.clone()));
+                    let service = (router.clone(), Principal::Local);
+                    supervisor.spawn(
+                        "api-connection",
+                        serve_stream(stream, service, permit, stop.clone()),
+                    );
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -146,7 +149,7 @@ impl Drop for Listener {
 }
 
 /// Deletes the socket file of a crashed agent. Returns an error if the agent is still running.
-async fn clear(socket: &Path) -> Result<(), ServeError> {
+async fn remove_stale_socket(socket: &Path) -> Result<(), ServeError> {
     let failed = |cause| ServeError::Listen { socket: socket.to_owned(), cause };
     let found = match std::fs::symlink_metadata(socket) {
         Ok(found) => found,
@@ -167,17 +170,21 @@ async fn clear(socket: &Path) -> Result<(), ServeError> {
 
 /// Serves the API on streams opened by operators.
 #[derive(Debug, Clone)]
-pub struct Calls {
+pub struct OperatorServer {
     router: Router,
     supervisor: Supervisor,
     room: Arc<Semaphore>,
 }
 
-impl Calls {
+impl OperatorServer {
     /// Creates the server without any connections.
     pub fn new(backend: Arc<dyn Backend>, supervisor: &Supervisor) -> Self {
         let router = router(backend, supervisor.stop_token());
-        Self { router, supervisor: supervisor.clone(), room: Arc::new(Semaphore::new(CALLS)) }
+        Self {
+            router,
+            supervisor: supervisor.clone(),
+            room: Arc::new(Semaphore::new(OPERATOR_REQUESTS_MAX)),
+        }
     }
 
     /// Serves a stream in a separate task. Resets the stream if the limit is reached, because waiting would block
@@ -194,15 +201,15 @@ impl Calls {
             );
             return;
         };
-        let service = (self.router.clone(), Asker::Operator(caller));
+        let service = (self.router.clone(), Principal::Operator(caller));
         let stop = self.supervisor.stop_token();
-        self.supervisor.spawn("api-call", answer(stream, service, permit, stop));
+        self.supervisor.spawn("api-call", serve_stream(stream, service, permit, stop));
     }
 }
 
-async fn answer(
+async fn serve_stream(
     mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    (router, asker): (Router, Asker),
+    (router, asker): (Router, Principal),
     _permit: OwnedSemaphorePermit,
     stop: CancellationToken,
 ) {
@@ -214,7 +221,7 @@ async fn answer(
     let mut connection = Box::pin(
         hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(READ)
+            .header_read_timeout(HEADER_READ_TIMEOUT)
             .serve_connection(TokioIo::new(&mut stream), service),
     );
     let ended = tokio::select! {
@@ -225,7 +232,7 @@ async fn answer(
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
-            match timeout(DRAIN, connection.as_mut()).await {
+            match timeout(DRAIN_TIMEOUT, connection.as_mut()).await {
                 Ok(ended) => ended,
                 Err(_) => return tracing::debug!("a request did not complete in time"),
             }
@@ -233,7 +240,7 @@ async fn answer(
     };
     drop(connection);
     match ended {
-        Ok(()) => close(stream).await,
+        Ok(()) => await_close(stream).await,
         Err(error) => tracing::debug!(%error, "a connection was closed early"),
     }
 }
@@ -241,7 +248,7 @@ async fn answer(
 /// Waits until the client has closed the connection after the response (RFC 9112, section 9.6). If the client is still
 /// sending, as in interactive sessions and rejected builds, closing the connection immediately could make it lose the
 /// rest of the response.
-async fn close(mut stream: impl AsyncRead + Unpin) {
+async fn await_close(mut stream: impl AsyncRead + Unpin) {
     // After the timeout, the client has received the response or is gone.
-    let _ = timeout(CLOSING, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
+    let _ = timeout(CLOSE_TIMEOUT, tokio::io::copy(&mut stream, &mut tokio::io::sink())).await;
 }

@@ -6,16 +6,16 @@ use axum::Extension;
 use axum::extract::State;
 use tokio_util::sync::CancellationToken;
 
-use super::access::Asker;
-use super::{Backend, Me};
+use super::access::Principal;
+use super::{Backend, Permissions};
 
 /// State shared by all handlers.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct ApiState {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) stop: CancellationToken,
 }
 
-pub(super) type Shared_ = State<Shared>;
-pub(super) type Asker_ = Extension<Asker>;
-pub(super) type Me_ = Extension<Me>;
+pub(super) type SharedState = State<ApiState>;
+pub(super) type PrincipalExt = Extension<Principal>;
+pub(super) type PermissionsExt = Extension<Permissions>;

@@ -79,14 +79,14 @@ pub struct HostStats {
     /// Containers on this host.
     pub replicas: Vec<ReplicaStats>,
     /// Connections by service that this host created, to containers on any host.
-    pub services: Vec<HandedOutTo>,
+    pub services: Vec<ServiceConnections>,
     /// The same connections by replica.
     pub endpoints: Vec<(ReplicaId, u64)>,
 }
 
 /// Connections to a service that one host created.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct HandedOutTo {
+pub struct ServiceConnections {
     /// App name.
     pub app: AppName,
     /// Service name.

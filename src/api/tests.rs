@@ -13,19 +13,19 @@ use super::client::{Client, ClientError};
 use super::fake::FakeBackend;
 use super::server::{Listener, ServeError};
 use super::*;
-use crate::docker::{Answer, KitOptions};
+use crate::docker::{Answer, BuildKitOptions};
 use crate::logic::testing::deployment;
 use crate::model::{Hook, Intent, Origin, ReplicaId, Revision, WallSeconds};
 use crate::supervisor::Supervisor;
 
-struct Running {
+struct TestServer {
     folder: tempfile::TempDir,
     backend: Arc<FakeBackend>,
     supervisor: Supervisor,
     client: Client,
 }
 
-impl Running {
+impl TestServer {
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("run/muster.sock");
@@ -71,8 +71,8 @@ fn line(text: &str) -> LogLine {
 }
 
 #[tokio::test]
-async fn every_call_comes_through() {
-    let running = Running::new().await;
+async fn every_call_reaches_the_backend() {
+    let running = TestServer::new().await;
     let client = &running.client;
     assert_eq!(client.status().await.unwrap().hosts_alive, 3);
     assert_eq!(client.nodes().await.unwrap().len(), 3);
@@ -113,7 +113,7 @@ async fn every_call_comes_through() {
 
 #[tokio::test]
 async fn errors_keep_their_kind_and_hint() {
-    let running = Running::new().await;
+    let running = TestServer::new().await;
     let error = running.client.app(&"no/such app".into()).await.unwrap_err();
     assert!(error.is_not_found());
     assert_eq!(error.to_string(), "no app `no/such app` in this cluster");
@@ -125,8 +125,8 @@ async fn errors_keep_their_kind_and_hint() {
 }
 
 #[tokio::test]
-async fn logs_come_line_by_line_and_end_with_their_error() {
-    let running = Running::new().await;
+async fn logs_stream_by_line_and_end_with_their_error() {
+    let running = TestServer::new().await;
     let error = ApiError::cluster("host `beta` went away");
     running.backend.state().logs = vec![Ok(line("one")), Ok(line("two")), Err(error.clone())];
     let lines: Vec<_> = running.client.logs(&query(true)).await.unwrap().collect().await;
@@ -134,8 +134,8 @@ async fn logs_come_line_by_line_and_end_with_their_error() {
 }
 
 #[tokio::test]
-async fn a_followed_stream_says_that_the_agent_stops() {
-    let running = Running::new().await;
+async fn followed_stream_reports_agent_shutdown() {
+    let running = TestServer::new().await;
     running.backend.state().logs = vec![Ok(line("one"))];
     let mut lines = running.client.logs(&query(true)).await.unwrap();
     assert_eq!(lines.next().await, Some(Ok(line("one"))));
@@ -147,8 +147,8 @@ async fn a_followed_stream_says_that_the_agent_stops() {
 }
 
 #[tokio::test]
-async fn a_build_streams_its_context_and_its_words() {
-    let running = Running::new().await;
+async fn build_streams_context_and_output() {
+    let running = TestServer::new().await;
     let build = BuildImage { reference: "shop-web:muster-1".to_owned(), ..BuildImage::default() };
     let context: Vec<_> = (0..64).map(|_| Ok(Bytes::from(vec![7; 64 * 1024]))).collect();
     let words = running.client.build_plainly(build.clone(), Box::pin(stream::iter(context)));
@@ -158,17 +158,17 @@ async fn a_build_streams_its_context_and_its_words() {
 }
 
 #[tokio::test]
-async fn a_build_asks_for_its_context_and_secrets() {
-    let running = Running::new().await;
+async fn build_requests_context_and_secrets() {
+    let running = TestServer::new().await;
     let secrets = std::collections::BTreeSet::from(["token".to_owned()]);
-    let kit = KitOptions { secrets, ..KitOptions::default() };
+    let kit = BuildKitOptions { secrets, ..BuildKitOptions::default() };
     let build =
         BuildImage { reference: "shop-web:muster-1".to_owned(), kit, ..BuildImage::default() };
     let mut events = running.client.build(build.clone(), None).await.unwrap();
     let mut seen = Vec::new();
     while let Some(event) = events.next().await {
         match event.unwrap() {
-            BuildEvent::Output(words) => seen.push(words),
+            BuildEvent::Output(message) => seen.push(message),
             BuildEvent::Progress(_) => seen.push("progress".to_owned()),
             BuildEvent::Ask(ask) => {
                 seen.push(ask.wanted.to_string());
@@ -190,8 +190,8 @@ async fn a_build_asks_for_its_context_and_secrets() {
 }
 
 #[tokio::test]
-async fn a_context_that_breaks_off_builds_nothing() {
-    let running = Running::new().await;
+async fn truncated_context_builds_nothing() {
+    let running = TestServer::new().await;
     let broken = vec![Ok(Bytes::from_static(b"half")), Err(std::io::Error::other("disk gone"))];
     let answer =
         running.client.build_plainly(BuildImage::default(), Box::pin(stream::iter(broken))).await;
@@ -200,8 +200,8 @@ async fn a_context_that_breaks_off_builds_nothing() {
 }
 
 #[tokio::test]
-async fn last_words_are_read_by_who_was_still_typing() {
-    let running = Running::new().await;
+async fn final_output_reaches_a_client_that_is_still_sending() {
+    let running = TestServer::new().await;
     let mut shop = Revision::clone(&revision("shop"));
     shop.deployments.insert("web".into(), deployment("page:1", 1));
     running.backend.state().apps.insert("shop".into(), (shop.into(), 0));
@@ -226,7 +226,7 @@ async fn last_words_are_read_by_who_was_still_typing() {
     assert_eq!(said, last.map(Ok));
 }
 
-async fn raw(socket: &Path, request: &str) -> String {
+async fn raw_request(socket: &Path, request: &str) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -237,32 +237,32 @@ async fn raw(socket: &Path, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_is_no_request_gets_an_error_as_json() {
-    let running = Running::new().await;
+async fn invalid_request_returns_a_json_error() {
+    let running = TestServer::new().await;
     let socket = running.socket();
     let get = |path: &str| format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
-    let answer = raw(&socket, &get("/v9/nothing")).await;
+    let answer = raw_request(&socket, &get("/v9/nothing")).await;
     assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
     assert!(answer.contains(r#""message":"the agent does not support this request""#), "{answer}");
-    let answer = raw(&socket, &get("/v1/images")).await;
+    let answer = raw_request(&socket, &get("/v1/images")).await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
     let body =
         "POST /v1/submit HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}";
-    let answer = raw(&socket, body).await;
+    let answer = raw_request(&socket, body).await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
     assert!(answer.contains("missing field"), "{answer}");
 }
 
 #[tokio::test]
-async fn the_socket_is_for_owner_and_group() {
-    let running = Running::new().await;
+async fn socket_is_restricted_to_owner_and_group() {
+    let running = TestServer::new().await;
     let mode = std::fs::metadata(running.socket()).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
 }
 
 #[tokio::test]
-async fn a_second_agent_is_refused_and_a_dead_one_replaced() {
-    let running = Running::new().await;
+async fn bind_rejects_a_live_socket_and_replaces_a_stale_one() {
+    let running = TestServer::new().await;
     let second = Listener::bind(&running.socket()).await;
     assert!(matches!(second, Err(ServeError::InUse { .. })));
     assert!(running.client.status().await.is_ok());

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Asker;
+use super::access::Principal;
 use super::{ApiError, SilentHost};
 use crate::model::Role;
 
@@ -13,7 +13,7 @@ pub trait IssuedTokens: Send + Sync + 'static {
     /// Returns those of all hosts that respond.
     async fn tokens(&self) -> Result<ClusterTokens, ApiError>;
     /// Revokes one, on the disk of the host that issued it.
-    async fn remove_token(&self, asker: &Asker, id: &str) -> Result<TokenView, ApiError>;
+    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError>;
 }
 
 /// `muster token ls`.

@@ -22,6 +22,7 @@ use tokio_util::sync::PollSender;
 
 use super::console::FRAME_MAX;
 use super::{ApiError, Frame, Frames};
+pub use crate::deprecated::tunnel::*;
 use crate::docker::BoxStream;
 use crate::model::{AppName, ServiceName};
 
@@ -32,7 +33,7 @@ const CONNECTION_WINDOW: u32 = 1024 * 1024;
 /// The same for all connections of a session.
 const SESSION_WINDOW: u32 = 8 * 1024 * 1024;
 /// Read buffer size in bytes.
-const PIECE: usize = 32 * 1024;
+const READ_BUFFER_SIZE: usize = 32 * 1024;
 /// Maximum size of an error in bytes.
 const ERROR_MAX: usize = 64 * 1024;
 
@@ -135,7 +136,7 @@ where
             request = session.accept() => match request {
                 Some(request) => {
                     let (request, response) = request?;
-                    connections.push(answer(request, response, &connect));
+                    connections.push(handle_connection(request, response, &connect));
                 }
                 None => return Ok(()),
             },
@@ -144,7 +145,7 @@ where
     }
 }
 
-async fn answer<F>(
+async fn handle_connection<F>(
     request: Request<RecvStream>,
     mut response: SendResponse<Bytes>,
     connect: impl Fn(u16) -> F,
@@ -162,7 +163,7 @@ async fn answer<F>(
     // Ignore errors: they only mean that the other side has closed this connection.
     let Ok(mut stream) = response.send_response(head, false) else { return };
     match connected {
-        Ok(tcp) => carry(tcp, request.into_body(), stream).await,
+        Ok(tcp) => relay_stream(tcp, request.into_body(), stream).await,
         Err(error) => {
             let json = serde_json::to_vec(&error).expect("errors contain only strings");
             let _ = stream.send_data(json.into(), true);
@@ -189,7 +190,7 @@ impl Session {
             .initial_connection_window_size(SESSION_WINDOW)
             .enable_push(false);
         let (requests, session) =
-            builder.handshake(session).await.map_err(|error| broke(&error))?;
+            builder.handshake(session).await.map_err(|error| connection_error(&error))?;
         let run = async move {
             // Each connection reports the same error.
             let _ = session.await;
@@ -206,7 +207,7 @@ impl Session {
         let request = Request::builder().method(Method::POST);
         let request = request.uri(format!("http://replica/{port}")).body(());
         let request = request.expect("a number is valid in an address");
-        let broke = |error: h2::Error| broke(&error);
+        let broke = |error: h2::Error| connection_error(&error);
         let mut requests = self.0.clone().ready().await.map_err(broke)?;
         let (response, to) = requests.send_request(request, false).map_err(broke)?;
         let response = response.await.map_err(broke)?;
@@ -227,12 +228,12 @@ impl Session {
     }
 }
 
-fn broke(error: &h2::Error) -> ApiError {
+fn connection_error(error: &h2::Error) -> ApiError {
     ApiError::cluster(format!("the connection to the agent broke: {error}"))
 }
 
 /// Copies between a TCP connection and a stream until both directions have ended. If one fails, both are reset.
-pub async fn carry(mut tcp: TcpStream, mut from: RecvStream, mut to: SendStream<Bytes>) {
+pub async fn relay_stream(mut tcp: TcpStream, mut from: RecvStream, mut to: SendStream<Bytes>) {
     let copied = {
         let (mut read, mut write) = tcp.split();
         let incoming = async {
@@ -246,7 +247,7 @@ pub async fn carry(mut tcp: TcpStream, mut from: RecvStream, mut to: SendStream<
         };
         let outgoing = async {
             loop {
-                let mut piece = BytesMut::with_capacity(PIECE);
+                let mut piece = BytesMut::with_capacity(READ_BUFFER_SIZE);
                 let length = tokio::select! {
                     length = read.read_buf(&mut piece) => length?,
                     _ = poll_fn(|context| to.poll_reset(context)) => {

@@ -135,7 +135,7 @@ pub struct LeaveRequest {
 
 /// Response to a [`LeaveRequest`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Left {
+pub struct LeaveResponse {
     /// Id of the deleted cluster.
     pub cluster: String,
     /// Apps whose containers were removed.

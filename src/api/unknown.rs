@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_closest_name_is_suggested_or_all_are_listed() {
+    fn hint_suggests_the_closest_name_or_lists_all() {
         for (name, known, expected) in [
             ("wbe", &["db", "web"][..], "did you mean `web`?"),
             ("my-ap", &["my-app"], "did you mean `my-app`?"),

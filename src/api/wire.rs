@@ -5,7 +5,7 @@ use futures_util::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{ApiError, HostNote, Told};
+use super::{ApiError, FollowItem, HostNote};
 pub use crate::deprecated::wire::*;
 use crate::docker::BoxStream;
 
@@ -16,7 +16,7 @@ const LINE_MAX: usize = 2 * 1024 * 1024;
 /// Last error in a stream when the agent stops.
 pub const STOPPING: &str = "the agent is stopping";
 /// Start of the error for a broken connection.
-const BROKE: &str = "the stream from the agent broke";
+const CONNECTION_LOST: &str = "the stream from the agent broke";
 
 /// A line of a streamed response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -31,10 +31,10 @@ pub enum StreamItem<T> {
 }
 
 /// Encodes an item as a line of JSON.
-pub fn encode_item<T: Serialize>(item: Result<Told<T>, ApiError>) -> Bytes {
+pub fn encode_item<T: Serialize>(item: Result<FollowItem<T>, ApiError>) -> Bytes {
     let item = match item {
-        Ok(Told::Line(item)) => StreamItem::Line(item),
-        Ok(Told::Host(note)) => StreamItem::Host(note),
+        Ok(FollowItem::Line(item)) => StreamItem::Line(item),
+        Ok(FollowItem::Host(note)) => StreamItem::Host(note),
         Err(error) => StreamItem::Error(error),
     };
     let mut line =
@@ -45,7 +45,7 @@ pub fn encode_item<T: Serialize>(item: Result<Told<T>, ApiError>) -> Bytes {
 
 /// Decodes a stream of JSON lines. Ends with the input, or after the first error, whether sent by the agent or caused
 /// by the connection.
-pub fn decode_items<T, S>(pieces: S) -> BoxStream<Result<Told<T>, ApiError>>
+pub fn decode_items<T, S>(pieces: S) -> BoxStream<Result<FollowItem<T>, ApiError>>
 where
     T: DeserializeOwned + Send + 'static,
     S: Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static,
@@ -60,12 +60,12 @@ where
 
 /// Drops the notes about hosts and returns only the lines.
 pub fn lines<T: Send + 'static>(
-    items: BoxStream<Result<Told<T>, ApiError>>,
+    items: BoxStream<Result<FollowItem<T>, ApiError>>,
 ) -> BoxStream<Result<T, ApiError>> {
     Box::pin(items.filter_map(|item| {
         std::future::ready(match item {
-            Ok(Told::Line(item)) => Some(Ok(item)),
-            Ok(Told::Host(_)) => None,
+            Ok(FollowItem::Line(item)) => Some(Ok(item)),
+            Ok(FollowItem::Host(_)) => None,
             Err(error) => Some(Err(error)),
         })
     }))
@@ -73,8 +73,8 @@ pub fn lines<T: Send + 'static>(
 
 /// Returns true if a stream ended because its agent stopped or the connection broke, so that it can be resumed.
 /// Compares messages, because agents send no error code for this.
-pub fn is_break(error: &ApiError) -> bool {
-    error.message == STOPPING || error.message.starts_with(BROKE)
+pub fn is_disconnect(error: &ApiError) -> bool {
+    error.message == STOPPING || error.message.starts_with(CONNECTION_LOST)
 }
 
 struct Reader<S> {
@@ -84,7 +84,7 @@ struct Reader<S> {
 }
 
 impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
-    async fn next<T: DeserializeOwned>(&mut self) -> Option<Result<Told<T>, ApiError>> {
+    async fn next<T: DeserializeOwned>(&mut self) -> Option<Result<FollowItem<T>, ApiError>> {
         while !self.ended {
             if let Some(end) = self.held.iter().position(|byte| *byte == b'\n') {
                 let line = self.held.split_to(end + 1);
@@ -96,8 +96,8 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
             match self.pieces.next().await {
                 Some(Ok(piece)) => self.held.extend_from_slice(&piece),
                 Some(Err(detail)) => {
-                    let words = format!("{BROKE}: {detail}");
-                    return Some(Err(ApiError::cluster(words)));
+                    let message = format!("{CONNECTION_LOST}: {detail}");
+                    return Some(Err(ApiError::cluster(message)));
                 }
                 None => self.ended = true,
             }
@@ -106,10 +106,10 @@ impl<S: Stream<Item = Result<Bytes, String>> + Unpin> Reader<S> {
     }
 }
 
-fn read_item<T: DeserializeOwned>(line: &[u8]) -> Result<Told<T>, ApiError> {
+fn read_item<T: DeserializeOwned>(line: &[u8]) -> Result<FollowItem<T>, ApiError> {
     match serde_json::from_slice(line) {
-        Ok(StreamItem::Line(item)) => Ok(Told::Line(item)),
-        Ok(StreamItem::Host(note)) => Ok(Told::Host(note)),
+        Ok(StreamItem::Line(item)) => Ok(FollowItem::Line(item)),
+        Ok(StreamItem::Host(note)) => Ok(FollowItem::Host(note)),
         Ok(StreamItem::Error(error)) => Err(error),
         Err(error) => Err(ApiError::cluster(format!("the agent sent an invalid line: {error}"))),
     }
@@ -125,17 +125,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_come_whole_however_they_are_cut() {
-        let mut bytes = encode_item(Ok(Told::Line("a\nb"))).to_vec();
-        bytes.extend_from_slice(&encode_item(Ok(Told::Line("ü"))));
+    async fn lines_decode_across_any_chunk_boundary() {
+        let mut bytes = encode_item(Ok(FollowItem::Line("a\nb"))).to_vec();
+        bytes.extend_from_slice(&encode_item(Ok(FollowItem::Line("ü"))));
         let pieces = bytes.chunks(3).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
         assert_eq!(read(pieces).await, [Ok("a\nb".to_owned()), Ok("ü".to_owned())]);
     }
 
     #[tokio::test]
-    async fn nothing_follows_an_error() {
+    async fn stream_ends_after_an_error() {
         let sent = encode_item::<String>(Err(ApiError::user("no such stage")));
-        let after = encode_item(Ok(Told::Line("late")));
+        let after = encode_item(Ok(FollowItem::Line("late")));
         let items = read(vec![Ok(sent), Ok(after.clone())]).await;
         assert_eq!(items, [Err("no such stage".to_owned())]);
         let items = read(vec![Err("reset".to_owned()), Ok(after)]).await;
@@ -143,11 +143,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_break_is_a_reason_to_go_on() {
+    async fn only_disconnects_are_resumable() {
         let broken = futures_util::stream::iter([Err("reset".to_owned())]);
         let ended: Vec<_> = lines(decode_items::<String, _>(broken)).collect().await;
-        assert!(ended.iter().all(|item| item.as_ref().is_err_and(is_break)), "{ended:?}");
-        assert!(is_break(&ApiError::cluster(STOPPING)));
-        assert!(!is_break(&ApiError::cluster("another host sent a broken line")));
+        assert!(ended.iter().all(|item| item.as_ref().is_err_and(is_disconnect)), "{ended:?}");
+        assert!(is_disconnect(&ApiError::cluster(STOPPING)));
+        assert!(!is_disconnect(&ApiError::cluster("another host sent a broken line")));
     }
 }

@@ -10,11 +10,11 @@ use super::args::{self, ProjectArgs};
 use super::bars::Bars;
 use super::build::{self, Mode};
 use super::errors::{CliError, Outcome};
-use super::follow::{LOOK, PATIENCE, is_passing};
-use super::last_words::{failed, last_words};
-use super::project::Translated;
+use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
+use super::last_words::{failed_replicas, failure_logs};
+use super::project::TranslatedProject;
 use super::show::{self, Column};
-use super::wanted::{Manner, Wanted};
+use super::wanted::{ApplyOptions, DesiredApp};
 use super::{Context, down, printer, project, start, terminal, up};
 use crate::api::client::{Client, ClientError};
 use crate::api::{AdoptProject, AppDetail, SubmitRequest, did_you_mean};
@@ -50,9 +50,9 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
-    let mut given = global.then(args.project);
+    let mut given = global.merge(args.project);
     given.rest.project_name = args.name.or(given.rest.project_name);
     if args.clean {
         return clean(&project::app_name(&given)?, &client, context).await;
@@ -65,13 +65,13 @@ pub(super) async fn run(
     let found = projects.iter().find(|one| name.as_ref().is_some_and(|it| it.as_str() == one.name));
     let Some(found) = found else {
         return match name.filter(|_| is_named) {
-            Some(name) => Err(unknown(&name, &projects)),
+            Some(name) => Err(unknown_project(&name, &projects)),
             None => list(&projects, context),
         };
     };
     if found.running == 0 {
-        let words = format!("project `{}` is not running", found.name);
-        return Err(CliError::user(words)
+        let message = format!("project `{}` is not running", found.name);
+        return Err(CliError::user(message)
             .hint("run `muster up` in its folder, which uses the same volumes"));
     }
     let mut mine = all.clone();
@@ -80,7 +80,7 @@ pub(super) async fn run(
     takeover.run(&mine, found.files(given), args.yes, args.timeout).await
 }
 
-fn unknown(name: &AppName, projects: &[Project]) -> CliError {
+fn unknown_project(name: &AppName, projects: &[Project]) -> CliError {
     let known = projects.iter().map(|one| one.name.as_str());
     let hint = did_you_mean(name.as_str(), known, "list them with `docker compose ls`");
     CliError::user(format!("Docker Compose has no project `{name}` on this host")).hint(hint)
@@ -126,8 +126,8 @@ impl Takeover<'_> {
         let running = containers.iter().filter(|one| one.running);
         let services: Vec<String> = running.map(|one| one.service.clone()).collect();
         // The project stays on the host where it runs.
-        let Translated { mut translation, folder, host: _, monitored } =
-            project::translated(&files, &services, "adopt", context)
+        let TranslatedProject { mut translation, folder, host: _, monitored } =
+            project::translate_project(&files, &services, "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, name them with `-f`"))?;
         let loaded = project::load(&files, &services, None)?;
         let hashes = compose::service_hash(&loaded.project).unwrap_or_default();
@@ -139,14 +139,16 @@ impl Takeover<'_> {
         survey::keep_images(containers, &images, &mut translation);
         build::build_images(context, client, &mut translation, Mode::Missing).await?;
         let host = client.status().await?.host.unwrap_or_else(|| HostId::new(""));
-        stay_on(&host, &mut translation);
-        let manner = Manner { scale: survey.scale, ..Manner::default() };
-        let wanted = Wanted { translation, folder, selected: Vec::new(), host: None, monitored };
-        let submit = up::planned(wanted, (&manner, false), "adopt", client, context).await?;
+        pin_to_host(&host, &mut translation);
+        let manner = ApplyOptions { scale: survey.scale, ..ApplyOptions::default() };
+        let wanted =
+            DesiredApp { translation, folder, selected: Vec::new(), host: None, monitored };
+        let submit =
+            up::prepare_request(wanted, (&manner, false), "adopt", client, context).await?;
         terminal::confirm(yes, &context.printer).await?;
         // The time starts now.
         client.adopt(&request).await?;
-        context.if_interrupted(format!("muster continues; check with `muster ps -p {app}`"));
+        context.set_interrupt_hint(format!("muster continues; check with `muster ps -p {app}`"));
         client.submit(&submit).await?;
         if let Some(error) = self.follow().await? {
             self.remove().await?;
@@ -172,14 +174,14 @@ impl Takeover<'_> {
         let mut progress = Bars::new(&context.printer);
         let (mut heard, mut last, mut excerpt) = (Instant::now(), None, None);
         let stage = loop {
-            match self.look().await {
+            match self.fetch_state().await {
                 Ok((stage, detail)) => {
                     heard = Instant::now();
                     if let Some(detail) = &detail {
                         progress.update(detail);
-                        if failed(detail).next().is_some() {
+                        if failed_replicas(detail).next().is_some() {
                             // Its container is removed soon.
-                            excerpt = last_words(client, detail).await.or(excerpt);
+                            excerpt = failure_logs(client, detail).await.or(excerpt);
                         }
                     }
                     last = detail.or(last);
@@ -188,22 +190,22 @@ impl Takeover<'_> {
                         Some(AdoptionStage::Trying | AdoptionStage::Returning(_)) => {}
                     }
                 }
-                Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {
+                Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
                     context.printer.detail(&error.to_string());
                 }
                 Err(error) => return Err(error.into()),
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         progress.finish(last.as_ref().filter(|_| stage.is_none()));
         let Some(AdoptionStage::Returned(reason)) = stage else { return Ok(None) };
-        let words = format!("cannot take over project `{app}`: {reason}");
-        let error = CliError::user(words)
+        let message = format!("cannot take over project `{app}`: {reason}");
+        let error = CliError::user(message)
             .hint("its old containers run again; correct the Compose file, then try again");
         Ok(Some(CliError { excerpt, ..error }))
     }
 
-    async fn look(&self) -> Result<(Option<AdoptionStage>, Option<AppDetail>), ClientError> {
+    async fn fetch_state(&self) -> Result<(Option<AdoptionStage>, Option<AppDetail>), ClientError> {
         let stage = self.client.adoption(&self.app).await?;
         match self.client.app(&self.app).await {
             Ok(detail) => Ok((stage, Some(detail))),
@@ -229,12 +231,12 @@ impl Takeover<'_> {
     ) -> Result<Outcome, CliError> {
         let Self { app, client, context } = self;
         let current = client.revision(app).await?;
-        let mut revision = project::by(project::opened(&current)?, "adopt");
+        let mut revision = project::with_origin(project::edit_revision(&current)?, "adopt");
         for deployment in revision.deployments.values_mut() {
-            deployment.placement.constraints.retain(|one| *one != only(host));
+            deployment.placement.constraints.retain(|one| *one != host_constraint(host));
         }
         let request = SubmitRequest::new(revision, Some(current.id().clone()), "adopt");
-        let applied = apply(context, client, request, Wait::UpTo(PATIENCE)).await?;
+        let applied = apply(context, client, request, Wait::UpTo(RESPONSE_TIMEOUT)).await?;
         apply::finish(&applied, app.as_str(), context)?;
         let old = show::count(containers.len(), "old container");
         context.printer.say(&format!(
@@ -246,12 +248,12 @@ impl Takeover<'_> {
 }
 
 /// Returns a constraint that only this host satisfies.
-fn only(host: &HostId) -> Constraint {
+fn host_constraint(host: &HostId) -> Constraint {
     Constraint { attribute: "node.id".to_owned(), equal: true, value: host.to_string() }
 }
 
 /// Keeps all services on the host with the old containers.
-fn stay_on(host: &HostId, translation: &mut Translation) {
+fn pin_to_host(host: &HostId, translation: &mut Translation) {
     let Revision { deployments, .. } = &mut translation.revision;
-    deployments.values_mut().for_each(|one| one.placement.constraints.push(only(host)));
+    deployments.values_mut().for_each(|one| one.placement.constraints.push(host_constraint(host)));
 }

@@ -16,7 +16,7 @@ use crate::telemetry::{self, LogFormat};
 
 /// Format of an agent's log.
 #[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
-pub(super) enum Format {
+pub(super) enum LogFormatArg {
     #[default]
     Human,
     Json,
@@ -68,7 +68,7 @@ pub(super) struct RunArgs {
     ///
     /// There is no authentication: everybody who reaches the address can read the names of apps,
     /// services and hosts. The agent's socket always serves metrics too.
-    #[arg(long, value_name = "[ADDRESS:]PORT", env = "MUSTER_METRICS", value_parser = address,
+    #[arg(long, value_name = "[ADDRESS:]PORT", env = "MUSTER_METRICS", value_parser = parse_address,
           num_args = 0..=1, require_equals = false, default_missing_value = DEFAULT_METRICS)]
     pub(super) metrics: Option<SocketAddr>,
     /// How long to keep images that no container uses and no revision needs, or `forever`
@@ -76,19 +76,19 @@ pub(super) struct RunArgs {
     /// Only images that muster pulled, copied or built. While less than 15 % of the disk is free,
     /// they are removed at once. The default is a week.
     #[arg(long, value_name = "TIME", env = "MUSTER_KEEP_IMAGES", default_value = "168h",
-          value_parser = keep_images)]
-    pub(super) keep_images: KeepImages,
+          value_parser = parse_retention)]
+    pub(super) keep_images: ImageRetention,
     /// How long to keep the output of removed containers
     #[arg(long, value_name = "TIME", env = "MUSTER_KEEP_LOGS", default_value = "7d",
           value_parser = args::duration)]
     pub(super) keep_logs: Duration,
     /// How much of that output to keep for each service; `0` keeps none
     #[arg(long, value_name = "SIZE", env = "MUSTER_KEEP_LOGS_SIZE", default_value = "20MB",
-          value_parser = size)]
+          value_parser = parse_size)]
     pub(super) keep_logs_size: u64,
     /// Maximum bytes per second for copying images to and from other hosts, such as `2MB`; `0` is unlimited
     #[arg(long, value_name = "SIZE", env = "MUSTER_IMAGE_RATE", default_value = "0",
-          value_parser = size)]
+          value_parser = parse_size)]
     pub(super) image_rate: u64,
     /// Never ask the router to forward a port with PCP, NAT-PMP or UPnP
     ///
@@ -97,7 +97,7 @@ pub(super) struct RunArgs {
     pub(super) no_port_mapping: bool,
     /// Format of its log
     #[arg(long, value_enum, value_name = "FORMAT", default_value_t)]
-    pub(super) log_format: Format,
+    pub(super) log_format: LogFormatArg,
     /// Leave the terminal's session; used by `muster up`
     #[arg(long, hide = true)]
     detached: bool,
@@ -105,22 +105,22 @@ pub(super) struct RunArgs {
 
 /// How long unneeded images are kept; `None` means forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct KeepImages(pub(super) Option<Duration>);
+pub(super) struct ImageRetention(pub(super) Option<Duration>);
 
-fn keep_images(text: &str) -> Result<KeepImages, String> {
+fn parse_retention(text: &str) -> Result<ImageRetention, String> {
     match text {
-        "forever" => Ok(KeepImages(None)),
-        time => args::duration(time).map(|time| KeepImages(Some(time))),
+        "forever" => Ok(ImageRetention(None)),
+        time => args::duration(time).map(|time| ImageRetention(Some(time))),
     }
 }
 
-fn size(text: &str) -> Result<u64, String> {
+fn parse_size(text: &str) -> Result<u64, String> {
     parse_bytes(text)
         .ok_or_else(|| format!("invalid size `{text}`: use a number with a unit, such as `20MB`"))
 }
 
 /// Parses `7401` or `192.0.2.1:7401`.
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
     if let Ok(port) = text.parse::<u16>() {
         return Ok(SocketAddr::from(([127, 0, 0, 1], port)));
     }
@@ -143,8 +143,8 @@ async fn serve(args: RunArgs, context: &Context) -> Result<Outcome, CliError> {
             .map_err(|error| CliError::cluster(format!("cannot leave the session: {error}")))?;
     }
     let format = match args.log_format {
-        Format::Human => LogFormat::Human { colours: context.printer.has_colours() },
-        Format::Json => LogFormat::Json,
+        LogFormatArg::Human => LogFormat::Human { colours: context.printer.has_colours() },
+        LogFormatArg::Json => LogFormat::Json,
     };
     telemetry::init(format, telemetry::filter_from_environment().as_deref())
         .map_err(|error| CliError::user(telemetry::chain(&error)))?;

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::Context;
 use super::drop_in::Dialect;
-use super::errors::{CliError, Complaint, Kind, Outcome};
-use super::follow::{Goal, Until, await_arrival, follow, how_to_look};
+use super::errors::{CliError, ErrorMessage, Kind, Outcome};
+use super::follow::{Goal, Until, await_revision, follow, status_hint};
 use super::printer::{self, Paint};
 use super::show;
 use crate::api::client::Client;
@@ -27,12 +27,12 @@ pub(super) enum Wait {
 
 impl Wait {
     /// Returns the choice of `--detach` and `--timeout`.
-    pub(super) fn asked(detach: bool, timeout: Duration) -> Self {
+    pub(super) fn from_flags(detach: bool, timeout: Duration) -> Self {
         if detach { Self::No } else { Self::UpTo(timeout) }
     }
 
     /// Does not wait for ready replicas if the command is one of Docker Compose, which only starts containers.
-    pub(super) fn like(self, dialect: Dialect) -> Self {
+    pub(super) fn for_dialect(self, dialect: Dialect) -> Self {
         match (self, dialect) {
             (Self::UpTo(limit), Dialect::Compose) => Self::Started(limit),
             (wait, _) => wait,
@@ -42,7 +42,7 @@ impl Wait {
 
 /// Output of `--json` for commands that change an app.
 #[derive(Debug, Serialize)]
-pub(super) struct Applied {
+pub(super) struct ApplyOutput {
     /// Response to the submission.
     pub(super) submitted: Submitted,
     /// The app afterwards. `None` if it is gone or the command did not wait.
@@ -52,12 +52,12 @@ pub(super) struct Applied {
 }
 
 /// Prints the notes of a plan.
-pub(super) fn say_notes(preview: &PlanPreview, context: &Context) {
-    preview.notes.iter().for_each(|advice| say_advice(advice, context));
+pub(super) fn show_notes(preview: &PlanPreview, context: &Context) {
+    preview.notes.iter().for_each(|advice| show_advice(advice, context));
 }
 
 /// Prints a note and its hint.
-pub(super) fn say_advice(Advice { message, hint }: &Advice, context: &Context) {
+pub(super) fn show_advice(Advice { message, hint }: &Advice, context: &Context) {
     context.printer.say(&format!("{} {message}", Paint::Cyan.on("note:")));
     if let Some(hint) = hint {
         context.printer.say(&format!("  {} {hint}", Paint::Cyan.on("hint:")));
@@ -65,7 +65,7 @@ pub(super) fn say_advice(Advice { message, hint }: &Advice, context: &Context) {
 }
 
 /// Prints a table of changes, if there are any.
-pub(super) fn say_changes(changes: &[Change], context: &Context) {
+pub(super) fn show_changes(changes: &[Change], context: &Context) {
     if !changes.is_empty() {
         context.printer.say_lines(&show::plan(changes, printer::stderr_width()));
         context.printer.say("");
@@ -78,9 +78,9 @@ pub(super) fn say_changes(changes: &[Change], context: &Context) {
 ///
 /// If the plan has refusals.
 pub(super) fn show_plan(preview: &PlanPreview, context: &Context) -> Result<(), CliError> {
-    say_changes(&preview.changes, context);
-    say_notes(preview, context);
-    refused(preview)
+    show_changes(&preview.changes, context);
+    show_notes(preview, context);
+    check_refusals(preview)
 }
 
 /// Prints the changes to standard output.
@@ -98,8 +98,8 @@ pub(super) fn print_plan(preview: &PlanPreview, context: &Context) -> Result<Out
         let summary = show::plan_summary(&preview.changes);
         context.printer.say(&format!("app `{}`: {summary}", preview.app));
     }
-    say_notes(preview, context);
-    refused(preview)?;
+    show_notes(preview, context);
+    check_refusals(preview)?;
     Ok(if preview.changes.is_empty() { Outcome::Done } else { Outcome::ChangesPending })
 }
 
@@ -108,13 +108,14 @@ pub(super) fn print_plan(preview: &PlanPreview, context: &Context) -> Result<Out
 /// # Errors
 ///
 /// If there are any.
-pub(super) fn refused(preview: &PlanPreview) -> Result<(), CliError> {
+pub(super) fn check_refusals(preview: &PlanPreview) -> Result<(), CliError> {
     if preview.refusals.is_empty() {
         return Ok(());
     }
-    let mut complaints: Vec<Complaint> = Vec::new();
+    let mut complaints: Vec<ErrorMessage> = Vec::new();
     for refusal in &preview.refusals {
-        let complaint = Complaint { message: refusal.message.clone(), hint: refusal.hint.clone() };
+        let complaint =
+            ErrorMessage { message: refusal.message.clone(), hint: refusal.hint.clone() };
         // Several images can have the same problem, such as an unreachable Docker.
         if !complaints.contains(&complaint) {
             complaints.push(complaint);
@@ -133,7 +134,7 @@ pub(super) async fn apply(
     client: &Client,
     request: SubmitRequest,
     wait: Wait,
-) -> Result<Applied, CliError> {
+) -> Result<ApplyOutput, CliError> {
     let until = match wait {
         Wait::No => None,
         Wait::UpTo(limit) | Wait::Started(limit) if request.revision.intent != Intent::Run => {
@@ -155,14 +156,14 @@ pub(super) async fn apply_until(
     client: &Client,
     request: SubmitRequest,
     until: Option<(Until<'_>, Duration)>,
-) -> Result<Applied, CliError> {
+) -> Result<ApplyOutput, CliError> {
     let begun = Instant::now();
     let app = request.revision.app.clone();
     let submitted = submit(context, client, &request).await?;
     let detail = match until {
         None if request.revision.intent != Intent::Run => None,
         None => {
-            await_arrival(client, &app, &submitted).await;
+            await_revision(client, &app, &submitted).await;
             None
         }
         Some((until, limit)) => {
@@ -170,7 +171,7 @@ pub(super) async fn apply_until(
             follow(context, client, &goal).await?
         }
     };
-    Ok(Applied { submitted, app: detail, elapsed: begun.elapsed() })
+    Ok(ApplyOutput { submitted, app: detail, elapsed: begun.elapsed() })
 }
 
 /// Submits a revision, and reports where it is stored. The agent may not have it yet.
@@ -183,17 +184,17 @@ pub(super) async fn submit(
     client: &Client,
     request: &SubmitRequest,
 ) -> Result<Submitted, CliError> {
-    let hint = how_to_look(&request.revision.app);
-    context.if_interrupted(format!("it may have been submitted; {hint}"));
+    let hint = status_hint(&request.revision.app);
+    context.set_interrupt_hint(format!("it may have been submitted; {hint}"));
     let submitted = client.submit(request).await?;
-    context.if_interrupted(hint);
+    context.set_interrupt_hint(hint);
     if submitted.changed {
-        say_stored(&submitted, context);
+        report_stored(&submitted, context);
     }
     Ok(submitted)
 }
 
-fn say_stored(submitted: &Submitted, context: &Context) {
+fn report_stored(submitted: &Submitted, context: &Context) {
     let Submitted { revision, sequence, stored, alive, .. } = submitted;
     let hosts = if *alive == 1 { "host" } else { "hosts" };
     context.printer.say(&format!(
@@ -209,7 +210,7 @@ fn say_stored(submitted: &Submitted, context: &Context) {
 }
 
 /// Reports the result, and prints it as JSON with `--json`.
-pub(super) fn finish(applied: &Applied, app: &str, context: &Context) -> Result<(), CliError> {
+pub(super) fn finish(applied: &ApplyOutput, app: &str, context: &Context) -> Result<(), CliError> {
     if context.json {
         context.printer.json(applied)?;
     }
@@ -218,11 +219,11 @@ pub(super) fn finish(applied: &Applied, app: &str, context: &Context) -> Result<
 }
 
 /// Reports the result of an update to the user.
-pub(super) fn report(applied: &Applied, app: &str, context: &Context) {
+pub(super) fn report(applied: &ApplyOutput, app: &str, context: &Context) {
     let Some(detail) = &applied.app else { return };
     for service in detail.services.iter().filter(|one| !detail.watched.contains(&one.service)) {
-        if let Some(words) = show::rollout(service) {
-            context.printer.say(&words);
+        if let Some(message) = show::rollout(service) {
+            context.printer.say(&message);
         }
     }
     let time = show::elapsed(applied.elapsed);

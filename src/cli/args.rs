@@ -36,42 +36,42 @@ pub(super) struct GlobalArgs {
 
 /// Heading for the project options. Each option sets it, because a heading on the group would also
 /// apply to the options after it.
-const PROJECT: &str = "Project options";
+const PROJECT_HEADING: &str = "Project options";
 
 /// Which project: before the command or after it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub(super) struct ProjectArgs {
     /// Compose file, `-` for standard input; can be repeated
-    #[arg(short = 'f', long = "file", value_name = "FILE", help_heading = PROJECT)]
+    #[arg(short = 'f', long = "file", value_name = "FILE", help_heading = PROJECT_HEADING)]
     pub(super) files: Vec<PathBuf>,
     #[command(flatten)]
-    pub(super) rest: ProjectRest,
+    pub(super) rest: CommonProjectArgs,
 }
 
 /// The same without `-f`, for commands where it means to follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub(super) struct ProjectArgsLong {
     /// Compose file, `-` for standard input; can be repeated
-    #[arg(long = "file", value_name = "FILE", help_heading = PROJECT)]
+    #[arg(long = "file", value_name = "FILE", help_heading = PROJECT_HEADING)]
     pub(super) files: Vec<PathBuf>,
     #[command(flatten)]
-    pub(super) rest: ProjectRest,
+    pub(super) rest: CommonProjectArgs,
 }
 
 /// What both have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
-pub(super) struct ProjectRest {
+pub(super) struct CommonProjectArgs {
     /// Name of the project and its app
-    #[arg(short = 'p', long, value_name = "NAME", help_heading = PROJECT)]
+    #[arg(short = 'p', long, value_name = "NAME", help_heading = PROJECT_HEADING)]
     pub(super) project_name: Option<String>,
     /// Base folder for relative paths in the file
-    #[arg(long, value_name = "FOLDER", help_heading = PROJECT)]
+    #[arg(long, value_name = "FOLDER", help_heading = PROJECT_HEADING)]
     pub(super) project_directory: Option<PathBuf>,
     /// Profile to enable; can be repeated
-    #[arg(long = "profile", value_name = "NAME", help_heading = PROJECT)]
+    #[arg(long = "profile", value_name = "NAME", help_heading = PROJECT_HEADING)]
     pub(super) profiles: Vec<String>,
     /// File with variables, instead of `.env`; can be repeated
-    #[arg(long = "env-file", value_name = "FILE", help_heading = PROJECT)]
+    #[arg(long = "env-file", value_name = "FILE", help_heading = PROJECT_HEADING)]
     pub(super) env_files: Vec<PathBuf>,
     /// Folder to use instead of the current one. If set, `COMPOSE_FILE` and similar variables are ignored.
     #[arg(skip)]
@@ -100,7 +100,7 @@ impl From<ProjectArgsLong> for ProjectArgs {
 impl ProjectArgs {
     /// Combines options before and after the command. Lists are appended, and later values win.
     #[must_use]
-    pub(super) fn then(mut self, later: impl Into<Self>) -> Self {
+    pub(super) fn merge(mut self, later: impl Into<Self>) -> Self {
         let later = later.into();
         self.files.extend(later.files);
         self.rest.project_name = later.rest.project_name.or(self.rest.project_name);
@@ -138,7 +138,7 @@ pub(super) struct Timeout {
 
 impl Timeout {
     /// Returns the time, unless it is the default.
-    pub(super) fn given(self) -> Option<Duration> {
+    pub(super) fn explicit(self) -> Option<Duration> {
         self.is_given.then_some(self.time)
     }
 }
@@ -177,8 +177,8 @@ pub(super) fn now() -> WallSeconds {
     WallSeconds(now.as_secs())
 }
 
-/// Numbers up to this one are seconds ago in [`moment`]; higher ones are seconds since 1970.
-const SPAN_MAX: u64 = 1_000_000_000;
+/// Numbers up to this one are seconds ago in [`parse_time`]; higher ones are seconds since 1970.
+const RELATIVE_SECONDS_MAX: u64 = 1_000_000_000;
 
 /// Parses a point in time as Unix time: a duration before now such as `10m`, or a time such as
 /// `2026-12-22T19:48:30Z`, in this machine's time zone without `Z` or an offset.
@@ -186,10 +186,10 @@ const SPAN_MAX: u64 = 1_000_000_000;
 /// # Errors
 ///
 /// If the text is neither.
-pub(super) fn moment(text: &str) -> Result<u64, String> {
+pub(super) fn parse_time(text: &str) -> Result<u64, String> {
     let now = now().0;
     match duration(text) {
-        Ok(ago) if ago.as_secs() > SPAN_MAX => return Ok(ago.as_secs()),
+        Ok(ago) if ago.as_secs() > RELATIVE_SECONDS_MAX => return Ok(ago.as_secs()),
         Ok(ago) => return Ok(now.saturating_sub(ago.as_secs())),
         Err(_) => {}
     }
@@ -241,7 +241,9 @@ pub(super) fn labels(labels: Vec<(String, String)>) -> BTreeMap<String, String> 
 }
 
 /// Splits the values of `--advertise` into the first, if it is an address with a port, and the others.
-pub(super) fn advertised(mut all: Vec<String>) -> (Option<std::net::SocketAddr>, Vec<String>) {
+pub(super) fn split_advertised(
+    mut all: Vec<String>,
+) -> (Option<std::net::SocketAddr>, Vec<String>) {
     let first = all.first().and_then(|first| first.parse().ok());
     (first, all.split_off(usize::from(first.is_some())))
 }
@@ -251,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units() {
+    fn durations_parse_with_units() {
         assert_eq!(duration("90"), Ok(Duration::from_secs(90)));
         assert_eq!(duration("15m"), Ok(Duration::from_secs(900)));
         assert_eq!(duration("1h30m"), Ok(Duration::from_secs(5400)));
@@ -263,21 +265,21 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_a_time_or_some_time_ago() {
-        assert_eq!(moment("2026-12-22T19:48:30Z"), Ok(1_797_968_910));
-        assert_eq!(moment("2026-12-22T20:48:30+01:00"), Ok(1_797_968_910));
-        assert_eq!(moment("1797968910"), Ok(1_797_968_910));
+    fn time_is_absolute_or_relative() {
+        assert_eq!(parse_time("2026-12-22T19:48:30Z"), Ok(1_797_968_910));
+        assert_eq!(parse_time("2026-12-22T20:48:30+01:00"), Ok(1_797_968_910));
+        assert_eq!(parse_time("1797968910"), Ok(1_797_968_910));
         let now = now().0;
-        let ago = moment("10m").unwrap();
+        let ago = parse_time("10m").unwrap();
         assert!((now - 601..=now).contains(&ago), "{ago}");
-        assert!(moment("2026-12-22T19:48:30").is_ok() && moment("2026-12-22").is_ok());
+        assert!(parse_time("2026-12-22T19:48:30").is_ok() && parse_time("2026-12-22").is_ok());
         for wrong in ["", "yesterday", "2026-13-01"] {
-            assert!(moment(wrong).is_err(), "{wrong}");
+            assert!(parse_time(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn a_label_is_set_or_taken_away() {
+    fn label_change_sets_or_removes() {
         let set = |key: &str, value: Option<&str>| Ok((key.to_owned(), value.map(str::to_owned)));
         assert_eq!(label_change("disk=ssd"), set("disk", Some("ssd")));
         assert_eq!(label_change("disk="), set("disk", Some("")));
@@ -291,15 +293,18 @@ mod tests {
     }
 
     #[test]
-    fn options_after_the_command_win_and_lists_grow() {
+    fn options_after_the_command_override_and_lists_append() {
         let args = |file: &str, name: Option<&str>| ProjectArgs {
             files: vec![file.into()],
-            rest: ProjectRest { project_name: name.map(str::to_owned), ..ProjectRest::default() },
+            rest: CommonProjectArgs {
+                project_name: name.map(str::to_owned),
+                ..CommonProjectArgs::default()
+            },
         };
-        let both = args("a", Some("one")).then(args("b", Some("two")));
+        let both = args("a", Some("one")).merge(args("b", Some("two")));
         assert_eq!(both.files, [PathBuf::from("a"), PathBuf::from("b")]);
         assert_eq!(both.rest.project_name.as_deref(), Some("two"));
-        let first = args("a", Some("one")).then(args("b", None));
+        let first = args("a", Some("one")).merge(args("b", None));
         assert_eq!(first.rest.project_name.as_deref(), Some("one"));
     }
 }

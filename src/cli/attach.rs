@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 
 use super::Context;
-use super::converse::{Front, converse, typed};
+use super::converse::{LocalIo, input_channel, interact};
 use super::errors::{CliError, Outcome};
-use super::follow::{PATIENCE, is_passing};
+use super::follow::{RESPONSE_TIMEOUT, is_transient};
 use crate::api::client::{Client, ClientError};
 use crate::api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
 use crate::docker::BoxStream;
 use crate::model::{AppName, RunState};
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Polling interval while a user waits for a prompt.
-const GLANCE: Duration = Duration::from_millis(100);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-enum Next {
+enum Event {
     Line(LogLine),
     Broken(ApiError),
     /// No output for a while, or the end of it.
@@ -26,7 +26,7 @@ enum Next {
 }
 
 /// Returns the query for the output of a run.
-pub(super) fn lines_of(app: &AppName, run: &RunName, follow: bool) -> LogsQuery {
+pub(super) fn logs_query(app: &AppName, run: &RunName, follow: bool) -> LogsQuery {
     LogsQuery {
         services: vec![run.name.clone()],
         follow,
@@ -40,7 +40,7 @@ pub(super) fn lines_of(app: &AppName, run: &RunName, follow: bool) -> LogsQuery 
 /// # Errors
 ///
 /// If it was removed, or the cluster does not respond.
-pub(super) async fn look(
+pub(super) async fn fetch_run(
     client: &Client,
     app: &AppName,
     run: &RunName,
@@ -69,28 +69,28 @@ pub(super) async fn attach(
     let mut waited_for = String::new();
     let mut lines: Option<BoxStream<Result<LogLine, ApiError>>> = None;
     loop {
-        match next(&mut lines).await {
-            Next::Line(line) => {
+        match next_event(&mut lines).await {
+            Event::Line(line) => {
                 print(context, &line)?;
                 printed += 1;
                 continue;
             }
-            Next::Broken(error) => {
+            Event::Broken(error) => {
                 context.printer.detail(&error.to_string());
                 lines = None;
             }
-            Next::Look => {}
+            Event::Look => {}
         }
-        let now = see(client, app, run).await?;
+        let now = fetch_with_retry(client, app, run).await?;
         if now.state.is_over() {
             drop(lines);
-            rest(context, client, app, run, printed).await?;
+            print_remaining(context, client, app, run, printed).await?;
             return Ok(now);
         }
-        say_waiting(context, &now, &mut waited_for);
+        report_waiting(context, &now, &mut waited_for);
         // A run that restarts on another host repeats its output.
         if lines.is_none() && now.began.is_some() {
-            lines = Some(client.logs(&lines_of(app, run, true)).await?);
+            lines = Some(client.logs(&logs_query(app, run, true)).await?);
             printed = 0;
         }
     }
@@ -101,22 +101,22 @@ pub(super) async fn attach(
 /// # Errors
 ///
 /// If the connection is lost, the run is removed, or the cluster does not respond.
-pub(super) async fn attend(
+pub(super) async fn attach_terminal(
     context: &Context,
     client: &Client,
     (app, run): (&AppName, &RunName),
-    front: Front,
+    front: LocalIo,
 ) -> Result<RunView, CliError> {
     let mut waited_for = String::new();
     loop {
-        let now = see(client, app, run).await?;
+        let now = fetch_with_retry(client, app, run).await?;
         if now.began.is_some() || now.state.is_over() {
             break;
         }
-        say_waiting(context, &now, &mut waited_for);
-        tokio::time::sleep(GLANCE).await;
+        report_waiting(context, &now, &mut waited_for);
+        tokio::time::sleep(FAST_POLL_INTERVAL).await;
     }
-    let (typed, input) = typed();
+    let (typed, input) = input_channel();
     let request = AttachRequest { app: app.clone(), name: run.name.clone(), run: run.run };
     let said = match client.attach(&request, input).await {
         Ok(said) => said,
@@ -126,63 +126,67 @@ pub(super) async fn attend(
         }
         Err(error) => return Err(error.into()),
     };
-    let ended = converse(front, typed, said).await;
+    let ended = interact(front, typed, said).await;
     ended.map_err(|error| {
         let (name, run) = (&run.name, run.run);
         error.hint(format!("show its output with `muster job logs {name} {run}`"))
     })?;
     loop {
-        let now = see(client, app, run).await?;
+        let now = fetch_with_retry(client, app, run).await?;
         if now.state.is_over() {
             return Ok(now);
         }
-        tokio::time::sleep(GLANCE).await;
+        tokio::time::sleep(FAST_POLL_INTERVAL).await;
     }
 }
 
-/// Returns the current state of a run. Retries for up to [`PATIENCE`] while the agent does not respond.
-async fn see(client: &Client, app: &AppName, run: &RunName) -> Result<RunView, CliError> {
+/// Returns the current state of a run. Retries for up to [`RESPONSE_TIMEOUT`] while the agent does not respond.
+async fn fetch_with_retry(
+    client: &Client,
+    app: &AppName,
+    run: &RunName,
+) -> Result<RunView, CliError> {
     let begun = Instant::now();
     loop {
         match client.jobs(app).await {
-            Err(error) if is_passing(&error) && begun.elapsed() < PATIENCE => {
-                tokio::time::sleep(LOOK).await;
+            Err(error) if is_transient(&error) && begun.elapsed() < RESPONSE_TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),
-            Ok(_) => return look(client, app, run).await,
+            Ok(_) => return fetch_run(client, app, run).await,
         }
     }
 }
 
-async fn next(lines: &mut Option<BoxStream<Result<LogLine, ApiError>>>) -> Next {
+async fn next_event(lines: &mut Option<BoxStream<Result<LogLine, ApiError>>>) -> Event {
     let Some(stream) = lines else {
-        tokio::time::sleep(LOOK).await;
-        return Next::Look;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        return Event::Look;
     };
     // Both are cancel-safe: `next` consumes nothing when it is dropped.
     let line = tokio::select! {
         line = stream.next() => line,
-        () = tokio::time::sleep(LOOK) => return Next::Look,
+        () = tokio::time::sleep(POLL_INTERVAL) => return Event::Look,
     };
     match line {
-        Some(Ok(line)) => Next::Line(line),
-        Some(Err(error)) => Next::Broken(error),
+        Some(Ok(line)) => Event::Line(line),
+        Some(Err(error)) => Event::Broken(error),
         None => {
             *lines = None;
-            Next::Look
+            Event::Look
         }
     }
 }
 
 /// Prints the output between the last received line and the end.
-async fn rest(
+async fn print_remaining(
     context: &Context,
     client: &Client,
     app: &AppName,
     run: &RunName,
     printed: usize,
 ) -> Result<(), CliError> {
-    let all = client.logs(&lines_of(app, run, false)).await?;
+    let all = client.logs(&logs_query(app, run, false)).await?;
     let mut left = all.skip(printed);
     while let Some(line) = left.next().await {
         print(context, &line.map_err(ClientError::Refused)?)?;
@@ -194,15 +198,15 @@ fn print(context: &Context, line: &LogLine) -> Result<(), CliError> {
     context.printer.raw(&format!("{}\n", line.line))
 }
 
-fn say_waiting(context: &Context, run: &RunView, said: &mut String) {
-    let words = match (&run.reason, run.state) {
+fn report_waiting(context: &Context, run: &RunView, said: &mut String) {
+    let message = match (&run.reason, run.state) {
         (Some(reason), _) if run.began.is_none() => reason.clone(),
         (None, RunState::Queued) => "waiting for another run".to_owned(),
         (_, _) => return,
     };
-    if *said != words {
-        context.printer.say(&format!("run {}: {words}", run.run));
-        *said = words;
+    if *said != message {
+        context.printer.say(&format!("run {}: {message}", run.run));
+        *said = message;
     }
 }
 

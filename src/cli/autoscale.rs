@@ -26,13 +26,13 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let mut all = context.client().autoscale(&app).await?;
     let is_one = |name: &&String| all.iter().any(|one| one.service.as_str() == name.as_str());
     if let Some(unknown) = args.only.iter().find(|name| !is_one(name)) {
         let known = all.iter().map(|one| one.service.as_str());
-        let words = format!("app `{app}` has no service `{unknown}` with `x-autoscale`");
-        return Err(CliError::user(words).hint(one_of(unknown, known)));
+        let message = format!("app `{app}` has no service `{unknown}` with `x-autoscale`");
+        return Err(CliError::user(message).hint(one_of(unknown, known)));
     }
     let is_wanted = |one: &AutoscaleView| args.only.iter().any(|name| name == one.service.as_str());
     all.retain(|one| args.only.is_empty() || is_wanted(one));
@@ -48,28 +48,28 @@ pub(super) async fn run(
         context.printer.say(&format!("no service of app `{app}` has `x-autoscale`"));
         return Ok(Outcome::Done);
     }
-    context.printer.data(&shown(&all, printer::stdout_width()))?;
+    context.printer.data(&render(&all, printer::stdout_width()))?;
     // Older agents do not support this request.
     if let Ok(view) = context.client().provider().await
         && let Some(command) = &view.command
     {
         let (hosts, most) = (view.hosts, view.hosts_max);
-        let words = format!("`{command}` adds hosts: {hosts} of at most {most} exist");
-        context.printer.say(&format!("{words}; check details with `muster node provider`"));
+        let message = format!("`{command}` adds hosts: {hosts} of at most {most} exist");
+        context.printer.say(&format!("{message}; check details with `muster node provider`"));
     }
     for one in &all {
         if let Some(reason) = &one.hold {
             let (service, target) = (&one.service, one.target);
-            let words = format!("service `{service}` stays at {target} replicas: {reason}");
-            context.printer.warn(&words);
+            let message = format!("service `{service}` stays at {target} replicas: {reason}");
+            context.printer.warn(&message);
         }
-        sizes::warnings(one).iter().for_each(|words| context.printer.warn(words));
+        sizes::warnings(one).iter().for_each(|message| context.printer.warn(message));
     }
     Ok(Outcome::Done)
 }
 
 /// Formats the services, their metrics, and the last decisions.
-fn shown(all: &[AutoscaleView], width: Option<u16>) -> String {
+fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
     let columns = [
         Column::new("SERVICE"),
         Column::new("READY"),
@@ -128,6 +128,6 @@ fn shown(all: &[AutoscaleView], width: Option<u16>) -> String {
     if !rows.is_empty() {
         parts.push(table(&columns, &rows, width));
     }
-    parts.extend(sizes::shown(all, width));
+    parts.extend(sizes::render(all, width));
     parts.join("\n\n")
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
-use super::reopen::say_silent;
+use super::reopen::warn_unresponsive;
 use super::show::Column;
 use super::{Context, args, printer, show, stored};
 use crate::api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
@@ -16,9 +16,9 @@ use crate::model::{AppName, Snapshot};
 pub(super) use progress::with_progress;
 
 /// A host that starts its backup this much later than scheduled is probably down.
-const LATE: u64 = 3600;
+const OVERDUE_SECONDS: u64 = 3600;
 /// Number of digits of a snapshot's id that are shown.
-const DIGITS: usize = 8;
+const SHORT_ID_LEN: usize = 8;
 
 /// Back up the volumes of all hosts
 ///
@@ -63,23 +63,23 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
         BackupCommand::Check => check(context).await,
         BackupCommand::Rm => {
             let changed = context.client().unset_backups().await?;
-            let words = "the settings for backups are removed; the repository is kept";
-            stored::finish(changed, words, context)
+            let message = "the settings for backups are removed; the repository is kept";
+            stored::finish(changed, message, context)
         }
     }
 }
 
 async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("the backup continues; `muster backup ls` shows its progress");
+    context.set_interrupt_hint("the backup continues; `muster backup ls` shows its progress");
     let request = BackUp { apps: apps.into_iter().collect() };
     let client = context.client();
     let done = with_progress(context, client.back_up(&request)).await?;
     if context.json {
         context.printer.json(&done)?;
     } else {
-        say_result(&done, context)?;
+        report_result(&done, context)?;
     }
-    say_silent(&context.printer, &done.silent);
+    warn_unresponsive(&context.printer, &done.silent);
     let all = done.hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));
     let mut failures = all.filter_map(|(host, one)| {
         let reason = one.failure.as_ref()?;
@@ -88,8 +88,8 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliEr
     let Some(first) = failures.next() else {
         return match done.silent.first() {
             Some(host) => {
-                let words = format!("the volumes on host `{}` are not backed up", host.host);
-                Err(CliError::cluster(words))
+                let message = format!("the volumes on host `{}` are not backed up", host.host);
+                Err(CliError::cluster(message))
             }
             None => Ok(Outcome::Done),
         };
@@ -98,7 +98,7 @@ async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliEr
     Err(CliError::cluster(first))
 }
 
-fn say_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
+fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
     let columns = ["VOLUME", "HOST", "SIZE", "NEW", "SNAPSHOT"].map(Column::new);
     let saved = |one: &&SavedVolume| one.failure.is_none();
     let rows = done.hosts.iter().flat_map(|host| {
@@ -108,7 +108,7 @@ fn say_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
                 host.host.clone(),
                 size(one.size),
                 size(one.added),
-                short(one.snapshot.as_deref().unwrap_or_default()),
+                short_id(one.snapshot.as_deref().unwrap_or_default()),
             ]
         })
     });
@@ -136,13 +136,13 @@ fn size(bytes: Option<u64>) -> String {
 }
 
 /// Returns the start of a snapshot's id.
-pub(super) fn short(id: &str) -> String {
-    id.chars().take(DIGITS).collect()
+pub(super) fn short_id(id: &str) -> String {
+    id.chars().take(SHORT_ID_LEN).collect()
 }
 
 /// Output of `backup ls --json`.
 #[derive(Debug, Serialize)]
-struct Listed<'l> {
+struct ListOutput<'l> {
     #[serde(flatten)]
     backups: &'l ClusterBackups,
     snapshots: &'l [Snapshot],
@@ -160,14 +160,14 @@ async fn ls(
         Err(error) => {
             // The problems of hosts may be the same.
             if !context.json && !context.quiet() {
-                say_state(&backups, app, context);
+                report_state(&backups, app, context);
             }
             return Err(error.into());
         }
     };
     snapshots.retain(|one| app.is_none_or(|app| one.apps.contains(app)));
     if context.json {
-        context.printer.json(&Listed { backups: &backups, snapshots: &snapshots })?;
+        context.printer.json(&ListOutput { backups: &backups, snapshots: &snapshots })?;
         return Ok(Outcome::Done);
     }
     if !context.quiet() && *format != Format::Table {
@@ -180,7 +180,7 @@ async fn ls(
     if snapshots.is_empty() {
         context.printer.say("no backups yet; make one with `muster backup run`");
     }
-    say_state(&backups, app, context);
+    report_state(&backups, app, context);
     Ok(Outcome::Done)
 }
 
@@ -196,7 +196,7 @@ fn row(one: &Snapshot) -> Vec<String> {
         printer::line(&one.volume),
         one.host.clone(),
         size(one.size),
-        short(&one.id),
+        short_id(&one.id),
     ]
 }
 
@@ -212,7 +212,7 @@ fn fields(one: &Snapshot) -> format::Row {
 }
 
 /// Reports what is in progress, and everything that failed.
-fn say_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Context) {
+fn report_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Context) {
     let printer = &context.printer;
     for host in &backups.hosts {
         let name = &host.host;
@@ -223,14 +223,14 @@ fn say_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Context)
             let is_asked = app.is_none_or(|app| one.apps.contains(app));
             if let (Some(reason), Some(at), true) = (&one.failure, one.failed, is_asked) {
                 let (volume, at) = (&one.volume, show::time(at));
-                let words = format!("volume `{volume}` on `{name}` failed at {at}: {reason}");
-                printer.warn(&format!("the last backup of {words}"));
+                let message = format!("volume `{volume}` on `{name}` failed at {at}: {reason}");
+                printer.warn(&format!("the last backup of {message}"));
             }
         }
         if let Some(problem) = &host.problem {
             printer.warn(&format!("`{name}` cannot remove old backups: {problem}"));
         }
-        if let Some(next) = host.next.filter(|next| next + LATE < args::now().0) {
+        if let Some(next) = host.next.filter(|next| next + OVERDUE_SECONDS < args::now().0) {
             let next = show::time(next);
             printer.warn(&format!("`{name}` has not started its backup of {next}"));
         }
@@ -241,7 +241,7 @@ fn say_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Context)
 }
 
 async fn check(context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let checked = with_progress(context, client.check_backups()).await?;
     if context.json {

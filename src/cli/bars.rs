@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::printer::{Paint, Printer};
-use super::progress::{LINES, Progress};
+use super::progress::{BARS_MAX, Progress};
 use crate::api::{AppDetail, ReplicaView, RolloutView};
 use crate::model::{Health, Held, Phase, ServiceName, Stage};
 
@@ -22,7 +22,7 @@ pub(super) struct Bars<'p> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Line {
     service: ServiceName,
-    mark: Mark,
+    mark: Status,
     ready: u32,
     wanted: u32,
     /// State and reason.
@@ -31,7 +31,7 @@ struct Line {
 
 /// State of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum Status {
     Good,
     Bad,
     Moving,
@@ -112,11 +112,11 @@ impl<'p> Bars<'p> {
 }
 
 /// Returns the symbol for a service that is finished.
-fn symbol(mark: Mark) -> Option<String> {
+fn symbol(mark: Status) -> Option<String> {
     match mark {
-        Mark::Good => Some(Paint::Green.on("✓")),
-        Mark::Bad => Some(Paint::Red.on("✗")),
-        Mark::Moving => None,
+        Status::Good => Some(Paint::Green.on("✓")),
+        Status::Bad => Some(Paint::Red.on("✗")),
+        Status::Moving => None,
     }
 }
 
@@ -134,7 +134,7 @@ fn lines(detail: &AppDetail) -> Vec<Line> {
     let mut lines = Vec::new();
     for one in &detail.services {
         let mine = replicas.remove(&one.service).unwrap_or_default();
-        let (mark, words) = state(&mine, one.rollout.as_ref(), one.ready >= one.wanted);
+        let (mark, words) = describe_state(&mine, one.rollout.as_ref(), one.ready >= one.wanted);
         let (service, ready, wanted) = (one.service.clone(), one.ready, one.wanted);
         lines.push(Line { service, mark, ready, wanted, words });
     }
@@ -142,32 +142,36 @@ fn lines(detail: &AppDetail) -> Vec<Line> {
         let words = format!("being removed, {} left", left.len());
         lines.push(Line {
             service: service.clone(),
-            mark: Mark::Moving,
+            mark: Status::Moving,
             ready: 0,
             wanted: 0,
             words,
         });
     }
-    if lines.len() > LINES {
-        lines.sort_by_key(|line| line.mark == Mark::Good);
-        lines.truncate(LINES);
+    if lines.len() > BARS_MAX {
+        lines.sort_by_key(|line| line.mark == Status::Good);
+        lines.truncate(BARS_MAX);
     }
     lines.sort_by(|a, b| a.service.cmp(&b.service));
     lines
 }
 
 /// Describes the state of a service: problems first, then what it waits for.
-fn state(replicas: &[&ReplicaView], rollout: Option<&RolloutView>, all: bool) -> (Mark, String) {
-    let mut left: BTreeMap<Step, Vec<&ReplicaView>> = BTreeMap::new();
+fn describe_state(
+    replicas: &[&ReplicaView],
+    rollout: Option<&RolloutView>,
+    all: bool,
+) -> (Status, String) {
+    let mut left: BTreeMap<Blocker, Vec<&ReplicaView>> = BTreeMap::new();
     for one in replicas {
-        if let Some(step) = step(one) {
+        if let Some(step) = blocker(one) {
             left.entry(step).or_default().push(one);
         }
     }
     let first = left.first_key_value().map(|(step, those)| (*step, those[0], those.len()));
-    let now = first.map(|(step, one, n)| step.words(one, n));
-    let update = rollout.map(|rollout| update(rollout, now.is_none()));
-    let words = match (update, now) {
+    let now = first.map(|(step, one, n)| step.describe(one, n));
+    let update = rollout.map(|rollout| describe_update(rollout, now.is_none()));
+    let message = match (update, now) {
         (Some(update), Some(now)) => format!("{update}, {now}"),
         (Some(update), None) => update,
         (None, Some(now)) => now,
@@ -183,19 +187,19 @@ fn state(replicas: &[&ReplicaView], rollout: Option<&RolloutView>, all: bool) ->
             format!("{}{on}", held.unwrap_or(if is_over { "completed" } else { "ready" }))
         }
     };
-    let is_bad = first.is_some_and(|(step, ..)| step.is_bad())
-        || rollout.is_some_and(|rollout| is_undone(rollout.stage));
+    let is_bad = first.is_some_and(|(step, ..)| step.is_failure())
+        || rollout.is_some_and(|rollout| is_rolled_back(rollout.stage));
     let mark = match (is_bad, first.is_some() || rollout.is_some() || !all) {
-        (true, _) => Mark::Bad,
-        (false, true) => Mark::Moving,
-        (false, false) => Mark::Good,
+        (true, _) => Status::Bad,
+        (false, true) => Status::Moving,
+        (false, false) => Status::Good,
     };
-    (mark, words)
+    (mark, message)
 }
 
 /// What prevents a replica from being ready; the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum Blocker {
     Stuck,
     Failed,
     Restarting,
@@ -208,31 +212,31 @@ enum Step {
     Leaving,
 }
 
-fn step(one: &ReplicaView) -> Option<Step> {
+fn blocker(one: &ReplicaView) -> Option<Blocker> {
     if one.stuck {
-        return Some(Step::Stuck);
+        return Some(Blocker::Stuck);
     }
     if one.held.is_some() {
         return None;
     }
     match one.phase {
-        None => Some(Step::Waiting),
-        Some(Phase::Failed) => Some(Step::Failed),
-        Some(Phase::Backoff) => Some(Step::Restarting),
+        None => Some(Blocker::Waiting),
+        Some(Phase::Failed) => Some(Blocker::Failed),
+        Some(Phase::Backoff) => Some(Blocker::Restarting),
         Some(Phase::Completed) => None,
-        Some(Phase::Stopping) => Some(Step::Leaving),
-        Some(_) if !one.current => Some(Step::Leaving),
-        Some(Phase::Pending) => Some(Step::Pending),
-        Some(Phase::Pulling) => Some(Step::Pulling),
-        Some(Phase::Starting) => Some(Step::Starting),
+        Some(Phase::Stopping) => Some(Blocker::Leaving),
+        Some(_) if !one.current => Some(Blocker::Leaving),
+        Some(Phase::Pending) => Some(Blocker::Pending),
+        Some(Phase::Pulling) => Some(Blocker::Pulling),
+        Some(Phase::Starting) => Some(Blocker::Starting),
         Some(Phase::Running) if one.ready => None,
-        Some(Phase::Running) if one.health == Health::Unhealthy => Some(Step::Unhealthy),
-        Some(Phase::Running) => Some(Step::Health),
+        Some(Phase::Running) if one.health == Health::Unhealthy => Some(Blocker::Unhealthy),
+        Some(Phase::Running) => Some(Blocker::Health),
     }
 }
 
-impl Step {
-    fn is_bad(self) -> bool {
+impl Blocker {
+    fn is_failure(self) -> bool {
         match self {
             Self::Stuck | Self::Failed | Self::Restarting => true,
             Self::Unhealthy
@@ -246,9 +250,9 @@ impl Step {
     }
 
     /// Describes `n` replicas in this state, with the reason of one of them.
-    fn words(self, one: &ReplicaView, n: usize) -> String {
+    fn describe(self, one: &ReplicaView, n: usize) -> String {
         let count = if n > 1 { format!("{n} ") } else { String::new() };
-        let words = match self {
+        let message = match self {
             Self::Stuck => format!("{count}stuck"),
             Self::Failed => format!("{count}failed"),
             Self::Restarting => format!("{count}restarting"),
@@ -267,14 +271,14 @@ impl Step {
             },
         };
         match &one.reason {
-            Some(reason) => format!("{words}: {reason}"),
-            None => words,
+            Some(reason) => format!("{message}: {reason}"),
+            None => message,
         }
     }
 }
 
 /// Describes an update. `is_calm` means that nothing is changing.
-fn update(rollout: &RolloutView, is_calm: bool) -> String {
+fn describe_update(rollout: &RolloutView, is_calm: bool) -> String {
     let RolloutView { stage, from: _, updated, total, failed: _, reason } = rollout;
     let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
     match stage {
@@ -290,7 +294,7 @@ fn update(rollout: &RolloutView, is_calm: bool) -> String {
     }
 }
 
-fn is_undone(stage: Stage) -> bool {
+fn is_rolled_back(stage: Stage) -> bool {
     match stage {
         Stage::Rolling | Stage::Canary => false,
         Stage::Paused | Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack => true,
@@ -308,16 +312,16 @@ mod tests {
         ReplicaView { host, phase, ready, ..samples::replica("web", index) }
     }
 
-    fn because(mut one: ReplicaView, reason: &str) -> ReplicaView {
+    fn with_reason(mut one: ReplicaView, reason: &str) -> ReplicaView {
         one.reason = Some(reason.to_owned());
         one
     }
 
-    fn sick(index: u32, health: Health) -> ReplicaView {
+    fn with_health(index: u32, health: Health) -> ReplicaView {
         ReplicaView { health, ready: false, ..replica(index, Some(Phase::Running)) }
     }
 
-    fn old(index: u32) -> ReplicaView {
+    fn old_replica(index: u32) -> ReplicaView {
         ReplicaView { current: false, ..replica(index, Some(Phase::Running)) }
     }
 
@@ -345,7 +349,7 @@ mod tests {
     fn check(
         replicas: &[ReplicaView],
         rollout: Option<(Stage, u32, &str)>,
-        mark: Mark,
+        mark: Status,
         words: &str,
     ) {
         let lines = lines(&detail(replicas.to_vec(), rollout));
@@ -355,50 +359,55 @@ mod tests {
     }
 
     #[test]
-    fn a_service_says_what_its_replicas_wait_for_the_worst_first() {
+    fn service_line_lists_blockers_worst_first() {
         let runs = |index| replica(index, Some(Phase::Running));
         let pulls = |index| replica(index, Some(Phase::Pulling));
-        check(&[runs(1), runs(2), runs(3)], None, Mark::Good, "ready on h1, h2, h3");
-        check(&[runs(1), pulls(2), pulls(3)], None, Mark::Moving, "2 pulling nginx:1");
+        check(&[runs(1), runs(2), runs(3)], None, Status::Good, "ready on h1, h2, h3");
+        check(&[runs(1), pulls(2), pulls(3)], None, Status::Moving, "2 pulling nginx:1");
         let starts = replica(3, Some(Phase::Starting));
-        check(&[runs(1), pulls(2), starts.clone()], None, Mark::Moving, "pulling nginx:1");
-        check(&[runs(1), runs(2), starts], None, Mark::Moving, "starting");
-        let waits = because(sick(3, Health::Starting), "nothing answers");
-        let words = "waiting for health checks: nothing answers";
-        check(&[runs(1), runs(2), waits], None, Mark::Moving, words);
-        let ill = sick(3, Health::Unhealthy);
-        check(&[runs(1), runs(2), ill], None, Mark::Moving, "unhealthy");
-        let again = because(replica(3, Some(Phase::Backoff)), "exited with code 1");
-        let words = "restarting: exited with code 1";
-        check(&[runs(1), pulls(2), again], None, Mark::Bad, words);
-        let stuck = because(ReplicaView { stuck: true, ..replica(3, None) }, "no host fits");
-        check(&[runs(1), pulls(2), stuck], None, Mark::Bad, "stuck: no host fits");
-        let waits = because(replica(3, None), "waits until `db` is healthy");
-        check(&[runs(1), runs(2), waits], None, Mark::Moving, "waits until `db` is healthy");
+        check(&[runs(1), pulls(2), starts.clone()], None, Status::Moving, "pulling nginx:1");
+        check(&[runs(1), runs(2), starts], None, Status::Moving, "starting");
+        let waits = with_reason(with_health(3, Health::Starting), "nothing answers");
+        let message = "waiting for health checks: nothing answers";
+        check(&[runs(1), runs(2), waits], None, Status::Moving, message);
+        let ill = with_health(3, Health::Unhealthy);
+        check(&[runs(1), runs(2), ill], None, Status::Moving, "unhealthy");
+        let again = with_reason(replica(3, Some(Phase::Backoff)), "exited with code 1");
+        let message = "restarting: exited with code 1";
+        check(&[runs(1), pulls(2), again], None, Status::Bad, message);
+        let stuck = with_reason(ReplicaView { stuck: true, ..replica(3, None) }, "no host fits");
+        check(&[runs(1), pulls(2), stuck], None, Status::Bad, "stuck: no host fits");
+        let waits = with_reason(replica(3, None), "waits until `db` is healthy");
+        check(&[runs(1), runs(2), waits], None, Status::Moving, "waits until `db` is healthy");
         let over = |index| replica(index, Some(Phase::Completed));
-        check(&[over(1), over(2), over(3)], None, Mark::Good, "completed on h1, h2, h3");
+        check(&[over(1), over(2), over(3)], None, Status::Good, "completed on h1, h2, h3");
         let stopped = ReplicaView { held: Some(Held::Stopped), ..over(1) };
-        check(&[stopped, over(2), over(3)], None, Mark::Good, "stopped on h1, h2, h3");
-        check(&[], None, Mark::Moving, "waiting");
+        check(&[stopped, over(2), over(3)], None, Status::Good, "stopped on h1, h2, h3");
+        check(&[], None, Status::Moving, "waiting");
     }
 
     #[test]
-    fn an_update_says_how_far_it_is_and_how_it_ended() {
+    fn update_line_shows_progress_and_result() {
         let runs = |index| replica(index, Some(Phase::Running));
         let rolling = |updated| Some((Stage::Rolling, updated, ""));
-        let mixed = [runs(1), sick(2, Health::Starting), old(2), old(3)];
-        check(&mixed, rolling(2), Mark::Moving, "rolling 2/3, waiting for health checks");
-        check(&[runs(1), old(2), old(3)], rolling(1), Mark::Moving, "rolling 1/3, 2 old to remove");
+        let mixed = [runs(1), with_health(2, Health::Starting), old_replica(2), old_replica(3)];
+        check(&mixed, rolling(2), Status::Moving, "rolling 2/3, waiting for health checks");
+        check(
+            &[runs(1), old_replica(2), old_replica(3)],
+            rolling(1),
+            Status::Moving,
+            "rolling 1/3, 2 old to remove",
+        );
         let all = [runs(1), runs(2), runs(3)];
-        check(&all, rolling(3), Mark::Moving, "rolling 3/3, monitoring");
+        check(&all, rolling(3), Status::Moving, "rolling 3/3, monitoring");
         let back = Some((Stage::RolledBack, 0, "`web/1` exited with code 1"));
-        check(&all, back, Mark::Bad, "rolled back: `web/1` exited with code 1");
-        check(&all, Some((Stage::Paused, 1, "")), Mark::Bad, "paused at 1/3");
-        check(&all, Some((Stage::Canary, 1, "")), Mark::Moving, "canary 1/3");
+        check(&all, back, Status::Bad, "rolled back: `web/1` exited with code 1");
+        check(&all, Some((Stage::Paused, 1, "")), Status::Bad, "paused at 1/3");
+        check(&all, Some((Stage::Canary, 1, "")), Status::Moving, "canary 1/3");
     }
 
     #[test]
-    fn what_is_not_wanted_any_more_is_shown_until_it_is_gone() {
+    fn removed_replicas_are_shown_until_gone() {
         let mut detail = detail(vec![replica(1, Some(Phase::Stopping))], None);
         detail.services.clear();
         let lines = lines(&detail);

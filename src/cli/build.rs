@@ -16,13 +16,13 @@ use futures_util::stream::FuturesUnordered;
 
 use self::builders::{Builder, Builders};
 use self::progress::Progress;
-use self::supply::{Supplies, pieces};
+use self::supply::{BuildInputs, file_stream};
 use super::Context;
 use super::errors::{CliError, Kind};
-use super::pack::{Packed, Source, pack, tag};
+use super::pack::{PackedContext, Source, pack, tag};
 use super::show;
 use crate::api::client::{Client, ClientError};
-use crate::docker::{BuildEvent, BuildImage, KitOptions};
+use crate::docker::{BuildEvent, BuildImage, BuildKitOptions};
 use crate::model::platform_fits;
 use crate::translate::{Build, BuildContext, Translation};
 
@@ -52,21 +52,22 @@ pub(super) async fn build_images(
     let builders = Builders::find(client, translation).await?;
     let mut built = BTreeMap::new();
     for build in translation.builds.clone() {
-        let places = builders.of(&build.platforms);
+        let places = builders.for_platforms(&build.platforms);
         let prepared = prepare(&build, &built, builders.platform(), true).await?;
         let reference = prepared.image.reference.clone();
         let known = client.image_known(&reference).await?.hosts;
         let missing: Vec<&Builder> =
-            places.iter().copied().filter(|place| !place.has(&known)).collect();
+            places.iter().copied().filter(|place| !place.has_platform(&known)).collect();
         match mode {
             Mode::Missing | Mode::Never if missing.is_empty() => {
-                let words =
+                let message =
                     format!("the image of service `{}` is unchanged: {reference}", build.service);
-                context.printer.detail(&words);
+                context.printer.detail(&message);
             }
             Mode::Never => {
-                let words = format!("the image of service `{}` has not been built", build.service);
-                return Err(CliError::user(words).hint("remove `--no-build`"));
+                let message =
+                    format!("the image of service `{}` has not been built", build.service);
+                return Err(CliError::user(message).hint("remove `--no-build`"));
             }
             Mode::Missing | Mode::Always => {
                 let places = if mode == Mode::Always { places } else { missing };
@@ -95,7 +96,8 @@ pub(super) async fn name_images(
     for build in translation.builds.clone() {
         let reference = prepare(&build, &built, builders.platform(), false).await?.image.reference;
         let known = client.image_known(&reference).await?.hosts;
-        if builders.of(&build.platforms).iter().any(|place| !place.has(&known)) {
+        if builders.for_platforms(&build.platforms).iter().any(|place| !place.has_platform(&known))
+        {
             missing.push(reference.clone());
         }
         translation.set_built_image(&build.service, &reference);
@@ -105,10 +107,10 @@ pub(super) async fn name_images(
 }
 
 /// A build whose contexts are packed.
-struct Prepared {
+struct PreparedBuild {
     image: BuildImage,
     /// `None` if the builder reads the context itself.
-    packed: Option<Packed>,
+    packed: Option<PackedContext>,
     /// The context as tar, if files were kept.
     scratch: Option<File>,
     /// Additional contexts, by name.
@@ -122,7 +124,7 @@ async fn prepare(
     built: &BTreeMap<String, String>,
     platform: &str,
     keep: bool,
-) -> Result<Prepared, CliError> {
+) -> Result<PreparedBuild, CliError> {
     let dockerfile = build.dockerfile.clone();
     let (mut remote, mut packed, mut scratch) = (None, None, None);
     let hash = match &build.context {
@@ -136,10 +138,10 @@ async fn prepare(
             scratch = file;
             packed.insert(result).hash.clone()
         }
-        BuildContext::Address(address) => remote.insert(git::pinned(address).await?).clone(),
+        BuildContext::Address(address) => remote.insert(git::pin_to_commit(address).await?).clone(),
         BuildContext::Service(service) => {
-            let words = format!("the context of `{}` is service `{service}`", build.service);
-            return Err(CliError::user(words).hint("use `additional_contexts`"));
+            let message = format!("the context of `{}` is service `{service}`", build.service);
+            return Err(CliError::user(message).hint("use `additional_contexts`"));
         }
     };
     let (mut contexts, mut hashes, mut scratches) =
@@ -157,7 +159,7 @@ async fn prepare(
             BuildContext::Address(address) if address.starts_with("docker-image:") => {
                 address.clone()
             }
-            BuildContext::Address(address) => git::pinned(address).await?,
+            BuildContext::Address(address) => git::pin_to_commit(address).await?,
             BuildContext::Service(service) => {
                 let image = built.get(service).ok_or_else(|| {
                     CliError::user(format!("`{}` needs the image of `{service}`", build.service))
@@ -169,7 +171,7 @@ async fn prepare(
         hashes.insert(name.clone(), address.clone());
         contexts.insert(name.clone(), Some(address));
     }
-    let kit = KitOptions {
+    let kit = BuildKitOptions {
         remote,
         contexts,
         cache_from: build.cache_from.clone(),
@@ -196,7 +198,7 @@ async fn prepare(
         kit,
     };
     image.reference = format!("{}:{}", repository(&build.reference), tag(&image, &hash, &hashes));
-    Ok(Prepared { image, packed, scratch, scratches })
+    Ok(PreparedBuild { image, packed, scratch, scratches })
 }
 
 /// Returns the platform to build for, or `None` if the host's own platform is allowed.
@@ -205,7 +207,10 @@ fn foreign_platform(wanted: &[String], platform: &str) -> Option<String> {
     wanted.first().filter(|_| !is_own).cloned()
 }
 
-async fn pack_to_file(source: &Source, keep: bool) -> Result<(Packed, Option<File>), CliError> {
+async fn pack_to_file(
+    source: &Source,
+    keep: bool,
+) -> Result<(PackedContext, Option<File>), CliError> {
     if !keep {
         return Ok((pack(source, io::sink()).await?, None));
     }
@@ -228,7 +233,7 @@ async fn build_one(
     context: &Context,
     client: &Client,
     build: &Build,
-    Prepared { image, packed, scratch, scratches }: &Prepared,
+    PreparedBuild { image, packed, scratch, scratches }: &PreparedBuild,
     place: &Builder,
 ) -> Result<(), CliError> {
     let source = match packed {
@@ -243,7 +248,7 @@ async fn build_one(
     let mut progress = Progress::new(&context.printer);
     let result = match client.build(image.clone(), place.host.clone()).await {
         Ok(mut events) => {
-            let supplies = Supplies::new(build, image, scratch.as_ref(), scratches).await?;
+            let supplies = BuildInputs::new(build, image, scratch.as_ref(), scratches).await?;
             let mut answers = FuturesUnordered::new();
             loop {
                 // Send answers while reading events, because the builder may wait for an answer before its next event.
@@ -254,7 +259,7 @@ async fn build_one(
                 match event {
                     Some(Ok(BuildEvent::Output(text))) => progress.print(&text),
                     Some(Ok(BuildEvent::Progress(message))) => progress.update(&message),
-                    Some(Ok(BuildEvent::Ask(ask))) => answers.push(supplies.answer(ask)),
+                    Some(Ok(BuildEvent::Ask(ask))) => answers.push(supplies.respond(ask)),
                     Some(Err(error)) => break Err(error),
                     None => break Ok(()),
                 }
@@ -262,7 +267,7 @@ async fn build_one(
         }
         // An older agent.
         Err(error) if error.is_not_found() => {
-            build_plainly(client, image.clone(), scratch.as_ref(), error, &mut progress).await?
+            build_legacy(client, image.clone(), scratch.as_ref(), error, &mut progress).await?
         }
         Err(error) => return Err(error.into()),
     };
@@ -280,7 +285,7 @@ async fn build_one(
 }
 
 /// Builds with an older agent, which can only receive a context. `error` is its response to [`Client::build`].
-async fn build_plainly(
+async fn build_legacy(
     client: &Client,
     image: BuildImage,
     scratch: Option<&File>,
@@ -291,11 +296,11 @@ async fn build_plainly(
         (None, Some(scratch)) => scratch,
         (key, _) => {
             let key = key.unwrap_or("context");
-            let words = format!("the agent's version does not support `build.{key}`: {error}");
-            return Err(CliError::user(words).hint("update muster on the agent's host"));
+            let message = format!("the agent's version does not support `build.{key}`: {error}");
+            return Err(CliError::user(message).hint("update muster on the agent's host"));
         }
     };
-    let mut lines = client.build_plainly(image, pieces(scratch)?).await?;
+    let mut lines = client.build_plainly(image, file_stream(scratch)?).await?;
     while let Some(line) = lines.next().await {
         match line {
             Ok(line) => progress.print(&line),
@@ -313,10 +318,10 @@ fn scratch_file() -> Result<File, CliError> {
         std::fs::remove_file(&path)?;
         Ok(file)
     };
-    make(&std::env::temp_dir()).map_err(|error| scratch_failed(&error))
+    make(&std::env::temp_dir()).map_err(|error| scratch_error(&error))
 }
 
-fn scratch_failed(error: &io::Error) -> CliError {
+fn scratch_error(error: &io::Error) -> CliError {
     let folder = std::env::temp_dir();
     CliError::new(Kind::Cluster, format!("cannot write to `{}`: {error}", folder.display()))
         .hint("set `TMPDIR` to another folder")
@@ -327,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reference_loses_its_tag_but_not_its_port() {
+    fn repository_strips_the_tag_but_keeps_the_port() {
         assert_eq!(repository("shop-web"), "shop-web");
         assert_eq!(repository("shop-web:1.2"), "shop-web");
         assert_eq!(repository("host:5000/shop/web"), "host:5000/shop/web");
@@ -335,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_platform_is_only_requested_if_the_host_has_another_one() {
+    fn platform_is_requested_only_if_the_host_differs() {
         let wanted = ["linux/arm64".to_owned(), "linux/amd64".to_owned()];
         assert_eq!(foreign_platform(&[], "linux/amd64"), None);
         assert_eq!(foreign_platform(&wanted, "linux/amd64"), None);
@@ -343,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scratch_file_leaves_no_name() {
+    fn scratch_file_is_unlinked() {
         let (one, two) = (scratch_file(), scratch_file());
         assert!(one.is_ok() && two.is_ok());
         let name = format!("muster-context-{}", std::process::id());

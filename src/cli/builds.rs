@@ -6,7 +6,7 @@ use super::args::ProjectArgs;
 use super::build::{self, Mode};
 use super::errors::{CliError, Outcome};
 use super::pull::push_all;
-use super::wanted::{Selection, Wanted};
+use super::wanted::{DesiredApp, Selection};
 use super::{Context, args, show, start};
 
 /// Build the images of an app
@@ -43,9 +43,9 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("running containers were not changed");
+    context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.with_dependencies);
-    let mut wanted = Wanted::load(selection, global, "build", context)?;
+    let mut wanted = DesiredApp::load(selection, global, "build", context)?;
     let given: BTreeMap<String, String> = args.build_args.into_iter().collect();
     for build in &mut wanted.translation.builds {
         build.args.extend(given.clone());
@@ -62,9 +62,9 @@ pub(super) async fn run(
     build::build_images(context, &client, &mut wanted.translation, Mode::Always).await?;
     context.printer.say(&format!("built {}", show::count(count, "image")));
     if !given.is_empty() && !args.push {
-        let words = "`muster up` does not use these images, as it does not know `--build-arg`; set \
+        let message = "`muster up` does not use these images, as it does not know `--build-arg`; set \
                      the arguments in the Compose file, for example as `${VERSION}`";
-        context.printer.warn(words);
+        context.printer.warn(message);
     }
     if args.push {
         push_all(&wanted.translation, &client, false, context).await?;

@@ -29,10 +29,10 @@ enum CaCommand {
 
 pub(super) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliError> {
     let client = context.client();
-    let (authority, words) = match args.command {
+    let (authority, message) = match args.command {
         None => (client.authority().await?, "is in use"),
         Some(CaCommand::Rotate { yes: _ }) => {
-            context.if_interrupted("it may have been rotated; check with `muster ca`");
+            context.set_interrupt_hint("it may have been rotated; check with `muster ca`");
             (client.rotate_authority().await?, "is new")
         }
     };
@@ -45,7 +45,7 @@ pub(super) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliE
     let rows: Vec<_> = hosts.iter().map(row).collect();
     context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     let dates = format!("from {} to {}", time(*begins), time(*ends));
-    context.printer.say(&format!("authority {number} {words}, {dates}: {fingerprint}"));
+    context.printer.say(&format!("authority {number} {message}, {dates}: {fingerprint}"));
     let without = hosts.iter().filter(|host| !host.has_it).count();
     if without > 0 {
         let count = show::count(without, "host");

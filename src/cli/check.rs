@@ -43,7 +43,7 @@ enum Target {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Answer<'a> {
+struct CheckOutput<'a> {
     app: &'a str,
     summary: Summary,
     keys: Vec<&'a ReportRow>,
@@ -54,7 +54,7 @@ pub(super) fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let loaded = project::load(&global.then(args.project), &[], Some(context))?;
+    let loaded = project::load(&global.merge(args.project), &[], Some(context))?;
     let rows = match args.target {
         Target::Cluster => report(&loaded),
         Target::Kubernetes => kubernetes::report(&loaded, &RealDisk, &Default::default()).rows,
@@ -66,10 +66,10 @@ pub(super) fn run(
     let shown: Vec<&ReportRow> = shown.collect();
     if context.json {
         let app = loaded.project.name.as_str();
-        context.printer.json(&Answer { app, summary, keys: shown })?;
+        context.printer.json(&CheckOutput { app, summary, keys: shown })?;
     } else if !context.quiet() {
         let width = printer::stdout_width().map_or(WIDTH_MAX, usize::from).min(WIDTH_MAX);
-        context.printer.data(&text(&shown, summary, width))?;
+        context.printer.data(&render(&shown, summary, width))?;
     }
     verdict(summary, args.strict)
 }
@@ -83,17 +83,17 @@ fn verdict(summary: Summary, strict: bool) -> Result<Outcome, CliError> {
     }
     if strict && approximated + ignored > 0 {
         let keys = show::count(approximated + ignored, "key");
-        let words = format!("{keys} not handled as the Compose Specification says");
-        return Err(CliError::user(words).hint("remove `--strict` to accept this"));
+        let message = format!("{keys} not handled as the Compose Specification says");
+        return Err(CliError::user(message).hint("remove `--strict` to accept this"));
     }
     Ok(Outcome::Done)
 }
 
 /// Formats a section for each verdict, and groups keys with the same reason. The summary comes
 /// last.
-fn text(rows: &[&ReportRow], summary: Summary, width: usize) -> String {
+fn render(rows: &[&ReportRow], summary: Summary, width: usize) -> String {
     let mut text = String::new();
-    let file = the_file(rows);
+    let file = common_file(rows);
     if let Some(file) = file {
         text.push_str(&format!("{}\n\n", Paint::Bold.on(printer::line(file))));
     }
@@ -102,7 +102,7 @@ fn text(rows: &[&ReportRow], summary: Summary, width: usize) -> String {
         text.push_str(&heading(first.note.verdict));
         text.push('\n');
         for group in groups(part) {
-            text.push_str(&group_text(&group, file.is_some(), width));
+            text.push_str(&render_group(&group, file.is_some(), width));
         }
         text.push('\n');
     }
@@ -114,28 +114,28 @@ fn text(rows: &[&ReportRow], summary: Summary, width: usize) -> String {
         (refused, "refused", Paint::Red),
     ];
     let counts = counts.map(|(count, word, paint)| {
-        let words = format!("{count} {word}");
-        if count == 0 { Paint::Dim.on(words) } else { paint.on(words) }
+        let message = format!("{count} {word}");
+        if count == 0 { Paint::Dim.on(message) } else { paint.on(message) }
     });
     text.push_str(&counts.join(", "));
     text
 }
 
 /// Returns the file if all keys are in the same one.
-fn the_file<'a>(rows: &[&'a ReportRow]) -> Option<&'a str> {
+fn common_file<'a>(rows: &[&'a ReportRow]) -> Option<&'a str> {
     let mut files = rows.iter().filter_map(|row| row.location.as_ref()).map(|at| &*at.file);
     let first = files.next()?;
     files.all(|file| file == first).then_some(first)
 }
 
 fn heading(verdict: Verdict) -> String {
-    let (paint, words) = match verdict {
+    let (paint, message) = match verdict {
         Verdict::Refused => (Paint::Red, "prevent the app from running"),
         Verdict::Ignored => (Paint::Yellow, "have no effect"),
         Verdict::Approximated => (Paint::Cyan, "work with a difference"),
         Verdict::Done => (Paint::Green, "work as the Compose Specification says"),
     };
-    format!("{}: {words}", paint.on(verdict))
+    format!("{}: {message}", paint.on(verdict))
 }
 
 /// Groups keys with the same reason, in the order of the file.
@@ -151,7 +151,7 @@ fn groups<'a>(rows: &[&'a ReportRow]) -> Vec<Vec<&'a ReportRow>> {
     groups
 }
 
-fn group_text(group: &[&ReportRow], is_one_file: bool, width: usize) -> String {
+fn render_group(group: &[&ReportRow], is_one_file: bool, width: usize) -> String {
     let place = |row: &ReportRow| match row.location.as_ref() {
         Some(at) if is_one_file => format!("line {}", at.line),
         Some(at) => format!("{}:{}", printer::line(&at.file), at.line),
@@ -166,11 +166,11 @@ fn group_text(group: &[&ReportRow], is_one_file: bool, width: usize) -> String {
     }
     let Some(first) = group.first() else { return text };
     if !first.note.reason.is_empty() {
-        text.push_str(&show::wrapped(&first.note.reason, INDENT, INDENT, width));
+        text.push_str(&show::wrap_text(&first.note.reason, INDENT, INDENT, width));
     }
     if let Some(remedy) = &first.note.remedy {
         let hint = format!("{INDENT}hint: ");
-        let lines = show::wrapped(remedy, &hint, &format!("{INDENT}      "), width);
+        let lines = show::wrap_text(remedy, &hint, &format!("{INDENT}      "), width);
         text.push_str(&lines.replacen("hint:", &Paint::Cyan.on("hint:"), 1));
     }
     text

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::Context;
 use super::errors::{CliError, Outcome};
-use crate::logic::backup::Left;
+use crate::logic::backup::ExcludedData;
 
 /// Back up and restore the cluster's state and keys
 #[derive(Debug, clap::Args)]
@@ -33,8 +33,8 @@ pub(super) async fn run(args: ClusterArgs, context: &Context) -> Result<Outcome,
 }
 
 /// Lists app data that is stored on hosts and not in the backup.
-fn say_left(left: &BTreeSet<Left>, context: &Context) {
-    for Left { app, data, host, id: _ } in left {
+fn report_excluded(left: &BTreeSet<ExcludedData>, context: &Context) {
+    for ExcludedData { app, data, host, id: _ } in left {
         context.printer.say(&format!("  `{data}` of app `{app}`, on `{host}`"));
     }
 }

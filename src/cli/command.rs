@@ -91,11 +91,11 @@ pub(super) enum Command {
     Version(version::VersionArgs),
     Completion(completion::CompletionArgs),
     #[command(hide = true)]
-    Bridge(foreign::Anything),
+    Bridge(foreign::IgnoredArgs),
     #[command(hide = true)]
-    Commit(foreign::Anything),
+    Commit(foreign::IgnoredArgs),
     #[command(hide = true)]
-    Publish(foreign::Anything),
+    Publish(foreign::IgnoredArgs),
     #[command(hide = true)]
     ComposeExport(cp::ExportArgs),
     #[command(hide = true)]

@@ -1,6 +1,6 @@
 //! `muster completion`, and the answers to the scripts that it prints.
 //!
-//! To complete a word, a script runs the program with the name of the shell in [`ASKED`], and the typed words as
+//! To complete a word, a script runs the program with the name of the shell in [`COMPLETE_ENV_VAR`], and the typed words as
 //! arguments.
 
 mod names;
@@ -14,13 +14,13 @@ use clap::{Arg, Command, CommandFactory};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use clap_complete::env::Shells;
 
-use self::names::{Known, Noun};
+use self::names::{NameKind, NameSource};
 use super::errors::{CliError, Kind, Outcome};
 use super::printer::{Level, Printer};
 use super::{Cli, Context};
 
 /// Environment variable that requests completions.
-const ASKED: &str = "MUSTER_COMPLETE";
+const COMPLETE_ENV_VAR: &str = "MUSTER_COMPLETE";
 const PROGRAM: &str = "muster";
 
 /// Generate shell completions or man pages
@@ -31,14 +31,14 @@ const PROGRAM: &str = "muster";
 #[derive(Debug, clap::Args)]
 pub(super) struct CompletionArgs {
     /// The shell, or `man` for man pages
-    shell: Form,
+    shell: Target,
     /// Folder for the man pages, such as `/usr/local/share/man/man1`
     #[arg(value_name = "FOLDER", required_if_eq("shell", "man"))]
     folder: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Form {
+enum Target {
     Bash,
     Elvish,
     Fish,
@@ -47,7 +47,7 @@ enum Form {
     Man,
 }
 
-impl Form {
+impl Target {
     fn shell(self) -> Option<&'static str> {
         match self {
             Self::Bash => Some("bash"),
@@ -64,8 +64,8 @@ pub(super) fn run(args: CompletionArgs, context: &Context) -> Result<Outcome, Cl
     let shell = match (args.shell.shell(), args.folder) {
         (Some(shell), None) => shell,
         (Some(_), Some(_)) => {
-            let words = "only man pages are written to a folder";
-            return Err(CliError::new(Kind::Usage, words).hint("redirect the script to a file"));
+            let message = "only man pages are written to a folder";
+            return Err(CliError::new(Kind::Usage, message).hint("redirect the script to a file"));
         }
         (None, folder) => {
             let folder = folder.unwrap_or_default();
@@ -78,7 +78,7 @@ pub(super) fn run(args: CompletionArgs, context: &Context) -> Result<Outcome, Cl
     let mut script = Vec::new();
     let shells = Shells::builtins();
     let completer = shells.completer(shell).expect("clap_complete knows these shells");
-    completer.write_registration(ASKED, PROGRAM, PROGRAM, PROGRAM, &mut script)?;
+    completer.write_registration(COMPLETE_ENV_VAR, PROGRAM, PROGRAM, PROGRAM, &mut script)?;
     context.printer.raw(String::from_utf8_lossy(&script).trim_start())?;
     Ok(Outcome::Done)
 }
@@ -92,25 +92,25 @@ fn write_manual(folder: &Path) -> std::io::Result<()> {
 ///
 /// Never prints errors, which would appear in the middle of the user's command line.
 pub fn complete(arguments: impl IntoIterator<Item = OsString>) -> bool {
-    let Some(shell) = std::env::var(ASKED).ok().filter(|shell| !shell.is_empty()) else {
+    let Some(shell) = std::env::var(COMPLETE_ENV_VAR).ok().filter(|shell| !shell.is_empty()) else {
         return false;
     };
     let words: Vec<OsString> =
         arguments.into_iter().skip_while(|one| one != "--").skip(1).collect();
-    if let Some(text) = answer(&shell, words) {
+    if let Some(text) = completions_for(&shell, words) {
         // Fails only if the shell has stopped waiting.
         let _ = Printer::new(Level::Quiet).raw(&text);
     }
     true
 }
 
-fn answer(shell: &str, words: Vec<OsString>) -> Option<String> {
+fn completions_for(shell: &str, words: Vec<OsString>) -> Option<String> {
     let variable = |name| std::env::var(name).ok();
     // fish and PowerShell pass the words up to the cursor.
     let place = variable("_CLAP_COMPLETE_INDEX").and_then(|index| index.parse::<usize>().ok());
     let place = place.unwrap_or(words.len().saturating_sub(1));
     let has_dash = words.get(place).is_some_and(|word| word.to_string_lossy().starts_with('-'));
-    let known = Arc::new(Known::of_words(&words));
+    let known = Arc::new(NameSource::from_args(&words));
     let mut command = with_names(Cli::command(), "", &known);
     let shells = Shells::builtins();
     let mut text = Vec::new();
@@ -135,10 +135,10 @@ fn without_options(text: &str, separator: &str) -> String {
 }
 
 /// Adds existing names as completions for the arguments of a command and its subcommands.
-fn with_names(command: Command, path: &str, known: &Arc<Known>) -> Command {
-    let command = command.mut_args(|argument| match noun(path, &argument) {
+fn with_names(command: Command, path: &str, known: &Arc<NameSource>) -> Command {
+    let command = command.mut_args(|argument| match name_kind(path, &argument) {
         Some(noun) => {
-            let (known, end) = (Arc::clone(known), end(&argument));
+            let (known, end) = (Arc::clone(known), suffix(&argument));
             argument.add(ArgValueCandidates::new(move || {
                 let names = known.names(noun).into_iter();
                 names.map(|name| CompletionCandidate::new(name + end)).collect()
@@ -153,7 +153,7 @@ fn with_names(command: Command, path: &str, known: &Arc<Known>) -> Command {
 }
 
 /// Returns the text that follows a name, such as `=` in `scale web=3`.
-fn end(argument: &Arg) -> &'static str {
+fn suffix(argument: &Arg) -> &'static str {
     match value_name(argument).as_str() {
         "SERVICE=N" => "=",
         _ => "",
@@ -166,24 +166,24 @@ fn value_name(argument: &Arg) -> String {
 }
 
 /// Returns the kind of name that an argument expects, unless it is a new name.
-fn noun(command: &str, argument: &Arg) -> Option<Noun> {
+fn name_kind(command: &str, argument: &Arg) -> Option<NameKind> {
     let option = argument.get_long().unwrap_or_default();
     match (value_name(argument).as_str(), option, command) {
-        ("SERVICE" | "SERVICE=N", ..) => Some(Noun::Service),
-        ("HOST", ..) => Some(Noun::Host),
-        ("APP", ..) | (_, "project-name" | "app", _) => Some(Noun::App),
-        ("JOB", ..) => Some(Noun::Job),
-        ("IMAGE", ..) => Some(Noun::Image),
-        ("NETWORK", ..) => Some(Noun::Network),
-        ("VOLUME", ..) => Some(Noun::Volume),
-        ("OPERATOR", ..) => Some(Noun::Operator),
-        (_, "context", _) => Some(Noun::Context),
-        (_, "profile", _) => Some(Noun::Profile),
+        ("SERVICE" | "SERVICE=N", ..) => Some(NameKind::Service),
+        ("HOST", ..) => Some(NameKind::Host),
+        ("APP", ..) | (_, "project-name" | "app", _) => Some(NameKind::App),
+        ("JOB", ..) => Some(NameKind::Job),
+        ("IMAGE", ..) => Some(NameKind::Image),
+        ("NETWORK", ..) => Some(NameKind::Network),
+        ("VOLUME", ..) => Some(NameKind::Volume),
+        ("OPERATOR", ..) => Some(NameKind::Operator),
+        (_, "context", _) => Some(NameKind::Context),
+        (_, "profile", _) => Some(NameKind::Profile),
         ("NAME", "", "context use" | "context show" | "context move" | "context rm") => {
-            Some(Noun::Context)
+            Some(NameKind::Context)
         }
-        ("NAME", "", "secret rm" | "secret rotate") => Some(Noun::Secret),
-        ("NAME", "", "configs show" | "configs rm" | "configs rotate") => Some(Noun::Config),
+        ("NAME", "", "secret rm" | "secret rotate") => Some(NameKind::Secret),
+        ("NAME", "", "configs show" | "configs rm" | "configs rotate") => Some(NameKind::Config),
         (..) => None,
     }
 }
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_only_offered_if_there_is_nothing_else() {
+    fn options_are_offered_only_as_a_fallback() {
         for (all, expected) in
             [("web\ndb\n--help\n-h", "web\ndb"), ("--help\n-h", "--help\n-h"), ("", "")]
         {
@@ -202,11 +202,11 @@ mod tests {
     }
 
     #[test]
-    fn arguments_that_name_something_are_known() {
+    fn name_arguments_have_completions() {
         let mut all = Vec::new();
         let mut collect = |command: &Command, path: &str| {
             for argument in command.get_arguments() {
-                if let Some(noun) = noun(path, argument) {
+                if let Some(noun) = name_kind(path, argument) {
                     all.push(format!("{path} {}: {noun:?}", argument.get_id()));
                 }
             }

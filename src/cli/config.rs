@@ -29,9 +29,9 @@ pub(super) struct ConfigArgs {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
-    list: List,
+    list: ListArgs,
     #[command(flatten)]
-    without: Without,
+    without: SkipArgs,
     /// Refused: muster asks no registry while it reads a file
     #[arg(long)]
     resolve_image_digests: bool,
@@ -52,7 +52,7 @@ enum Format {
 /// Print something else than all.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-struct List {
+struct ListArgs {
     /// Print the names of the services, one per line
     #[arg(long)]
     services: bool,
@@ -85,7 +85,7 @@ struct List {
 /// Steps to leave out.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Steps to leave out")]
-struct Without {
+struct SkipArgs {
     /// Keep `${VARIABLES}`
     #[arg(long)]
     no_interpolate: bool,
@@ -103,7 +103,7 @@ struct Without {
     no_env_resolution: bool,
 }
 
-impl Without {
+impl SkipArgs {
     fn skip(&self) -> Skip {
         Skip {
             normalisation: self.no_normalize,
@@ -133,7 +133,7 @@ pub(super) fn run(
         None if context.json => Some(Format::Json),
         format => format,
     };
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let skip = args.without.skip();
     let services = &args.services;
     let whole_file = args.list.variables || args.without.no_interpolate;
@@ -146,10 +146,10 @@ pub(super) fn run(
         let value = project::load_uninterpolated(skip, false, &project, context)?.value;
         if args.list.services {
             let services = value.get("services").and_then(Json::as_object);
-            lines(services.into_iter().flatten().map(|(name, _)| name.clone()), context)?;
+            print_lines(services.into_iter().flatten().map(|(name, _)| name.clone()), context)?;
         } else if let Some(name) = args.list.name() {
-            let words = format!("`{name}` cannot be used with `--no-interpolate`");
-            return Err(CliError::user(words).hint("use only one of them"));
+            let message = format!("`{name}` cannot be used with `--no-interpolate`");
+            return Err(CliError::user(message).hint("use only one of them"));
         } else {
             let text = match format {
                 Some(Format::Json) => {
@@ -157,29 +157,29 @@ pub(super) fn run(
                 }
                 Some(Format::Yaml) | None => print::value_to_yaml(&value),
             };
-            whole(&readable(text)?, args.output.as_deref(), context)?;
+            print_file(&or_user_error(text)?, args.output.as_deref(), context)?;
         }
     } else {
         let loaded = args.list.load(services, skip, &project, context)?;
-        if let Some(list) = args.list.of(&loaded)? {
-            lines(list, context)?;
+        if let Some(list) = args.list.entries(&loaded)? {
+            print_lines(list, context)?;
         } else {
             let text = match format {
                 Some(Format::Json) => print::to_json(&loaded),
                 Some(Format::Yaml) | None => print::to_yaml(&loaded),
             };
-            whole(&readable(text)?, args.output.as_deref(), context)?;
+            print_file(&or_user_error(text)?, args.output.as_deref(), context)?;
         }
     }
     Ok(Outcome::Done)
 }
 
-fn readable<T>(printed: Result<T, PrintError>) -> Result<T, CliError> {
+fn or_user_error<T>(printed: Result<T, PrintError>) -> Result<T, CliError> {
     printed.map_err(|error| CliError::user(telemetry::chain(&error)))
 }
 
 /// Prints the file. With `--quiet`, does nothing.
-fn whole(text: &str, output: Option<&Path>, context: &Context) -> Result<(), CliError> {
+fn print_file(text: &str, output: Option<&Path>, context: &Context) -> Result<(), CliError> {
     match output {
         _ if context.quiet() => Ok(()),
         None => context.printer.raw(&format!("{}\n", text.trim_end())),
@@ -188,11 +188,11 @@ fn whole(text: &str, output: Option<&Path>, context: &Context) -> Result<(), Cli
     }
 }
 
-fn lines(all: impl IntoIterator<Item = String>, context: &Context) -> Result<(), CliError> {
+fn print_lines(all: impl IntoIterator<Item = String>, context: &Context) -> Result<(), CliError> {
     all.into_iter().try_for_each(|line| context.printer.raw(&format!("{line}\n")))
 }
 
-impl List {
+impl ListArgs {
     /// Returns the option for the selected list, if any.
     fn name(&self) -> Option<&'static str> {
         let asked = [
@@ -210,7 +210,7 @@ impl List {
     }
 
     /// Skips files of variables for lists that do not depend on them.
-    fn adapted(&self, skip: Skip) -> Skip {
+    fn adjust_skip(&self, skip: Skip) -> Skip {
         let names = self.services || self.volumes || self.networks || self.models;
         Skip { env_files: skip.env_files || names, ..skip }
     }
@@ -226,7 +226,7 @@ impl List {
     ) -> Result<Project, CliError> {
         let names = self.services || self.volumes || self.networks || self.models;
         let services = if names || self.hash.is_some() { &[] } else { services };
-        let skip = self.adapted(skip);
+        let skip = self.adjust_skip(skip);
         let mut project = match services {
             [_, ..] if skip == Skip::default() => project::load(args, services, Some(context))?,
             _ => project::load_without(skip, args, context)?,
@@ -239,7 +239,7 @@ impl List {
         Ok(project)
     }
 
-    fn of(&self, project: &Project) -> Result<Option<Vec<String>>, CliError> {
+    fn entries(&self, project: &Project) -> Result<Option<Vec<String>>, CliError> {
         Ok(Some(if self.services {
             project.services.keys().cloned().collect()
         } else if self.images {
@@ -268,7 +268,7 @@ impl List {
 }
 
 fn section(name: &str, project: &Project) -> Result<Vec<String>, CliError> {
-    readable(print::names(project, name))
+    or_user_error(print::names(project, name))
 }
 
 /// Returns the images of a service and its steps.
@@ -289,7 +289,7 @@ fn image(container: &Json) -> Option<String> {
 }
 
 fn hashes(services: &str, project: &Project) -> Result<Vec<String>, CliError> {
-    let hashes = readable(compose::service_hash(project))?;
+    let hashes = or_user_error(compose::service_hash(project))?;
     let line = |(name, hash): &(String, String)| format!("{name} {hash}");
     if services == "*" {
         return Ok(hashes.iter().map(line).collect());
@@ -317,7 +317,7 @@ fn variables(
         Some(Format::Yaml) => {
             // Docker Compose has different keys in YAML.
             let plain = variables.values().map(|it| (it.name.clone(), lower_case(it))).collect();
-            let text = readable(print::value_to_yaml(&Json::Object(plain)))?;
+            let text = or_user_error(print::value_to_yaml(&Json::Object(plain)))?;
             context.printer.raw(&format!("{}\n", text.trim_end()))
         }
         None => {
@@ -326,7 +326,7 @@ fn variables(
                 let Variable { name, default_value, presence_value, required } = it;
                 [name, required.to_string(), default_value, presence_value]
             });
-            lines(table(std::iter::once(head).chain(rows).collect()), context)
+            print_lines(table(std::iter::once(head).chain(rows).collect()), context)
         }
     }
 }
@@ -343,11 +343,11 @@ fn lower_case(variable: &Variable) -> Json {
 
 /// Formats columns with the widths of Docker Compose, on which scripts can rely.
 fn table(rows: Vec<[String; 4]>) -> Vec<String> {
-    const LEAST: usize = 20;
-    const SPACE: usize = 3;
+    const WIDTH_MIN: usize = 20;
+    const PADDING: usize = 3;
     let width = |column: usize| {
-        let widths = rows.iter().map(|row| row[column].chars().count() + SPACE);
-        widths.max().unwrap_or_default().max(LEAST)
+        let widths = rows.iter().map(|row| row[column].chars().count() + PADDING);
+        widths.max().unwrap_or_default().max(WIDTH_MIN)
     };
     let [name, required, default] = [0, 1, 2].map(width);
     let line = |row: &[String; 4]| {

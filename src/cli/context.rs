@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::Serialize;
 
-use super::contexts::{Contexts, Kept};
+use super::contexts::{ContextStore, StoredContext};
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, printer};
@@ -73,7 +73,7 @@ enum ContextCommand {
 
 /// A context in the output.
 #[derive(Debug, Serialize)]
-pub(super) struct Shown {
+pub(super) struct ContextView {
     name: String,
     in_use: bool,
     cluster: String,
@@ -85,12 +85,12 @@ pub(super) struct Shown {
     members: Vec<(HostId, SocketAddr)>,
 }
 
-impl Shown {
-    fn new(name: &str, kept: &Kept, context: &Context) -> Self {
+impl ContextView {
+    fn new(name: &str, kept: &StoredContext, context: &Context) -> Self {
         let credentials = &kept.credentials;
         Self {
             name: name.to_owned(),
-            in_use: context.elsewhere().is_some_and(|used| used.name() == name),
+            in_use: context.remote().is_some_and(|used| used.name() == name),
             cluster: credentials.cluster().to_owned(),
             operator: credentials.name().to_owned(),
             role: credentials.role(),
@@ -108,18 +108,18 @@ impl Shown {
 }
 
 pub(super) async fn run(args: ContextArgs, context: &Context) -> Result<Outcome, CliError> {
-    let contexts = Contexts::of_user()
+    let contexts = ContextStore::for_user()
         .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
     match args.command {
         ContextCommand::Add { name, token } => add(&contexts, &name, &token, context).await,
         ContextCommand::Ls => list(&contexts, context),
         ContextCommand::Use { name, none: _ } => {
-            contexts.put_in_use(name.as_deref())?;
-            let words = match name {
+            contexts.set_current(name.as_deref())?;
+            let message = match name {
                 Some(name) => format!("now using context `{name}`"),
                 None => "now using the agent of this machine".to_owned(),
             };
-            context.printer.say(&words);
+            context.printer.say(&message);
             Ok(Outcome::Done)
         }
         ContextCommand::Show { name } => show_one(&contexts, name, context),
@@ -133,7 +133,7 @@ pub(super) async fn run(args: ContextArgs, context: &Context) -> Result<Outcome,
 }
 
 async fn add(
-    contexts: &Contexts,
+    contexts: &ContextStore,
     name: &str,
     token: &str,
     context: &Context,
@@ -142,7 +142,7 @@ async fn add(
     if context.json {
         context.printer.json(&shown)?;
     }
-    let Shown { operator, role, cluster, .. } = &shown;
+    let ContextView { operator, role, cluster, .. } = &shown;
     context.printer.say(&format!(
         "you are `{operator}`, {role} of cluster `{cluster}`, until {}; the certificate renews \
          itself when commands run",
@@ -160,20 +160,20 @@ async fn add(
 ///
 /// If the name is taken, or the cluster rejects the invitation.
 pub(super) async fn accept(
-    contexts: &Contexts,
+    contexts: &ContextStore,
     name: &str,
     token: &str,
     context: &Context,
-) -> Result<Shown, CliError> {
+) -> Result<ContextView, CliError> {
     let token: Token = token
         .parse()
         .map_err(|error: TokenError| CliError::user(chain(&error)).hint(error.hint()))?;
     // Check this before the token is used up.
-    if contexts.has(name)? {
+    if contexts.contains(name)? {
         return Err(CliError::user(format!("context `{name}` already exists"))
             .hint(format!("choose another name, or remove it with `muster context rm {name}`")));
     }
-    context.if_interrupted(
+    context.set_interrupt_hint(
         "the invitation may have been used; check with `muster operator ls` in the cluster",
     );
     let enrolled = enrol(&token).await.map_err(|error| {
@@ -189,19 +189,19 @@ pub(super) async fn accept(
     let first = (enrolled.issuer, enrolled.issuer_address);
     let others = told.into_iter().filter(|(id, _)| *id != first.0);
     let members = std::iter::once(first.clone()).chain(others).collect();
-    let kept = Kept::new(enrolled.credentials, members, args::now().0);
+    let kept = StoredContext::new(enrolled.credentials, members, args::now().0);
     contexts.write(name, &kept)?;
-    Ok(Shown::new(name, &kept, context))
+    Ok(ContextView::new(name, &kept, context))
 }
 
 /// Connects to a member at an address and stores the address.
 async fn move_to(
-    contexts: &Contexts,
+    contexts: &ContextStore,
     name: &str,
     address: SocketAddr,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let Kept { credentials, members, .. } = contexts.read(name)?;
+    let StoredContext { credentials, members, .. } = contexts.read(name)?;
     let there: Vec<_> = members.iter().map(|(host, _)| (host.clone(), address)).collect();
     let reached = Remote::reach(&credentials, &there).await;
     let remote = reached.map_err(|error| {
@@ -216,16 +216,16 @@ async fn move_to(
     others.retain(|(id, _)| *id != host);
     let members = std::iter::once((host, address)).chain(others).collect();
     // The next command fetches the addresses of all members.
-    contexts.write(name, &Kept::new(credentials, members, 0))?;
+    contexts.write(name, &StoredContext::new(credentials, members, 0))?;
     context.printer.say(&format!("context `{name}` now uses {address}"));
     Ok(Outcome::Done)
 }
 
-fn list(contexts: &Contexts, context: &Context) -> Result<Outcome, CliError> {
+fn list(contexts: &ContextStore, context: &Context) -> Result<Outcome, CliError> {
     let mut all = Vec::new();
     for name in contexts.names()? {
         match contexts.read(&name) {
-            Ok(kept) => all.push(Shown::new(&name, &kept, context)),
+            Ok(kept) => all.push(ContextView::new(&name, &kept, context)),
             Err(error) => context.printer.warn(&error.to_string()),
         }
     }
@@ -238,7 +238,7 @@ fn list(contexts: &Contexts, context: &Context) -> Result<Outcome, CliError> {
         Column::new("MEMBERS"),
     ];
     context.print_list(&all, |one| &one.name, &columns, row)?;
-    match context.elsewhere() {
+    match context.remote() {
         Some(used) if !all.iter().any(|one| one.in_use) => {
             context.printer.warn(&format!("the current context `{}` does not exist", used.name()));
         }
@@ -251,7 +251,7 @@ fn list(contexts: &Contexts, context: &Context) -> Result<Outcome, CliError> {
     Ok(Outcome::Done)
 }
 
-fn row(one: &Shown) -> Vec<String> {
+fn row(one: &ContextView) -> Vec<String> {
     vec![
         format!("{}{}", one.name, if one.in_use { " *" } else { "" }),
         one.cluster.clone(),
@@ -263,20 +263,20 @@ fn row(one: &Shown) -> Vec<String> {
 }
 
 fn show_one(
-    contexts: &Contexts,
+    contexts: &ContextStore,
     name: Option<String>,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let used = || context.elsewhere().map(|used| used.name().to_owned());
+    let used = || context.remote().map(|used| used.name().to_owned());
     let name = name.or_else(used).ok_or_else(|| {
         CliError::user("no current context").hint("list them with `muster context ls`")
     })?;
-    let shown = Shown::new(&name, &contexts.read(&name)?, context);
+    let shown = ContextView::new(&name, &contexts.read(&name)?, context);
     if context.json {
         context.printer.json(&shown)?;
         return Ok(Outcome::Done);
     }
-    let Shown { name: _, in_use, cluster, operator, role, id, expires: _, members } = &shown;
+    let ContextView { name: _, in_use, cluster, operator, role, id, expires: _, members } = &shown;
     let in_use = if *in_use { "yes" } else { "no" };
     let mut lines = vec![
         format!("context   {name}"),

@@ -15,11 +15,11 @@ use crate::model::HostId;
 use crate::swarm::{Credentials, write_private};
 
 /// Version of the file format. Newer versions are rejected.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// A stored context.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct StoredContext {
     format: u32,
     /// Key and certificates of the operator.
     #[serde(flatten)]
@@ -31,32 +31,32 @@ pub(super) struct Kept {
     pub(super) asked: u64,
 }
 
-impl Kept {
+impl StoredContext {
     /// Creates a new context.
     pub(super) fn new(
         credentials: Credentials,
         members: Vec<(HostId, SocketAddr)>,
         asked: u64,
     ) -> Self {
-        Self { format: FORMAT, credentials, members, asked }
+        Self { format: FORMAT_VERSION, credentials, members, asked }
     }
 }
 
 /// Version of the format, which is read first.
 #[derive(Deserialize)]
-struct Format {
+struct FormatHeader {
     format: u32,
 }
 
 /// The contexts of a user.
 #[derive(Debug, Clone)]
-pub(super) struct Contexts {
+pub(super) struct ContextStore {
     folder: PathBuf,
 }
 
-impl Contexts {
+impl ContextStore {
     /// Returns the contexts of the current user, or `None` without a home directory.
-    pub(super) fn of_user() -> Option<Self> {
+    pub(super) fn for_user() -> Option<Self> {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let configuration = variable("XDG_CONFIG_HOME").map(PathBuf::from);
         // The XDG specification ignores relative paths.
@@ -76,7 +76,7 @@ impl Contexts {
         let entries = match fs::read_dir(&folder) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(error) => return Err(failed("read", &folder, &error)),
+            Err(error) => return Err(io_error("read", &folder, &error)),
         };
         let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
         let files = paths.filter(|path| path.extension().is_some_and(|end| end == "json"));
@@ -91,7 +91,7 @@ impl Contexts {
     /// # Errors
     ///
     /// If it does not exist or cannot be read.
-    pub(super) fn read(&self, name: &str) -> Result<Kept, CliError> {
+    pub(super) fn read(&self, name: &str) -> Result<StoredContext, CliError> {
         let path = self.file(name)?;
         let text = match fs::read(&path) {
             Ok(text) => text,
@@ -105,22 +105,22 @@ impl Contexts {
                     otherwise,
                 )));
             }
-            Err(error) => return Err(failed("read", &path, &error)),
+            Err(error) => return Err(io_error("read", &path, &error)),
         };
         let broken = |error: serde_json::Error| {
             CliError::user(format!("`{}` is not a valid context: {error}", path.display()))
                 .hint("remove the file, and ask for a new invitation from `muster operator create`")
         };
-        let Format { format } = serde_json::from_slice(&text).map_err(broken)?;
-        if format > FORMAT {
-            let words = format!("`{}` was written by a newer muster", path.display());
-            return Err(CliError::user(words).hint("use that version"));
+        let FormatHeader { format } = serde_json::from_slice(&text).map_err(broken)?;
+        if format > FORMAT_VERSION {
+            let message = format!("`{}` was written by a newer muster", path.display());
+            return Err(CliError::user(message).hint("use that version"));
         }
         serde_json::from_slice(&text).map_err(broken)
     }
 
     /// Returns true if the context exists.
-    pub(super) fn has(&self, name: &str) -> Result<bool, CliError> {
+    pub(super) fn contains(&self, name: &str) -> Result<bool, CliError> {
         Ok(self.file(name)?.exists())
     }
 
@@ -129,10 +129,10 @@ impl Contexts {
     /// # Errors
     ///
     /// If the name is invalid or writing fails. The old context is unchanged then.
-    pub(super) fn write(&self, name: &str, kept: &Kept) -> Result<(), CliError> {
+    pub(super) fn write(&self, name: &str, kept: &StoredContext) -> Result<(), CliError> {
         let path = self.file(name)?;
         let text = serde_json::to_vec_pretty(kept).expect("strings and numbers");
-        write(&path, &text).map_err(|error| failed("write", &path, &error))
+        write(&path, &text).map_err(|error| io_error("write", &path, &error))
     }
 
     /// Removes a context, and stops using it.
@@ -145,8 +145,8 @@ impl Contexts {
         self.read(name)
             .map(drop)
             .or_else(|error| if path.exists() { Ok(()) } else { Err(error) })?;
-        fs::remove_file(&path).map_err(|error| failed("remove", &path, &error))?;
-        if self.in_use()?.as_deref() == Some(name) { self.put_in_use(None) } else { Ok(()) }
+        fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))?;
+        if self.current()?.as_deref() == Some(name) { self.set_current(None) } else { Ok(()) }
     }
 
     /// Returns the current context.
@@ -154,14 +154,14 @@ impl Contexts {
     /// # Errors
     ///
     /// If the file cannot be read.
-    pub(super) fn in_use(&self) -> Result<Option<String>, CliError> {
+    pub(super) fn current(&self) -> Result<Option<String>, CliError> {
         let path = self.folder.join("context");
         match fs::read_to_string(&path) {
             Ok(name) => Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             // A home directory without access has no contexts for this user.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(None),
-            Err(error) => Err(failed("read", &path, &error)),
+            Err(error) => Err(io_error("read", &path, &error)),
         }
     }
 
@@ -170,13 +170,13 @@ impl Contexts {
     /// # Errors
     ///
     /// If the context does not exist, or writing fails.
-    pub(super) fn put_in_use(&self, name: Option<&str>) -> Result<(), CliError> {
+    pub(super) fn set_current(&self, name: Option<&str>) -> Result<(), CliError> {
         if let Some(name) = name {
             self.read(name)?;
         }
         let path = self.folder.join("context");
         let text = name.map(|name| format!("{name}\n")).unwrap_or_default();
-        write(&path, text.as_bytes()).map_err(|error| failed("write", &path, &error))
+        write(&path, text.as_bytes()).map_err(|error| io_error("write", &path, &error))
     }
 
     fn files(&self) -> PathBuf {
@@ -193,7 +193,7 @@ impl Contexts {
     }
 }
 
-fn failed(doing: &str, path: &Path, error: &io::Error) -> CliError {
+fn io_error(doing: &str, path: &Path, error: &io::Error) -> CliError {
     CliError::user(format!("cannot {doing} `{}`: {error}", path.display()))
         .hint("check the permissions of the folder in `XDG_CONFIG_HOME` or `~/.config`")
 }
@@ -212,8 +212,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_would_lead_out_of_the_folder_are_refused() {
-        let contexts = Contexts { folder: "/nowhere".into() };
+    fn names_with_path_traversal_are_rejected() {
+        let contexts = ContextStore { folder: "/nowhere".into() };
         for bad in ["", ".", "..", "../x", "a/b", ".hidden", "a b", &"x".repeat(64)] {
             assert!(contexts.read(bad).unwrap_err().to_string().contains("invalid name"), "{bad}");
         }

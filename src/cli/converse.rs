@@ -16,24 +16,24 @@ use crate::api::{ApiError, Frame, Frames};
 use crate::docker::{BoxStream, stream_of};
 
 /// Maximum number of frames that wait to be sent.
-const FRAMES: usize = 4;
+const FRAME_QUEUE_CAPACITY: usize = 4;
 /// Size of a read in bytes.
-const PIECE: usize = 32 * 1024;
+const READ_BUFFER_SIZE: usize = 32 * 1024;
 
 /// Input for the program.
-pub(super) struct Typed {
+pub(super) struct InputSender {
     send: mpsc::Sender<Frame>,
 }
 
-/// Creates the input and its stream. It stays empty until [`converse`] runs.
-pub(super) fn typed() -> (Typed, BoxStream<Frame>) {
-    let (send, inbox) = mpsc::channel(FRAMES);
-    (Typed { send }, stream_of(inbox))
+/// Creates the input and its stream. It stays empty until [`interact`] runs.
+pub(super) fn input_channel() -> (InputSender, BoxStream<Frame>) {
+    let (send, inbox) = mpsc::channel(FRAME_QUEUE_CAPACITY);
+    (InputSender { send }, stream_of(inbox))
 }
 
 /// The local side of the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Front {
+pub(super) enum LocalIo {
     /// A terminal in raw mode.
     Terminal,
     /// Pipes or files.
@@ -42,12 +42,12 @@ pub(super) enum Front {
     Outputs,
 }
 
-impl Front {
+impl LocalIo {
     /// Selects the local side. `is_attended` means that the program needs input.
-    pub(super) fn of(is_attended: bool, no_tty: bool) -> Self {
+    pub(super) fn select(is_attended: bool, no_tty: bool) -> Self {
         match (is_attended, no_tty) {
             (false, _) => Self::Outputs,
-            (true, false) if terminal::is_there() => Self::Terminal,
+            (true, false) if terminal::is_interactive() => Self::Terminal,
             (true, _) => Self::Pipes,
         }
     }
@@ -58,17 +58,21 @@ impl Front {
 /// # Errors
 ///
 /// If the connection is lost, the program cannot continue, or the output cannot be written.
-pub(super) async fn converse(front: Front, typed: Typed, said: Frames) -> Result<i64, CliError> {
+pub(super) async fn interact(
+    front: LocalIo,
+    typed: InputSender,
+    said: Frames,
+) -> Result<i64, CliError> {
     // Before the terminal changes, so that no signal is lost.
     let signals = Signals::listen()?;
     let _raw = match front {
-        Front::Terminal => Some(RawMode::enter()?),
-        Front::Pipes | Front::Outputs => None,
+        LocalIo::Terminal => Some(RawMode::enter()?),
+        LocalIo::Pipes | LocalIo::Outputs => None,
     };
     let Signals { mut size, mut terminate, mut hang_up, mut quit } = signals;
     let sizes = async {
         loop {
-            if front == Front::Terminal
+            if front == LocalIo::Terminal
                 && let Some(size) = terminal::size()
                 && typed.send.send(Frame::Resize(size)).await.is_err()
             {
@@ -82,18 +86,18 @@ pub(super) async fn converse(front: Front, typed: Typed, said: Frames) -> Result
     };
     // When one future completes, the others are no longer needed.
     tokio::select! {
-        code = listen(said) => code,
-        error = speak(front, &typed.send) => {
+        code = print_output(said) => code,
+        error = send_input(front, &typed.send) => {
             Err(CliError::cluster(format!("cannot read the input: {error}")))
         }
         () = sizes => Err(CliError::cluster("bug: no more sizes")),
-        _ = terminate.recv() => Err(ended_by("SIGTERM")),
-        _ = hang_up.recv() => Err(ended_by("SIGHUP")),
-        _ = quit.recv() => Err(ended_by("SIGQUIT")),
+        _ = terminate.recv() => Err(signal_error("SIGTERM")),
+        _ = hang_up.recv() => Err(signal_error("SIGHUP")),
+        _ = quit.recv() => Err(signal_error("SIGQUIT")),
     }
 }
 
-fn ended_by(signal: &str) -> CliError {
+fn signal_error(signal: &str) -> CliError {
     CliError::new(Kind::Interrupted, format!("ended by {signal}"))
         .hint("the remote program was informed, but may continue")
 }
@@ -120,15 +124,15 @@ impl Signals {
 
 /// Duplicates a standard stream. Reads and writes block in threads of their own, so that a slow
 /// reader does not interrupt the connection's keep-alive.
-pub(super) fn standard(file: impl AsFd) -> io::Result<File> {
+pub(super) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
     Ok(File::from_std(std::fs::File::from(file.as_fd().try_clone_to_owned()?)))
 }
 
 /// Sends the input until it ends. Returns only after an error.
-async fn speak(front: Front, to: &mpsc::Sender<Frame>) -> io::Error {
+async fn send_input(front: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
     let typed = match front {
-        Front::Terminal | Front::Pipes => type_all(to).await,
-        Front::Outputs => Ok(()),
+        LocalIo::Terminal | LocalIo::Pipes => forward_stdin(to).await,
+        LocalIo::Outputs => Ok(()),
     };
     if let Err(error) = typed {
         return error;
@@ -138,9 +142,9 @@ async fn speak(front: Front, to: &mpsc::Sender<Frame>) -> io::Error {
     std::future::pending().await
 }
 
-async fn type_all(to: &mpsc::Sender<Frame>) -> io::Result<()> {
-    let mut input = standard(io::stdin())?;
-    let mut piece = vec![0; PIECE];
+async fn forward_stdin(to: &mpsc::Sender<Frame>) -> io::Result<()> {
+    let mut input = dup_stdio(io::stdin())?;
+    let mut piece = vec![0; READ_BUFFER_SIZE];
     loop {
         let length = input.read(&mut piece).await?;
         let frame = Frame::Input(Bytes::copy_from_slice(&piece[..length]));
@@ -150,8 +154,8 @@ async fn type_all(to: &mpsc::Sender<Frame>) -> io::Result<()> {
     }
 }
 
-async fn listen(mut said: Frames) -> Result<i64, CliError> {
-    let (mut output, mut errors) = (standard(io::stdout())?, standard(io::stderr())?);
+async fn print_output(mut said: Frames) -> Result<i64, CliError> {
+    let (mut output, mut errors) = (dup_stdio(io::stdout())?, dup_stdio(io::stderr())?);
     while let Some(frame) = said.next().await {
         match frame? {
             Frame::Output(bytes) => write(&mut output, &bytes).await?,
@@ -170,7 +174,7 @@ async fn write(to: &mut File, bytes: &[u8]) -> Result<(), CliError> {
 }
 
 /// Returns the result of a command whose program exited with `code`.
-pub(super) fn exited(code: i64) -> Outcome {
+pub(super) fn exit_outcome(code: i64) -> Outcome {
     match code {
         0 => Outcome::Done,
         // Codes above 255 become 1, so that an error is never reported as 0.

@@ -21,17 +21,17 @@ use serde::Serialize;
 
 pub(super) use self::each::write_each;
 pub(super) use self::export::{ExportArgs, export};
-use self::rules::Way;
+use self::rules::Direction;
 pub(super) use self::volume::fill;
 use self::wire::Replicas;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project, show};
-use crate::api::Looked;
+use crate::api::StatResponse;
 use crate::model::{Phase, ServiceName};
 
 /// Maximum number of skipped files to list.
-const LEFT_OUT: usize = 5;
+const SKIPPED_LISTED_MAX: usize = 5;
 
 /// Copy files between this machine and a container of a service
 ///
@@ -64,7 +64,7 @@ pub(super) struct CpArgs {
 
 /// Owner of copied files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Owners {
+enum Ownership {
     /// The same numeric ids as at the source.
     Kept,
     /// Root in a container, or the user of this command on this machine.
@@ -73,14 +73,14 @@ enum Owners {
 
 /// Options for copying files.
 #[derive(Debug, Clone, Copy)]
-struct Manner {
-    owners: Owners,
+struct CopyOptions {
+    owners: Ownership,
     follows: bool,
 }
 
 /// Result of a copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Done {
+struct CopyStats {
     /// Number of files and links.
     files: usize,
     /// Size of the files in bytes.
@@ -91,7 +91,7 @@ struct Done {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Copied {
+struct CopyOutput {
     from: String,
     to: String,
     replicas: Vec<Replica>,
@@ -113,31 +113,31 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was copied");
+    context.set_interrupt_hint("nothing was copied");
     let here = std::env::current_dir()
         .map_err(|error| CliError::user(format!("cannot find the working directory: {error}")))?;
     let here = here
         .to_str()
         .ok_or_else(|| CliError::user("the path of this folder is not valid UTF-8"))?;
-    let way = Way::of(&args.from, &args.to, here)?;
-    let app = project::app_name(&global.then(args.project))?;
-    let owners = if args.archive { Owners::Kept } else { Owners::OfTheOtherSide };
-    let manner = Manner { owners, follows: args.follow_link };
+    let way = Direction::parse(&args.from, &args.to, here)?;
+    let app = project::app_name(&global.merge(args.project))?;
+    let owners = if args.archive { Ownership::Kept } else { Ownership::OfTheOtherSide };
+    let manner = CopyOptions { owners, follows: args.follow_link };
     let of = |service: &str| Replicas {
         client: context.client(),
         app: app.clone(),
         service: ServiceName::new(service),
     };
     let (looked, done, files) = match &way {
-        Way::Out { service, from, to } => {
+        Direction::Out { service, from, to } => {
             out::run(context, &of(service), (args.index, from), to, manner).await?
         }
-        Way::Into { from, service, to } => {
+        Direction::Into { from, service, to } => {
             let replicas = of(service);
             let indices = match args.index {
                 Some(_) => vec![args.index],
                 // The same as in Docker Compose.
-                None => all(&replicas).await?,
+                None => running_replicas(&replicas).await?,
             };
             into::run(context, &replicas, (&indices, to), from, manner).await?
         }
@@ -147,7 +147,7 @@ pub(super) async fn run(
 }
 
 /// Returns the numbers of all running replicas. If there are none, the agent selects a stopped one.
-async fn all(replicas: &Replicas) -> Result<Vec<Option<u32>>, CliError> {
+async fn running_replicas(replicas: &Replicas) -> Result<Vec<Option<u32>>, CliError> {
     let detail = replicas.client.app(&replicas.app).await?;
     let runs = detail.replicas.iter().filter(|one| one.phase == Some(Phase::Running));
     let runs = runs.filter(|one| one.replica.service == replicas.service);
@@ -158,14 +158,15 @@ async fn all(replicas: &Replicas) -> Result<Vec<Option<u32>>, CliError> {
 fn finish(
     context: &Context,
     (from, to): (String, String),
-    looked: Vec<Looked>,
-    (done, is_counted): (&Done, bool),
+    looked: Vec<StatResponse>,
+    (done, is_counted): (&CopyStats, bool),
 ) -> Result<(), CliError> {
     warn_of_skipped(done, context);
     if context.json {
-        let replicas = looked.into_iter().map(|Looked { index, host, .. }| Replica { index, host });
+        let replicas =
+            looked.into_iter().map(|StatResponse { index, host, .. }| Replica { index, host });
         let (replicas, files) = (replicas.collect(), is_counted.then_some(done.files));
-        return context.printer.json(&Copied { from, to, replicas, files, bytes: done.bytes });
+        return context.printer.json(&CopyOutput { from, to, replicas, files, bytes: done.bytes });
     }
     let what = match is_counted {
         true => format!("{}, {}", show::count(done.files, "file"), show::bytes(done.bytes)),
@@ -177,20 +178,20 @@ fn finish(
     Ok(())
 }
 
-fn warn_of_skipped(done: &Done, context: &Context) {
+fn warn_of_skipped(done: &CopyStats, context: &Context) {
     let n = done.left_out.len();
     if n == 0 {
         return;
     }
-    let names = done.left_out.iter().take(LEFT_OUT).map(|name| format!("`{name}`"));
-    let more = (n > LEFT_OUT).then(|| format!("and {} more", n - LEFT_OUT));
+    let names = done.left_out.iter().take(SKIPPED_LISTED_MAX).map(|name| format!("`{name}`"));
+    let more = (n > SKIPPED_LISTED_MAX).then(|| format!("and {} more", n - SKIPPED_LISTED_MAX));
     let names: Vec<String> = names.chain(more).collect();
-    let words = "skipped, because they are neither files, folders nor links";
-    context.printer.warn(&format!("{words}: {}", names.join(", ")));
+    let message = "skipped, because they are neither files, folders nor links";
+    context.printer.warn(&format!("{message}: {}", names.join(", ")));
 }
 
 /// Creates a progress bar that counts bytes.
-fn bar(context: &Context, words: &str) -> ProgressBar {
+fn bar(context: &Context, message: &str) -> ProgressBar {
     if !context.printer.can_move() {
         return ProgressBar::hidden();
     }
@@ -198,16 +199,16 @@ fn bar(context: &Context, words: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).expect("the template is a constant");
     let bar = context.printer.bars().add(ProgressBar::new_spinner());
     bar.set_style(style);
-    bar.set_message(words.to_owned());
+    bar.set_message(message.to_owned());
     bar.tick();
     bar
 }
 
 /// Returns the error of a copy that was interrupted.
 fn incomplete(error: CliError) -> CliError {
-    let words = format!("the copy was interrupted and may be incomplete: {error}");
+    let message = format!("the copy was interrupted and may be incomplete: {error}");
     let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
-    let error = CliError::new(error.kind, words);
+    let error = CliError::new(error.kind, message);
     match hint {
         Some(hint) => error.hint(hint),
         None => error,

@@ -8,7 +8,7 @@ use super::errors::{CliError, Outcome};
 use super::operator::RoleArg;
 use super::show::Column;
 use super::{Context, args, ingress, show, stored};
-use crate::api::{DashboardSettings, LinkRequest, Named, SessionView};
+use crate::api::{DashboardSettings, LinkRequest, NameRequest, SessionView};
 use crate::model::Role;
 
 /// Default TCP port of the shared dashboard.
@@ -115,8 +115,8 @@ pub(super) async fn run(args: DashboardArgs, context: &Context) -> Result<Outcom
             Ok(Outcome::Done)
         }
         DashboardCommand::Revoke { name } => {
-            let words = format!("the sessions of `{name}` have ended; stored");
-            stored::finish(client.revoke_sessions(&Named { name }).await?, &words, context)
+            let message = format!("the sessions of `{name}` have ended; stored");
+            stored::finish(client.revoke_sessions(&NameRequest { name }).await?, &message, context)
         }
     }
 }

@@ -76,7 +76,7 @@ pub(super) async fn run(
         DeployCommand::Status { app } => status::show(&AppName::new(app), context).await,
         DeployCommand::Approve { app, commit, yes, wait } => {
             let app = AppName::new(app);
-            let commit = confirmed(&app, commit, yes, context).await?;
+            let commit = confirm_commit(&app, commit, yes, context).await?;
             let accepted = client.approve_git(&app, &ApproveCommit { commit }).await?;
             stored::report(accepted.stored, "the approval is stored", context);
             wait.until_done(&app, accepted, context).await
@@ -101,13 +101,13 @@ pub(super) async fn run(
 }
 
 /// Shows the plan of the pending commit, and returns the commit that the user approves.
-async fn confirmed(
+async fn confirm_commit(
     app: &AppName,
     named: Option<String>,
     yes: bool,
     context: &Context,
 ) -> Result<String, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let view = context.client().git_source(app).await?;
     let Some((pending, plan)) = view.pending_commit.zip(view.pending_plan) else {
         return Err(CliError::user(format!("no commit of app `{app}` is waiting for approval"))
@@ -115,8 +115,8 @@ async fn confirmed(
     };
     let subject = view.pending_subject.unwrap_or_default();
     context.printer.say(&format!("pending commit {}: {subject}", short_commit(&pending)));
-    status::say_plan(&plan, context);
+    status::print_plan(&plan, context);
     terminal::confirm(yes || named.is_some(), &context.printer).await?;
-    context.if_interrupted(wait::how_to_look(app));
+    context.set_interrupt_hint(wait::status_hint(app));
     Ok(named.unwrap_or(pending))
 }

@@ -12,8 +12,8 @@ use crate::api::DeliveryFailure;
 /// If standard input cannot be read.
 pub(super) async fn url(argument: String, context: &Context) -> Result<String, CliError> {
     match argument.as_str() {
-        "-" if terminal::can_ask() => terminal::ask(&context.printer, "URL: ", true).await,
-        "-" => terminal::secret_from_input("URL"),
+        "-" if terminal::can_prompt() => terminal::prompt(&context.printer, "URL: ", true).await,
+        "-" => terminal::secret_from_stdin("URL"),
         _ => Ok(argument),
     }
 }

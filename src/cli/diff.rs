@@ -27,7 +27,7 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let all = context.client().diff(&app, &args.from, &args.to).await?;
     if context.json {
         context.printer.json(&all)?;

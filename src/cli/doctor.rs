@@ -10,7 +10,7 @@ use super::{Context, findings, paths, printer, show};
 use crate::api::client::ClientError;
 use crate::api::{NetworkReport, Node, Status};
 use crate::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
-use crate::doctor::{self, Finding, Port, Standing, Subject, Verdict};
+use crate::doctor::{self, AgentState, Finding, Port, Subject, Verdict};
 use crate::model::Overlay;
 use crate::version::Version;
 
@@ -49,7 +49,7 @@ pub(super) struct DoctorArgs {
 
 /// Output of `--network --json`.
 #[derive(Debug, Serialize)]
-struct Network<'r> {
+struct NetworkOutput<'r> {
     #[serde(flatten)]
     report: &'r NetworkReport,
     findings: &'r [Finding],
@@ -60,7 +60,7 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
         return network(context).await;
     }
     let client = context.client();
-    let status = match (client.status().await, context.elsewhere()) {
+    let status = match (client.status().await, context.remote()) {
         // Without the agent, the checks would call its port and its state problems.
         (Err(error), _) if matches!(error, ClientError::Denied { .. }) => return Err(error.into()),
         (Err(error), Some(_)) => return Err(error.into()),
@@ -74,13 +74,13 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
         pool: status.as_ref().and_then(|status| status.pool).unwrap_or_else(default_pool),
         overlay: status.as_ref().and_then(|status| status.overlay).unwrap_or(Overlay::Quic),
         agent: match &status {
-            None => Standing::None,
-            Some(status) if status.cluster.is_none() => Standing::Alone,
-            Some(_) => Standing::Member,
+            None => AgentState::None,
+            Some(status) if status.cluster.is_none() => AgentState::Alone,
+            Some(_) => AgentState::Member,
         },
     };
     // With a context, this machine is not a host of the cluster.
-    let here = context.elsewhere().is_none().then_some(&subject);
+    let here = context.remote().is_none().then_some(&subject);
     let member = status.as_ref().filter(|status| status.cluster.is_some());
     match (&status, member) {
         (_, Some(_)) => {}
@@ -104,7 +104,7 @@ pub(super) async fn run(args: DoctorArgs, context: &Context) -> Result<Outcome, 
     } else {
         findings::print(&findings, context)?;
     }
-    sum_up(&findings, context)
+    summarize(&findings, context)
 }
 
 /// Checks this machine if it is given, and the cluster if there is an `agent` that belongs to one.
@@ -119,7 +119,7 @@ async fn check(
     };
     let Some(Status { name, .. }) = agent.filter(|status| status.cluster.is_some()) else {
         let agents = Vec::from_iter(agent.map(Status::build));
-        own.push(doctor::judge_client(&Version::own(), &agents));
+        own.push(doctor::check_client(&Version::own(), &agents));
         return Ok(own);
     };
     let client = context.client();
@@ -147,13 +147,13 @@ async fn check(
     let mut findings: Vec<Finding> = own.into_iter().map(|one| one.on(name)).chain(hosts).collect();
     findings.push(doctor::judge_versions(&nodes));
     let agents: Vec<Version> = nodes.iter().map(Node::build).collect();
-    findings.push(doctor::judge_client(&Version::own(), &agents));
+    findings.push(doctor::check_client(&Version::own(), &agents));
     findings.extend(doctor::judge_stores(&nodes));
     findings.extend(doctor::judge_ingress(&nodes));
     findings.extend(doctor::judge_routes(&nodes));
     findings.extend(doctor::judge(&peers?));
     let sites = if_supported(sites)?;
-    findings.extend(sites.iter().flat_map(doctor::judge_withheld));
+    findings.extend(sites.iter().flat_map(doctor::check_withheld));
     findings.extend(sites.iter().flat_map(doctor::judge_certificates));
     findings.extend(if_supported(backups)?.iter().flat_map(doctor::judge_backups));
     Ok(findings)
@@ -176,7 +176,7 @@ async fn fix(
     let results = match (member, here) {
         (Some(_), _) => context.client().fix_hosts().await?,
         (None, Some(subject)) => {
-            let ports = Port::of_agent(subject.listen.port()).to_vec();
+            let ports = Port::for_agent(subject.listen.port()).to_vec();
             [doctor::fix(subject.agent).await, doctor::open_ports(ports).await].concat()
         }
         (None, None) => Vec::new(),
@@ -193,19 +193,19 @@ async fn network(context: &Context) -> Result<Outcome, CliError> {
     let report = context.client().network_report().await?;
     let findings = doctor::judge_network(&report);
     if context.json {
-        context.printer.json(&Network { report: &report, findings: &findings })?;
+        context.printer.json(&NetworkOutput { report: &report, findings: &findings })?;
     } else {
         if !context.quiet() {
-            let ways = paths::ways(&report, printer::stdout_width());
+            let ways = paths::render(&report, printer::stdout_width());
             context.printer.data(&format!("{ways}\n"))?;
         }
         findings::print(&findings, context)?;
     }
-    sum_up(&findings, context)
+    summarize(&findings, context)
 }
 
 /// Reports the number of problems. Returns an error if there are any.
-fn sum_up(findings: &[Finding], context: &Context) -> Result<Outcome, CliError> {
+fn summarize(findings: &[Finding], context: &Context) -> Result<Outcome, CliError> {
     let count = |verdict| findings.iter().filter(|one| one.verdict == verdict).count();
     let (problems, warnings) = (count(Verdict::Problem), count(Verdict::Warning));
     let all = show::count(findings.len(), "check");

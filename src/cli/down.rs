@@ -18,7 +18,7 @@ pub(super) struct DownArgs {
     #[command(flatten)]
     project: ProjectArgs,
     /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
-    #[arg(short = 't', value_name = "SECONDS", value_parser = lifecycle::grace)]
+    #[arg(short = 't', value_name = "SECONDS", value_parser = lifecycle::parse_grace)]
     grace: Option<u32>,
     /// Also remove its volumes with their data
     #[arg(short = 'v', long)]
@@ -43,19 +43,19 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let app = project::app_name(&project)?;
-    let wait = Wait::asked(args.detach, args.timeout);
+    let wait = Wait::from_flags(args.detach, args.timeout);
     if !args.services.is_empty() {
         if args.volumes {
-            let words = "volumes can only be removed together with the app";
-            return Err(CliError::user(words).hint("run `muster down -v` without services"));
+            let message = "volumes can only be removed together with the app";
+            return Err(CliError::user(message).hint("run `muster down -v` without services"));
         }
         let found = existing(&project, &args.services, context).await?;
         let Some(mut change) = found else { return Ok(Outcome::Done) };
         change.remove(args.grace);
         let command = format!("down {}", args.services.join(" "));
-        let wait = wait.like(context.dialect);
+        let wait = wait.for_dialect(context.dialect);
         return change.apply(&command, "removed", wait, context).await;
     }
     if args.grace.is_some() {
@@ -83,7 +83,7 @@ pub(super) async fn remove(
     wait: Wait,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let current = match client.revision(app).await {
         Ok(current) => current,
@@ -114,7 +114,7 @@ pub(super) async fn remove(
         context.printer.json(&applied)?;
     }
     if wait == Wait::No {
-        context.printer.say(&super::follow::how_to_look(app));
+        context.printer.say(&super::follow::status_hint(app));
     } else if applied.submitted.changed {
         let time = show::elapsed(applied.elapsed);
         context.printer.say(&format!("removed app `{app}` after {time}"));
@@ -182,6 +182,6 @@ pub(super) fn removal(current: &Revision, volumes: bool) -> Revision {
         jobs: BTreeMap::new(),
         networks: BTreeMap::new(),
         volumes: BTreeMap::new(),
-        ..project::by(current.clone(), "down")
+        ..project::with_origin(current.clone(), "down")
     }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::Context;
-use super::errors::{CliError, Complaint, Kind};
-use super::follow::{LOOK, PATIENCE, is_passing};
-use super::progress::{Progress, words};
+use super::errors::{CliError, ErrorMessage, Kind};
+use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
+use super::progress::{Progress, describe};
 use super::show;
 use crate::api::client::{Client, ClientError};
-use crate::api::{HostDetail, HostPlan, ReplicaView, Stays};
+use crate::api::{HostDetail, HostPlan, PinnedReplica, ReplicaView};
 use crate::model::{AppName, Availability, Phase, ReplicaId};
 
 /// Warns about data that is deleted when its replica leaves the host.
@@ -27,17 +27,17 @@ pub(super) fn warn_of_lost_data(plan: &HostPlan, context: &Context) {
 
 /// Result of a drain.
 #[derive(Debug, Serialize)]
-pub(super) struct Ended {
+pub(super) struct DrainResult {
     /// Replicas that left the host.
     pub(super) moved: Vec<ReplicaId>,
     /// Replicas that had to stay.
-    pub(super) stays: Vec<Stays>,
+    pub(super) stays: Vec<PinnedReplica>,
     #[serde(skip)]
     pub(super) elapsed: Duration,
 }
 
 /// Current state of the drain.
-struct Look {
+struct DrainState {
     host: HostDetail,
     /// Replicas that are leaving or have left, on any host.
     replicas: Vec<ReplicaView>,
@@ -46,7 +46,7 @@ struct Look {
 }
 
 /// Returns how to check a host later.
-pub(super) fn how_to_look(host: &str) -> String {
+pub(super) fn status_hint(host: &str) -> String {
     format!("the cluster continues; check with `muster nodes` how many replicas `{host}` has")
 }
 
@@ -62,47 +62,47 @@ pub(super) async fn follow(
     plan: &HostPlan,
     wanted: Option<Availability>,
     limit: Duration,
-) -> Result<Ended, CliError> {
-    let mut progress = Progress::of_many_apps(&context.printer);
+) -> Result<DrainResult, CliError> {
+    let mut progress = Progress::for_many_apps(&context.printer);
     let begun = Instant::now();
     let mut heard = Instant::now();
     let mut moved: BTreeSet<ReplicaId> = plan.leaving.iter().cloned().collect();
     let mut last = None;
     let result = loop {
-        match look(client, &plan.host, &moved).await {
+        match fetch_state(client, &plan.host, &moved).await {
             Ok(seen) => {
                 heard = Instant::now();
                 moved.extend(seen.host.leaving.iter().cloned());
                 progress.update(&seen.replicas);
-                let end = judge(&seen, &plan.host, wanted);
+                let end = evaluate(&seen, &plan.host, wanted);
                 last = Some(seen);
                 if let Some(end) = end {
                     break end;
                 }
             }
-            Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {
+            Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
                 context.printer.detail(&error.to_string());
             }
             Err(error) => break Err(CliError { kind: Kind::Cluster, ..CliError::from(error) }),
         }
         if begun.elapsed() >= limit {
-            break Err(too_long(last.as_ref(), &plan.host, limit));
+            break Err(timeout_error(last.as_ref(), &plan.host, limit));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     progress.finish(last.as_ref().map(|seen| seen.replicas.as_slice()));
     result?;
     let stays = last.map(|seen| seen.host.stays).unwrap_or_default();
     moved.retain(|replica| !stays.iter().any(|one| one.replica == *replica));
     let moved = moved.into_iter().collect();
-    Ok(Ended { moved, stays, elapsed: begun.elapsed() })
+    Ok(DrainResult { moved, stays, elapsed: begun.elapsed() })
 }
 
-async fn look(
+async fn fetch_state(
     client: &Client,
     host: &str,
     moved: &BTreeSet<ReplicaId>,
-) -> Result<Look, ClientError> {
+) -> Result<DrainState, ClientError> {
     let host = client.host(host).await?;
     let watched: BTreeSet<&ReplicaId> = moved.iter().chain(&host.leaving).collect();
     let apps: BTreeSet<&AppName> = watched.iter().map(|replica| &replica.app).collect();
@@ -121,23 +121,27 @@ async fn look(
             Err(error) => return Err(error),
         }
     }
-    Ok(Look { host, replicas, failed })
+    Ok(DrainState { host, replicas, failed })
 }
 
 /// Returns the result if waiting is over.
-fn judge(seen: &Look, host: &str, wanted: Option<Availability>) -> Option<Result<(), CliError>> {
+fn evaluate(
+    seen: &DrainState,
+    host: &str,
+    wanted: Option<Availability>,
+) -> Option<Result<(), CliError>> {
     if wanted.is_some_and(|wanted| wanted != seen.host.node.availability) {
-        let words = format!("host `{host}` was changed by someone else in the meantime");
-        return Some(
-            Err(CliError::user(words).hint("check its current state with `muster nodes`")),
-        );
+        let message = format!("host `{host}` was changed by someone else in the meantime");
+        return Some(Err(
+            CliError::user(message).hint("check its current state with `muster nodes`")
+        ));
     }
     let failed = seen.replicas.iter().filter(|one| {
         seen.failed.contains(&one.replica.app)
             && one.host != host
             && matches!(one.phase, Some(Phase::Failed | Phase::Backoff))
     });
-    let complaints: Vec<Complaint> = failed.map(complaint).collect();
+    let complaints: Vec<ErrorMessage> = failed.map(replica_error).collect();
     if !complaints.is_empty() {
         return Some(Err(CliError { kind: Kind::User, complaints, excerpt: None }));
     }
@@ -147,17 +151,17 @@ fn judge(seen: &Look, host: &str, wanted: Option<Availability>) -> Option<Result
     (seen.host.leaving.is_empty() && all_up).then_some(Ok(()))
 }
 
-fn complaint(replica: &ReplicaView) -> Complaint {
+fn replica_error(replica: &ReplicaView) -> ErrorMessage {
     let ReplicaId { app, service, .. } = &replica.replica;
-    Complaint {
-        message: format!("replica `{}` {}", replica.replica, words(replica)),
+    ErrorMessage {
+        message: format!("replica `{}` {}", replica.replica, describe(replica)),
         hint: Some(format!("check its output with `muster logs -p {app} {service}`")),
     }
 }
 
-fn too_long(seen: Option<&Look>, host: &str, limit: Duration) -> CliError {
+fn timeout_error(seen: Option<&DrainState>, host: &str, limit: Duration) -> CliError {
     let left = seen.map_or(0, |seen| seen.host.leaving.len());
     let (count, time) = (show::count(left, "replica"), show::elapsed(limit));
     CliError::cluster(format!("{count} on `{host}` did not move within {time}"))
-        .hint(how_to_look(host))
+        .hint(status_hint(host))
 }

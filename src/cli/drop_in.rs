@@ -30,19 +30,19 @@ const LONG_VERSION: &str =
 pub(super) const VERSION_TITLE: &str = "Docker Compose version";
 
 /// Global options of the Docker CLI, and whether they have a value. It passes them on before the name of the plugin.
-const DOCKER: [(&[&str], bool); 6] = [
+const DOCKER_OPTIONS: [(&[&str], bool); 6] = [
     (&["-D", "--debug", "--tls", "--tlsverify"], false),
     (&["--config", "-l", "--log-level", "--tlscacert", "--tlscert", "--tlskey"], true),
-    (ELSEWHERE, true),
+    (ENGINE_OPTIONS, true),
     (&["-v", "--version"], false),
     (&["-h", "--help"], false),
     (&["--cli-plugin-extra-dir"], true),
 ];
 /// The options that select another Docker Engine.
-const ELSEWHERE: &[&str] = &["-c", "--context", "-H", "--host"];
+const ENGINE_OPTIONS: &[&str] = &["-c", "--context", "-H", "--host"];
 
 /// Commands with a different meaning in muster, and the hidden commands that replace them.
-const REPLACED: [(&str, &str); 2] = [("export", "compose-export"), ("top", "compose-top")];
+const REPLACED_COMMANDS: [(&str, &str); 2] = [("export", "compose-export"), ("top", "compose-top")];
 
 /// Returns the dialect that the name of the program selects, and the arguments without those of the Docker CLI.
 ///
@@ -60,10 +60,11 @@ pub(super) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
     while let Some(option) = arguments.get(at).and_then(|one| one.to_str()) {
         let (key, value) = option.split_once('=').unzip();
         let key = key.unwrap_or(option);
-        let Some((_, has_value)) = DOCKER.iter().find(|(names, _)| names.contains(&key)) else {
+        let Some((_, has_value)) = DOCKER_OPTIONS.iter().find(|(names, _)| names.contains(&key))
+        else {
             break;
         };
-        if ELSEWHERE.contains(&key) {
+        if ENGINE_OPTIONS.contains(&key) {
             elsewhere = Some(key.to_owned());
         }
         at += if *has_value && value.is_none() { 2 } else { 1 };
@@ -73,11 +74,11 @@ pub(super) fn read(arguments: Vec<OsString>) -> Result<(Dialect, Vec<OsString>),
         return Ok((Dialect::Compose, arguments));
     }
     if let Some(option) = elsewhere {
-        let words = format!(
+        let message = format!(
             "`docker {option}` does not choose a cluster of muster: use `docker {plugin} --context \
              NAME`, see `muster context --help`"
         );
-        return Err(Command::new("docker").error(ErrorKind::ArgumentConflict, words));
+        return Err(Command::new("docker").error(ErrorKind::ArgumentConflict, message));
     }
     let rest = arguments[at + 1..].iter().cloned();
     Ok((Dialect::Compose, arguments[..1].iter().cloned().chain(rest).collect()))
@@ -112,21 +113,22 @@ pub(super) fn adapt(parser: Command) -> Command {
 
 /// Replaces the command if it has a different meaning in muster.
 pub(super) fn replace(parser: &Command, arguments: &mut [OsString]) {
-    let Some(at) = command_at(parser, arguments) else { return };
-    if let Some((_, own)) = REPLACED.iter().find(|(theirs, _)| arguments[at] == *theirs) {
+    let Some(at) = command_index(parser, arguments) else { return };
+    if let Some((_, own)) = REPLACED_COMMANDS.iter().find(|(theirs, _)| arguments[at] == *theirs) {
         arguments[at] = (*own).into();
     }
 }
 
 /// Returns the position of the command: the first argument that is neither an option nor its value.
-fn command_at(parser: &Command, arguments: &[OsString]) -> Option<usize> {
+fn command_index(parser: &Command, arguments: &[OsString]) -> Option<usize> {
     let mut at = 1;
     loop {
         let text = arguments.get(at)?.to_str()?;
         if !text.starts_with('-') {
             return Some(at);
         }
-        let is_followed = switches::option(parser, text).is_some_and(switches::has_separate_value);
+        let is_followed =
+            switches::find_option(parser, text).is_some_and(switches::has_separate_value);
         at += if is_followed { 2 } else { 1 };
     }
 }
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_the_program_chooses_the_command_line() {
+    fn binary_name_selects_the_dialect() {
         for (called, dialect, expected) in [
             ("muster up", Dialect::Muster, "muster up"),
             ("/usr/bin/muster muster", Dialect::Muster, "/usr/bin/muster muster"),

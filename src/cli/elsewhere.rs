@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::args;
-use super::contexts::{Contexts, Kept};
+use super::contexts::{ContextStore, StoredContext};
 use super::errors::{CliError, Kind};
 use crate::api::RenewRequest;
 use crate::api::client::{Client, ClientError, Connect, Duplex};
@@ -17,13 +17,13 @@ use crate::swarm::{Remote, RemoteError};
 use crate::telemetry::chain;
 
 /// Age at which the list of members is updated.
-const REFRESH: Duration = Duration::from_secs(3600);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);
 /// Maximum time that a finished command waits for the update.
-const REFRESH_LIMIT: Duration = Duration::from_secs(3);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The agent to use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum AgentTarget {
     /// The local agent at this socket.
     Socket(PathBuf),
     /// A member of the cluster of this context.
@@ -32,30 +32,34 @@ pub(super) enum Choice {
 
 /// Socket and context from options or the environment.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Said {
+pub(super) struct ConnectionOptions {
     pub(super) socket: Option<PathBuf>,
     pub(super) context: Option<String>,
 }
 
-impl Said {
+impl ConnectionOptions {
     /// Reads the environment.
-    pub(super) fn by_environment() -> Self {
+    pub(super) fn from_env() -> Self {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let socket = variable("MUSTER_SOCKET").map(PathBuf::from);
         Self { socket, context: variable("MUSTER_CONTEXT") }
     }
 }
 
-impl Choice {
+impl AgentTarget {
     /// Options take precedence over the environment, and the environment over the current context.
     /// Within each, a socket takes precedence.
-    pub(super) fn of(options: Said, environment: Said, in_use: Option<String>) -> Option<Self> {
-        [options, environment, Said { socket: None, context: in_use }].into_iter().find_map(
-            |said| {
+    pub(super) fn resolve(
+        options: ConnectionOptions,
+        environment: ConnectionOptions,
+        in_use: Option<String>,
+    ) -> Option<Self> {
+        [options, environment, ConnectionOptions { socket: None, context: in_use }]
+            .into_iter()
+            .find_map(|said| {
                 let socket = said.socket.map(Self::Socket);
                 socket.or(said.context.map(Self::Context))
-            },
-        )
+            })
     }
 }
 
@@ -64,29 +68,31 @@ impl Choice {
 /// # Errors
 ///
 /// If the file with the current context cannot be read.
-pub(super) fn chosen(options: Said) -> Result<(PathBuf, Option<Arc<Elsewhere>>), CliError> {
-    let contexts = Contexts::of_user();
-    let in_use = contexts.as_ref().map_or(Ok(None), Contexts::in_use)?;
-    let environment = Said::by_environment();
+pub(super) fn select_agent(
+    options: ConnectionOptions,
+) -> Result<(PathBuf, Option<Arc<RemoteCluster>>), CliError> {
+    let contexts = ContextStore::for_user();
+    let in_use = contexts.as_ref().map_or(Ok(None), ContextStore::current)?;
+    let environment = ConnectionOptions::from_env();
     let socket = environment.socket.clone().unwrap_or_else(|| DEFAULT_SOCKET.into());
-    Ok(match Choice::of(options, environment, in_use) {
+    Ok(match AgentTarget::resolve(options, environment, in_use) {
         None => (socket, None),
-        Some(Choice::Socket(socket)) => (socket, None),
-        Some(Choice::Context(name)) => (socket, Some(Elsewhere::new(contexts, name))),
+        Some(AgentTarget::Socket(socket)) => (socket, None),
+        Some(AgentTarget::Context(name)) => (socket, Some(RemoteCluster::new(contexts, name))),
     })
 }
 
 /// The context of this command. It is read and connected when needed.
 #[derive(Debug)]
-pub(super) struct Elsewhere {
-    contexts: Option<Contexts>,
+pub(super) struct RemoteCluster {
+    contexts: Option<ContextStore>,
     name: String,
-    kept: OnceLock<Kept>,
+    kept: OnceLock<StoredContext>,
     remote: Mutex<Option<Remote>>,
 }
 
-impl Elsewhere {
-    pub(super) fn new(contexts: Option<Contexts>, name: String) -> Arc<Self> {
+impl RemoteCluster {
+    pub(super) fn new(contexts: Option<ContextStore>, name: String) -> Arc<Self> {
         Arc::new(Self { contexts, name, kept: OnceLock::new(), remote: Mutex::new(None) })
     }
 
@@ -115,20 +121,20 @@ impl Elsewhere {
             return Ok(());
         }
         members.retain(|(member, _)| member != host);
-        let reached = Remote::reach(&self.kept()?.credentials, &members).await;
-        let other = reached.map_err(|error| self.away(&error))?;
+        let reached = Remote::reach(&self.stored()?.credentials, &members).await;
+        let other = reached.map_err(|error| self.connect_error(&error))?;
         self.close().await;
         *self.remote() = Some(other);
         Ok(())
     }
 
-    fn contexts(&self) -> Result<&Contexts, CliError> {
+    fn contexts(&self) -> Result<&ContextStore, CliError> {
         self.contexts
             .as_ref()
             .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))
     }
 
-    fn kept(&self) -> Result<&Kept, CliError> {
+    fn stored(&self) -> Result<&StoredContext, CliError> {
         if let Some(kept) = self.kept.get() {
             return Ok(kept);
         }
@@ -141,7 +147,7 @@ impl Elsewhere {
         self.remote.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn away(&self, error: &RemoteError) -> ClientError {
+    fn connect_error(&self, error: &RemoteError) -> ClientError {
         let name = &self.name;
         let again = format!(
             "ask for a new invitation from `muster operator create NAME`, then run `muster \
@@ -149,11 +155,11 @@ impl Elsewhere {
         );
         let (hint, is_ours) = match error {
             RemoteError::Unreachable(_) => {
-                let words = format!(
+                let message = format!(
                     "check that agents are running there, and that the UDP port is open; list the \
                      members with `muster context show {name}`"
                 );
-                (Some(words), false)
+                (Some(message), false)
             }
             RemoteError::Expired | RemoteError::Removed => (Some(again), true),
             RemoteError::Refused { .. } => {
@@ -162,23 +168,23 @@ impl Elsewhere {
             RemoteError::Busy(_) => (Some("try again".to_owned()), false),
             RemoteError::Lost { .. } | RemoteError::Own(_) => (None, false),
         };
-        ClientError::Away { way: self.way(), detail: chain(error), hint, is_ours }
+        ClientError::Away { way: self.describe(), detail: chain(error), hint, is_ours }
     }
 
-    fn way(&self) -> String {
+    fn describe(&self) -> String {
         format!("context `{}`", self.name)
     }
 
     /// Updates the certificate and the list of members if they are due and a member has responded.
     /// Errors are harmless, because the next command tries again.
     pub(super) async fn refresh(self: &Arc<Self>) -> Result<(), CliError> {
-        self.refresh_after(REFRESH).await
+        self.refresh_after(REFRESH_INTERVAL).await
     }
 
     /// The same with another maximum age of the list.
     pub(super) async fn refresh_after(self: &Arc<Self>, age: Duration) -> Result<(), CliError> {
         let Some(remote) = self.remote().clone() else { return Ok(()) };
-        let kept = self.kept()?;
+        let kept = self.stored()?;
         let now = args::now();
         let certificate =
             kept.credentials.is_due(now) || remote.has_other_authority(&kept.credentials);
@@ -187,7 +193,7 @@ impl Elsewhere {
         }
         let client = self.client();
         let request = RenewRequest { certificate };
-        let renewal = tokio::time::timeout(REFRESH_LIMIT, client.renew(&request)).await;
+        let renewal = tokio::time::timeout(REFRESH_TIMEOUT, client.renew(&request)).await;
         let late = |_| CliError::cluster("the members did not respond in time");
         let renewal = renewal.map_err(late)??;
         let credentials = match renewal.grant {
@@ -197,16 +203,16 @@ impl Elsewhere {
                 .map_err(|error| CliError::cluster(format!("invalid new certificate: {error}")))?,
             None => kept.credentials.clone(),
         };
-        self.contexts()?.write(&self.name, &Kept::new(credentials, renewal.members, now.0))
+        self.contexts()?.write(&self.name, &StoredContext::new(credentials, renewal.members, now.0))
     }
 }
 
 #[async_trait]
-impl Connect for Elsewhere {
+impl Connect for RemoteCluster {
     fn agent(&self) -> String {
         match &*self.remote() {
-            Some(remote) => format!("host `{}` of {}", remote.host(), self.way()),
-            None => format!("the cluster of {}", self.way()),
+            Some(remote) => format!("host `{}` of {}", remote.host(), self.describe()),
+            None => format!("the cluster of {}", self.describe()),
         }
     }
 
@@ -215,14 +221,14 @@ impl Connect for Elsewhere {
         let remote = match live {
             Some(remote) => remote,
             None => {
-                let kept = self.kept().map_err(|error| self.unusable(&error))?;
+                let kept = self.stored().map_err(|error| self.context_error(&error))?;
                 let reached = Remote::reach(&kept.credentials, &kept.members).await;
-                let remote = reached.map_err(|error| self.away(&error))?;
+                let remote = reached.map_err(|error| self.connect_error(&error))?;
                 *self.remote() = Some(remote.clone());
                 remote
             }
         };
-        let stream = remote.open().await.map_err(|error| self.away(&error))?;
+        let stream = remote.open().await.map_err(|error| self.connect_error(&error))?;
         Ok(Box::new(stream))
     }
 
@@ -231,17 +237,17 @@ impl Connect for Elsewhere {
         match error {
             // The HTTP response contains the error.
             RemoteError::Lost { .. } => None,
-            error => Some(self.away(&error)),
+            error => Some(self.connect_error(&error)),
         }
     }
 }
 
-impl Elsewhere {
+impl RemoteCluster {
     /// Returns the error of a context that cannot be used.
-    fn unusable(&self, error: &CliError) -> ClientError {
+    fn context_error(&self, error: &CliError) -> ClientError {
         let hint = error.complaints.first().and_then(|complaint| complaint.hint.clone());
         let is_ours = error.kind == Kind::User;
-        ClientError::Away { way: self.way(), detail: error.to_string(), hint, is_ours }
+        ClientError::Away { way: self.describe(), detail: error.to_string(), hint, is_ours }
     }
 }
 
@@ -252,20 +258,20 @@ mod tests {
     #[track_caller]
     fn check(options: [&str; 2], environment: [&str; 2], in_use: &str, expected: &str) {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        let said = |[socket, context]: [&str; 2]| Said {
+        let said = |[socket, context]: [&str; 2]| ConnectionOptions {
             socket: some(socket).map(PathBuf::from),
             context: some(context),
         };
-        let choice = Choice::of(said(options), said(environment), some(in_use));
-        let words = choice.map(|choice| match choice {
-            Choice::Socket(socket) => socket.display().to_string(),
-            Choice::Context(name) => name,
+        let choice = AgentTarget::resolve(said(options), said(environment), some(in_use));
+        let message = choice.map(|choice| match choice {
+            AgentTarget::Socket(socket) => socket.display().to_string(),
+            AgentTarget::Context(name) => name,
         });
-        assert_eq!(words.unwrap_or_default(), expected);
+        assert_eq!(message.unwrap_or_default(), expected);
     }
 
     #[test]
-    fn what_is_nearest_says_which_agent_is_asked_and_the_socket_wins() {
+    fn options_override_environment_and_socket_overrides_context() {
         check(["", ""], ["", ""], "", "");
         check(["", ""], ["", ""], "used", "used");
         check(["", ""], ["", "env"], "used", "env");

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use crate::api::client::ClientError;
 use crate::api::{ApiError, ErrorKind};
+pub use crate::deprecated::errors::*;
 
 /// Result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +61,7 @@ impl Kind {
 
 /// A problem and how to solve it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Complaint {
+pub struct ErrorMessage {
     /// The problem: lower case, no full stop.
     pub message: String,
     /// What to do.
@@ -73,7 +74,7 @@ pub struct CliError {
     /// Category.
     pub kind: Kind,
     /// The problems. Empty if the excerpt contains everything.
-    pub complaints: Vec<Complaint>,
+    pub complaints: Vec<ErrorMessage>,
     /// Text to print first, such as an error in a Compose file with its line.
     pub excerpt: Option<String>,
 }
@@ -81,7 +82,7 @@ pub struct CliError {
 impl CliError {
     /// Creates an error of a category.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
-        let complaint = Complaint { message: message.into(), hint: None };
+        let complaint = ErrorMessage { message: message.into(), hint: None };
         Self { kind, complaints: vec![complaint], excerpt: None }
     }
 
@@ -153,26 +154,26 @@ impl From<ApiError> for CliError {
             | ErrorKind::NotInCluster => Kind::User,
             ErrorKind::Cluster => Kind::Cluster,
         };
-        let complaint = Complaint { message: error.message, hint: error.hint };
+        let complaint = ErrorMessage { message: error.message, hint: error.hint };
         Self { kind, complaints: vec![complaint], excerpt: None }
     }
 }
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
-        let words = error.to_string();
+        let message = error.to_string();
         match error {
-            ClientError::NoAgent { .. } => Self::user(words).hint(
+            ClientError::NoAgent { .. } => Self::user(message).hint(
                 "start one with `muster agent install`, or use `muster up`, which starts one",
             ),
-            ClientError::Denied { .. } => Self::user(words).hint(
+            ClientError::Denied { .. } => Self::user(message).hint(
                 "use `sudo`, or run `sudo muster operator create NAME` to get access without it",
             ),
-            ClientError::TimedOut { .. } => Self::cluster(words)
+            ClientError::TimedOut { .. } => Self::cluster(message)
                 .hint("check `muster ls` and the agent's log; the request may still be processed"),
-            ClientError::Broken { .. } => Self::cluster(words).hint("check the agent's log"),
+            ClientError::Broken { .. } => Self::cluster(message).hint("check the agent's log"),
             ClientError::Away { way: _, detail: _, hint, is_ours } => {
-                let error = if is_ours { Self::user(words) } else { Self::cluster(words) };
+                let error = if is_ours { Self::user(message) } else { Self::cluster(message) };
                 match hint {
                     Some(hint) => error.hint(hint),
                     None => error,

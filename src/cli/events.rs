@@ -2,9 +2,9 @@
 
 use super::errors::{CliError, Outcome};
 use super::printer::{self, Paint};
-use super::reopen::{next, read_on, say_host};
+use super::reopen::{next, report_host, resume};
 use super::{Context, args};
-use crate::api::{EventsQuery, EventsReader, Happening, HappeningKind, Told};
+use crate::api::{ClusterEvent, ClusterEventKind, EventsQuery, EventsReader, FollowItem};
 use crate::model::AppName;
 
 /// Print events of hosts, apps and replicas
@@ -16,10 +16,10 @@ pub(super) struct EventsArgs {
     #[arg(short = 'f', long)]
     follow: bool,
     /// Only events since a time: `10m` ago, or `2026-12-22T19:48:30Z`
-    #[arg(long, value_name = "TIME", value_parser = args::moment)]
+    #[arg(long, value_name = "TIME", value_parser = args::parse_time)]
     since: Option<u64>,
     /// Only events before a time, in the same form
-    #[arg(long, value_name = "TIME", value_parser = args::moment, conflicts_with = "follow")]
+    #[arg(long, value_name = "TIME", value_parser = args::parse_time, conflicts_with = "follow")]
     until: Option<u64>,
     /// Only events of this app
     #[arg(short = 'p', long, visible_alias = "project-name", value_name = "NAME")]
@@ -31,9 +31,9 @@ pub(super) struct EventsArgs {
 
 /// An event in the JSON output. Events of containers also have the fields of Docker Compose.
 #[derive(Debug, serde::Serialize)]
-struct Printed<'e> {
+struct EventOutput<'e> {
     #[serde(flatten)]
-    event: &'e Happening,
+    event: &'e ClusterEvent,
     #[serde(flatten)]
     container: Option<ContainerEvent<'e>>,
 }
@@ -51,7 +51,7 @@ struct ContainerEvent<'e> {
 
 impl<'e> ContainerEvent<'e> {
     /// Returns `None` for events without an equivalent in Docker.
-    fn of(event: &'e Happening) -> Option<Self> {
+    fn from_event(event: &'e ClusterEvent) -> Option<Self> {
         let action = action(event.kind)?;
         let service = service(event)?;
         let time = time(event).to_string();
@@ -60,55 +60,55 @@ impl<'e> ContainerEvent<'e> {
 }
 
 /// Returns the service of an event about a replica.
-fn service(event: &Happening) -> Option<&str> {
+fn service(event: &ClusterEvent) -> Option<&str> {
     let mut parts = event.subject.split('/').skip(1);
     let (service, _index) = (parts.next()?, parts.next()?);
     Some(service)
 }
 
 /// Returns Docker's name for an event of a container.
-fn action(kind: HappeningKind) -> Option<&'static str> {
+fn action(kind: ClusterEventKind) -> Option<&'static str> {
     match kind {
-        HappeningKind::ReplicaStarting => Some("create"),
-        HappeningKind::ReplicaRunning => Some("start"),
-        HappeningKind::ReplicaReady => Some("health_status: healthy"),
-        HappeningKind::ReplicaUnready => Some("health_status: unhealthy"),
-        HappeningKind::ReplicaRestarting
-        | HappeningKind::ReplicaCompleted
-        | HappeningKind::ReplicaFailed => Some("die"),
-        HappeningKind::ReplicaStopping => Some("kill"),
-        HappeningKind::ReplicaGone => Some("destroy"),
-        HappeningKind::AgentStarted
-        | HappeningKind::HostAlive
-        | HappeningKind::HostSuspect
-        | HappeningKind::HostDead
-        | HappeningKind::HostGone
-        | HappeningKind::HostChanged
-        | HappeningKind::FleetDecided
-        | HappeningKind::AuthorityChanged
-        | HappeningKind::RevisionTaken
-        | HappeningKind::PlanMade
-        | HappeningKind::RolloutBegan
-        | HappeningKind::RolloutWaits
-        | HappeningKind::RolloutPaused
-        | HappeningKind::RolloutDone
-        | HappeningKind::RollbackBegan
-        | HappeningKind::RolledBack
-        | HappeningKind::Scaled
-        | HappeningKind::ScalingHeld
-        | HappeningKind::Resized
-        | HappeningKind::NotResized
-        | HappeningKind::BackedUp
-        | HappeningKind::BackupFailed
-        | HappeningKind::TookOver
-        | HappeningKind::CertificateObtained
-        | HappeningKind::CertificateRenewed
-        | HappeningKind::CertificateFailed
-        | HappeningKind::ReplicaPulling => None,
+        ClusterEventKind::ReplicaStarting => Some("create"),
+        ClusterEventKind::ReplicaRunning => Some("start"),
+        ClusterEventKind::ReplicaReady => Some("health_status: healthy"),
+        ClusterEventKind::ReplicaUnready => Some("health_status: unhealthy"),
+        ClusterEventKind::ReplicaRestarting
+        | ClusterEventKind::ReplicaCompleted
+        | ClusterEventKind::ReplicaFailed => Some("die"),
+        ClusterEventKind::ReplicaStopping => Some("kill"),
+        ClusterEventKind::ReplicaGone => Some("destroy"),
+        ClusterEventKind::AgentStarted
+        | ClusterEventKind::HostAlive
+        | ClusterEventKind::HostSuspect
+        | ClusterEventKind::HostDead
+        | ClusterEventKind::HostGone
+        | ClusterEventKind::HostChanged
+        | ClusterEventKind::FleetDecided
+        | ClusterEventKind::AuthorityChanged
+        | ClusterEventKind::RevisionTaken
+        | ClusterEventKind::PlanMade
+        | ClusterEventKind::RolloutBegan
+        | ClusterEventKind::RolloutWaits
+        | ClusterEventKind::RolloutPaused
+        | ClusterEventKind::RolloutDone
+        | ClusterEventKind::RollbackBegan
+        | ClusterEventKind::RolledBack
+        | ClusterEventKind::Scaled
+        | ClusterEventKind::ScalingHeld
+        | ClusterEventKind::Resized
+        | ClusterEventKind::NotResized
+        | ClusterEventKind::BackedUp
+        | ClusterEventKind::BackupFailed
+        | ClusterEventKind::TookOver
+        | ClusterEventKind::CertificateObtained
+        | ClusterEventKind::CertificateRenewed
+        | ClusterEventKind::CertificateFailed
+        | ClusterEventKind::ReplicaPulling => None,
     }
 }
 
-fn time(event: &Happening) -> jiff::Timestamp {
+fn time(event: &ClusterEvent) -> jiff::Timestamp {
     let seconds = i64::try_from(event.at).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or_default()
 }
@@ -125,14 +125,14 @@ pub(super) async fn run(args: EventsArgs, context: &Context) -> Result<Outcome, 
     let mut events = client.events(&reader.ask()).await?;
     while let Some(told) = next(&mut events, args.follow).await {
         let event = match told {
-            Ok(Told::Line(event)) => event,
-            Ok(Told::Host(note)) => {
-                say_host(&context.printer, &note);
+            Ok(FollowItem::Line(event)) => event,
+            Ok(FollowItem::Host(note)) => {
+                report_host(&context.printer, &note);
                 continue;
             }
             Err(error) => {
                 let open = async || client.events(&reader.ask()).await;
-                events = read_on(&context.printer, args.follow, error, open).await?;
+                events = resume(&context.printer, args.follow, error, open).await?;
                 continue;
             }
         };
@@ -145,61 +145,61 @@ pub(super) async fn run(args: EventsArgs, context: &Context) -> Result<Outcome, 
         }
         match context.json {
             true => {
-                let container = ContainerEvent::of(&event);
-                context.printer.json_line(&Printed { event: &event, container })?;
+                let container = ContainerEvent::from_event(&event);
+                context.printer.json_line(&EventOutput { event: &event, container })?;
             }
-            false => context.printer.data(&line(&event))?,
+            false => context.printer.data(&format_event(&event))?,
         }
     }
     Ok(Outcome::Done)
 }
 
 /// Formats an event: ``2026-11-28T18:55:02Z beta: `shop/web/1` is ready``.
-fn line(event: &Happening) -> String {
+fn format_event(event: &ClusterEvent) -> String {
     let time = time(event);
     let text = printer::line(&event.message);
     let text = paint(event.kind).map_or(text.clone(), |paint| paint.on(text));
     format!("{time} {}: {text}", printer::line(&event.host))
 }
 
-fn paint(kind: HappeningKind) -> Option<Paint> {
+fn paint(kind: ClusterEventKind) -> Option<Paint> {
     match kind {
-        HappeningKind::HostDead
-        | HappeningKind::HostGone
-        | HappeningKind::ReplicaFailed
-        | HappeningKind::BackupFailed
-        | HappeningKind::CertificateFailed
-        | HappeningKind::RollbackBegan
-        | HappeningKind::RolledBack => Some(Paint::Red),
-        HappeningKind::HostSuspect
-        | HappeningKind::ReplicaUnready
-        | HappeningKind::TookOver
-        | HappeningKind::ReplicaRestarting
-        | HappeningKind::RolloutWaits
-        | HappeningKind::ScalingHeld
-        | HappeningKind::NotResized
-        | HappeningKind::RolloutPaused => Some(Paint::Yellow),
-        HappeningKind::HostAlive | HappeningKind::ReplicaReady | HappeningKind::RolloutDone => {
-            Some(Paint::Green)
-        }
-        HappeningKind::AgentStarted
-        | HappeningKind::HostChanged
-        | HappeningKind::FleetDecided
-        | HappeningKind::AuthorityChanged
-        | HappeningKind::RevisionTaken
-        | HappeningKind::PlanMade
-        | HappeningKind::RolloutBegan
-        | HappeningKind::Scaled
-        | HappeningKind::Resized
-        | HappeningKind::BackedUp
-        | HappeningKind::CertificateObtained
-        | HappeningKind::CertificateRenewed
-        | HappeningKind::ReplicaPulling
-        | HappeningKind::ReplicaStarting
-        | HappeningKind::ReplicaRunning
-        | HappeningKind::ReplicaCompleted
-        | HappeningKind::ReplicaStopping
-        | HappeningKind::ReplicaGone => None,
+        ClusterEventKind::HostDead
+        | ClusterEventKind::HostGone
+        | ClusterEventKind::ReplicaFailed
+        | ClusterEventKind::BackupFailed
+        | ClusterEventKind::CertificateFailed
+        | ClusterEventKind::RollbackBegan
+        | ClusterEventKind::RolledBack => Some(Paint::Red),
+        ClusterEventKind::HostSuspect
+        | ClusterEventKind::ReplicaUnready
+        | ClusterEventKind::TookOver
+        | ClusterEventKind::ReplicaRestarting
+        | ClusterEventKind::RolloutWaits
+        | ClusterEventKind::ScalingHeld
+        | ClusterEventKind::NotResized
+        | ClusterEventKind::RolloutPaused => Some(Paint::Yellow),
+        ClusterEventKind::HostAlive
+        | ClusterEventKind::ReplicaReady
+        | ClusterEventKind::RolloutDone => Some(Paint::Green),
+        ClusterEventKind::AgentStarted
+        | ClusterEventKind::HostChanged
+        | ClusterEventKind::FleetDecided
+        | ClusterEventKind::AuthorityChanged
+        | ClusterEventKind::RevisionTaken
+        | ClusterEventKind::PlanMade
+        | ClusterEventKind::RolloutBegan
+        | ClusterEventKind::Scaled
+        | ClusterEventKind::Resized
+        | ClusterEventKind::BackedUp
+        | ClusterEventKind::CertificateObtained
+        | ClusterEventKind::CertificateRenewed
+        | ClusterEventKind::ReplicaPulling
+        | ClusterEventKind::ReplicaStarting
+        | ClusterEventKind::ReplicaRunning
+        | ClusterEventKind::ReplicaCompleted
+        | ClusterEventKind::ReplicaStopping
+        | ClusterEventKind::ReplicaGone => None,
     }
 }
 
@@ -208,8 +208,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_of_replicas_have_the_fields_of_docker_compose() {
-        let event = |kind, subject: &str| Happening {
+    fn replica_events_include_docker_compose_fields() {
+        let event = |kind, subject: &str| ClusterEvent {
             at: 0,
             host: "beta".to_owned(),
             kind,
@@ -217,16 +217,16 @@ mod tests {
             app: None,
             message: String::new(),
         };
-        let running = event(HappeningKind::ReplicaRunning, "shop/web/1");
-        let found = ContainerEvent::of(&running).unwrap();
+        let running = event(ClusterEventKind::ReplicaRunning, "shop/web/1");
+        let found = ContainerEvent::from_event(&running).unwrap();
         assert_eq!((found.service, found.id, found.action), ("web", "shop/web/1", "start"));
         assert_eq!(found.time, "1970-01-01T00:00:00Z");
         for other in [
-            event(HappeningKind::HostDead, "beta"),
-            event(HappeningKind::RolloutBegan, "shop/web"),
-            event(HappeningKind::PlanMade, "shop"),
+            event(ClusterEventKind::HostDead, "beta"),
+            event(ClusterEventKind::RolloutBegan, "shop/web"),
+            event(ClusterEventKind::PlanMade, "shop"),
         ] {
-            assert_eq!(ContainerEvent::of(&other), None);
+            assert_eq!(ContainerEvent::from_event(&other), None);
             assert_eq!(service(&other), None);
         }
     }

@@ -1,15 +1,15 @@
 //! `muster exec`.
 
 use super::args::ProjectArgs;
-use super::converse::{Front, converse, exited, typed};
+use super::converse::{LocalIo, exit_outcome, input_channel, interact};
 use super::errors::{CliError, Outcome};
-use super::run::variables;
+use super::run::parse_variables;
 use super::{Context, project, terminal};
 use crate::api::ExecRequest;
 use crate::model::{Hook, ServiceName, TerminalSize};
 
 /// Default size of a terminal.
-const SIZE: TerminalSize = TerminalSize { columns: 80, rows: 24 };
+const DEFAULT_TERMINAL_SIZE: TerminalSize = TerminalSize { columns: 80, rows: 24 };
 
 /// Run a command in a running container of a service
 ///
@@ -66,11 +66,12 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was run");
-    let app = project::app_name(&global.then(args.project))?;
-    let front = Front::of(args.interactive && !args.detach, args.no_tty);
+    context.set_interrupt_hint("nothing was run");
+    let app = project::app_name(&global.merge(args.project))?;
+    let front = LocalIo::select(args.interactive && !args.detach, args.no_tty);
     let program = args.command.first().cloned().unwrap_or_default();
-    let size = (front == Front::Terminal).then(|| terminal::size().unwrap_or(SIZE));
+    let size =
+        (front == LocalIo::Terminal).then(|| terminal::size().unwrap_or(DEFAULT_TERMINAL_SIZE));
     let request = ExecRequest {
         app,
         service: ServiceName::new(&args.service),
@@ -80,13 +81,13 @@ pub(super) async fn run(
             user: args.user,
             privileged: args.privileged,
             working_dir: args.workdir,
-            environment: variables(&args.env)?,
+            environment: parse_variables(&args.env)?,
         },
         terminal: size,
         detach: args.detach,
     };
-    let (typed, input) = typed();
+    let (typed, input) = input_channel();
     let said = context.client().exec(&request, input).await?;
-    context.if_interrupted(format!("the input of `{program}` was closed, but it may continue"));
-    Ok(exited(converse(front, typed, said).await?))
+    context.set_interrupt_hint(format!("the input of `{program}` was closed, but it may continue"));
+    Ok(exit_outcome(interact(front, typed, said).await?))
 }

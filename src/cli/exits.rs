@@ -32,7 +32,7 @@ impl OnExit {
 
 /// When to end the command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Rules {
+pub(super) struct ExitRules {
     pub(super) on_exit: OnExit,
     /// The service whose exit code is returned.
     pub(super) exit_code_from: Option<ServiceName>,
@@ -56,8 +56,8 @@ type Run = (ReplicaId, Option<u64>);
 
 /// The exits since the command began.
 #[derive(Debug)]
-pub(super) struct Exits {
-    rules: Rules,
+pub(super) struct ExitTracker {
+    rules: ExitRules,
     /// Runs that had ended before the command began, or that are in `all`.
     known: BTreeSet<Run>,
     /// Replicas that had ended before, and do not run again because others of their service are running.
@@ -65,9 +65,9 @@ pub(super) struct Exits {
     all: Vec<Exit>,
 }
 
-impl Exits {
+impl ExitTracker {
     /// Creates an empty list. `before` is the state of the app before the command changed it.
-    pub(super) fn new(rules: Rules, before: Option<&AppDetail>) -> Self {
+    pub(super) fn new(rules: ExitRules, before: Option<&AppDetail>) -> Self {
         let replicas = before.map(|detail| detail.replicas.as_slice()).unwrap_or_default();
         let exit = |one: &ReplicaView| before.and_then(|detail| exit(detail, one));
         let ended: Vec<&ReplicaView> = replicas.iter().filter(|one| exit(one).is_some()).collect();
@@ -84,11 +84,11 @@ impl Exits {
     }
 
     /// Returns the containers that have exited since the last call, failed ones first.
-    pub(super) fn take_in(&mut self, detail: &AppDetail) -> Vec<Exit> {
+    pub(super) fn observe(&mut self, detail: &AppDetail) -> Vec<Exit> {
         let mut new: Vec<Exit> = Vec::new();
         for replica in detail.replicas.iter().filter(|one| one.current) {
             if let Some(exit) =
-                exit(detail, replica).filter(|_| self.counts(&replica.replica.service))
+                exit(detail, replica).filter(|_| self.is_tracked(&replica.replica.service))
                 && self.known.insert(run(replica))
             {
                 new.push(exit);
@@ -99,8 +99,8 @@ impl Exits {
         new
     }
 
-    fn counts(&self, service: &ServiceName) -> bool {
-        let Rules { services, exit_code_from, .. } = &self.rules;
+    fn is_tracked(&self, service: &ServiceName) -> bool {
+        let ExitRules { services, exit_code_from, .. } = &self.rules;
         services.is_empty()
             || services.contains(service)
             || exit_code_from.as_ref() == Some(service)
@@ -117,11 +117,11 @@ impl Exits {
 
     /// Returns true if all containers to wait for have exited and will not restart.
     pub(super) fn are_complete(&self, detail: &AppDetail) -> bool {
-        let mut counted = detail.services.iter().filter(|one| self.counts(&one.service));
+        let mut counted = detail.services.iter().filter(|one| self.is_tracked(&one.service));
         counted.all(|service| {
             let mut mine = replicas(detail, &service.service);
             mine.clone().count() >= service.wanted as usize
-                && mine.all(|one| self.is_over(detail, one))
+                && mine.all(|one| self.is_finished(detail, one))
         })
     }
 
@@ -129,24 +129,24 @@ impl Exits {
     pub(super) fn have_started(&self, detail: &AppDetail) -> bool {
         detail.services.iter().all(|service| {
             let is_up =
-                |one: &&ReplicaView| one.current && (one.ready || self.is_over(detail, one));
+                |one: &&ReplicaView| one.current && (one.ready || self.is_finished(detail, one));
             let up = replicas(detail, &service.service).filter(is_up);
             up.count() >= service.wanted as usize
         })
     }
 
     /// Returns true if a container has exited since the command began, or had ended before and will not run again.
-    fn is_over(&self, detail: &AppDetail, replica: &ReplicaView) -> bool {
+    fn is_finished(&self, detail: &AppDetail, replica: &ReplicaView) -> bool {
         let has_ended = exit(detail, replica).is_some_and(|exit| !exit.restarts);
         let is_new = || self.all.iter().any(|exit| exit.replica == replica.replica);
         has_ended
-            && (!self.counts(&replica.replica.service)
+            && (!self.is_tracked(&replica.replica.service)
                 || self.rest.contains(&replica.replica)
                 || is_new())
     }
 
     /// Returns true if the exit code of the command is that of a container.
-    pub(super) fn decide_the_code(&self) -> bool {
+    pub(super) fn sets_exit_code(&self) -> bool {
         self.rules.exit_code_from.is_some() || self.rules.on_exit != OnExit::Continue
     }
 
@@ -161,7 +161,7 @@ impl Exits {
 
 impl Exit {
     /// Describes the exit for users.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let again = if self.restarts { " and restarts" } else { "" };
         format!("{} exited with code {}{again}", show::log_name(&self.replica), self.code)
     }
@@ -205,8 +205,8 @@ fn exit(detail: &AppDetail, replica: &ReplicaView) -> Option<Exit> {
 }
 
 /// Returns an error if containers cannot be started. An exit is not an error here.
-pub(super) fn not_started(detail: &AppDetail, app: &AppName) -> Option<CliError> {
-    let mut failed = last_words::failed(detail).peekable();
+pub(super) fn start_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
+    let mut failed = last_words::failed_replicas(detail).peekable();
     let is_it = detail.failed && failed.peek().is_some();
     (is_it && failed.all(|one| one.exit_code.is_none())).then(|| follow::failure(detail, app))
 }

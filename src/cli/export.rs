@@ -8,9 +8,7 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
 use super::printer::Paint;
 use super::{Context, folder, project, show, validate, variants};
-use crate::kubernetes::{
-    self, Export, Gateway, Publish, RealDisk, Report, Secrets, Vpa, WantedRoute,
-};
+use crate::kubernetes::{self, Export, Gateway, Publish, RealDisk, Report, RouteArg, Secrets, Vpa};
 use crate::translate::Verdict;
 use crate::translate::check::{ReportRow, Summary};
 
@@ -22,7 +20,7 @@ an earlier export, the next export stops, unless you give `--force`.")]
 pub(super) struct ExportArgs {
     /// Format of the output
     #[arg(long, value_enum, value_name = "FORM", required_unless_present = "validate")]
-    to: Option<Form>,
+    to: Option<ExportFormat>,
     /// Folder to write
     #[arg(short, long, value_name = "FOLDER", required_unless_present_any = ["validate", "stdout"])]
     output: Option<PathBuf>,
@@ -39,7 +37,7 @@ pub(super) struct ExportArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    choices: Choices,
+    choices: ManifestArgs,
     #[command(flatten)]
     project: ProjectArgs,
 }
@@ -47,19 +45,19 @@ pub(super) struct ExportArgs {
 /// How the objects are to be.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Objects")]
-struct Choices {
+struct ManifestArgs {
     /// Namespace of the objects
     #[arg(long, value_name = "NAME", value_parser = kubernetes::namespace)]
     namespace: Option<String>,
     /// How to treat passwords, tokens and keys
     #[arg(long, value_enum, default_value = "plain", value_name = "HOW")]
-    secrets: SecretsWord,
+    secrets: SecretsArg,
     /// How to open published ports to the outside
     #[arg(long, value_enum, default_value = "inside", value_name = "HOW")]
-    publish: PublishWord,
+    publish: PublishArg,
     /// Route to a service: `shop.example.org/path=web:8080`; can be repeated
     #[arg(long, value_name = "ROUTE")]
-    ingress: Vec<WantedRoute>,
+    ingress: Vec<RouteArg>,
     /// Class of the Ingresses
     #[arg(long, value_name = "NAME", conflicts_with = "gateway")]
     ingress_class: Option<String>,
@@ -68,7 +66,7 @@ struct Choices {
     gateway: Option<Gateway>,
     /// Add VerticalPodAutoscalers, which need an add-on in the cluster
     #[arg(long, value_enum, value_name = "HOW")]
-    vpa: Option<VpaWord>,
+    vpa: Option<VpaArg>,
     /// Storage class of the volumes
     #[arg(long, value_name = "NAME")]
     storage_class: Option<String>,
@@ -84,7 +82,7 @@ struct Choices {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Form {
+enum ExportFormat {
     /// One file per object, for `kubectl apply`
     Kubernetes,
     /// A base, with overlays for profiles and override files
@@ -94,7 +92,7 @@ enum Form {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum SecretsWord {
+enum SecretsArg {
     /// In separate files that Git ignores
     Plain,
     /// Only referred to: create them in the cluster
@@ -106,7 +104,7 @@ enum SecretsWord {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum PublishWord {
+enum PublishArg {
     /// Not at all: use an Ingress or `kubectl port-forward`
     Inside,
     /// On a port of every node
@@ -116,7 +114,7 @@ enum PublishWord {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum VpaWord {
+enum VpaArg {
     /// Only recommend values
     Recommend,
     /// Apply them to new pods
@@ -127,31 +125,31 @@ enum VpaWord {
     InPlace,
 }
 
-impl Choices {
+impl ManifestArgs {
     fn options(&self) -> kubernetes::Options {
         kubernetes::Options {
             namespace: self.namespace.clone(),
             storage_class: self.storage_class.clone(),
             volume_size: self.volume_size.clone(),
             secrets: match self.secrets {
-                SecretsWord::Plain => Secrets::Plain,
-                SecretsWord::External => Secrets::External,
-                SecretsWord::SealedStub => Secrets::Stub,
-                SecretsWord::Omit => Secrets::Omit,
+                SecretsArg::Plain => Secrets::Plain,
+                SecretsArg::External => Secrets::External,
+                SecretsArg::SealedStub => Secrets::Stub,
+                SecretsArg::Omit => Secrets::Omit,
             },
             publish: match self.publish {
-                PublishWord::Inside => Publish::Inside,
-                PublishWord::NodePort => Publish::NodePort,
-                PublishWord::LoadBalancer => Publish::LoadBalancer,
+                PublishArg::Inside => Publish::Inside,
+                PublishArg::NodePort => Publish::NodePort,
+                PublishArg::LoadBalancer => Publish::LoadBalancer,
             },
             ingress: self.ingress.clone(),
             ingress_class: self.ingress_class.clone(),
             gateway: self.gateway.clone(),
             vpa: self.vpa.map(|word| match word {
-                VpaWord::Recommend => Vpa::Recommend,
-                VpaWord::Initial => Vpa::Initial,
-                VpaWord::Recreate => Vpa::Recreate,
-                VpaWord::InPlace => Vpa::InPlace,
+                VpaArg::Recommend => Vpa::Recommend,
+                VpaArg::Initial => Vpa::Initial,
+                VpaArg::Recreate => Vpa::Recreate,
+                VpaArg::InPlace => Vpa::InPlace,
             }),
             network_policies: self.network_policies,
             image_prefix: self.image_prefix.clone(),
@@ -161,7 +159,7 @@ impl Choices {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Answer<'a> {
+struct ExportOutput<'a> {
     app: &'a str,
     summary: Summary,
     files: Vec<&'a str>,
@@ -176,32 +174,32 @@ pub(super) fn run(
     if let Some(folder) = &args.validate {
         return validate::run(folder, context);
     }
-    if args.stdout && args.to != Some(Form::Kubernetes) {
+    if args.stdout && args.to != Some(ExportFormat::Kubernetes) {
         let error = CliError::new(Kind::Usage, "only `--to kubernetes` can be printed");
         return Err(error.hint("write other formats with `-o FOLDER`"));
     }
-    let project_args = global.then(args.project);
+    let project_args = global.merge(args.project);
     let loaded = project::load(&project_args, &[], Some(context))?;
     let options = args.choices.options();
     for route in &options.ingress {
         if !loaded.project.services.contains_key(&route.service) {
-            let words =
+            let message =
                 format!("`--ingress` refers to `{}`, which is not a service", route.service);
-            return Err(CliError::user(words));
+            return Err(CliError::user(message));
         }
     }
     let export = match args.to {
-        Some(Form::Kubernetes) | None => kubernetes::export(&loaded, &RealDisk, &options),
-        Some(Form::Kustomize) => {
-            let (base, variants) = variants::of(&project_args, &loaded);
+        Some(ExportFormat::Kubernetes) | None => kubernetes::export(&loaded, &RealDisk, &options),
+        Some(ExportFormat::Kustomize) => {
+            let (base, variants) = variants::load(&project_args, &loaded);
             let base = base.as_ref().unwrap_or(&loaded);
             kubernetes::kustomize(base, &variants, &RealDisk, &options)
         }
-        Some(Form::Helm) => {
+        Some(ExportFormat::Helm) => {
             let whole = variants::with_all_profiles(&project_args, &loaded);
             let whole = whole.as_ref().unwrap_or(&loaded);
             let raw = variants::uninterpolated(&project_args);
-            let active = variants::active(&loaded);
+            let active = variants::active_profiles(&loaded);
             kubernetes::helm(whole, (raw.as_ref(), &active), &RealDisk, &options)
         }
     };
@@ -211,7 +209,7 @@ pub(super) fn run(
         return Err(error.hint("enable services with `--profile`"));
     }
     if args.strict {
-        strict(&export.report, context)?;
+        check_strict(&export.report, context)?;
     }
     if args.stdout {
         let objects = export.files.iter().filter(|file| file.path.ends_with(".yaml"));
@@ -221,12 +219,12 @@ pub(super) fn run(
         folder::write(output, &export.files, args.force)?;
     }
     let app = loaded.project.name.as_str();
-    say(&export, (app, args.output.as_deref()), args.stdout, context)?;
+    print_report(&export, (app, args.output.as_deref()), args.stdout, context)?;
     Ok(Outcome::Done)
 }
 
 /// Prints the report to standard error, or everything as JSON.
-fn say(
+fn print_report(
     export: &Export,
     (app, output): (&str, Option<&std::path::Path>),
     stdout: bool,
@@ -236,7 +234,7 @@ fn say(
     let differing = || rows.iter().filter(|row| row.note.verdict != Verdict::Done);
     if context.json && !stdout {
         let files = export.files.iter().map(|file| file.path.as_str()).collect();
-        return context.printer.json(&Answer {
+        return context.printer.json(&ExportOutput {
             app,
             summary: *summary,
             files,
@@ -264,14 +262,14 @@ fn line(row: &ReportRow) -> String {
     let place = row.location.as_ref();
     let place = place.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line));
     let hint = row.note.remedy.as_ref();
-    let hint =
-        hint.map_or_else(String::new, |words| format!("\n  {} {words}", Paint::Cyan.on("hint:")));
+    let hint = hint
+        .map_or_else(String::new, |message| format!("\n  {} {message}", Paint::Cyan.on("hint:")));
     let (path, verdict, reason) = (&row.note.path, row.note.verdict, &row.note.reason);
     format!("{word} `{path}`{place} is {verdict}: {reason}{hint}")
 }
 
 /// Returns an error if a key is not carried over exactly.
-fn strict(report: &Report, context: &Context) -> Result<(), CliError> {
+fn check_strict(report: &Report, context: &Context) -> Result<(), CliError> {
     let Summary { done: _, approximated, ignored, refused } = report.summary;
     if approximated + ignored + refused == 0 {
         return Ok(());

@@ -23,7 +23,7 @@ pub(super) fn print(findings: &[Finding], context: &Context) -> Result<(), CliEr
     hosts.dedup();
     let has_hosts = hosts.len() > 1;
     let rows = match has_hosts {
-        true => merged(findings),
+        true => group_by_check(findings),
         false => {
             findings.iter().map(|one| Row { finding: one.clone(), hosts: Vec::new() }).collect()
         }
@@ -59,12 +59,12 @@ pub(super) fn print(findings: &[Finding], context: &Context) -> Result<(), CliEr
         cells.iter_mut().for_each(|row| _ = row.remove(2));
     }
     let text = show::table(&columns, &cells, printer::stdout_width());
-    let lines: Vec<String> = text.lines().map(painted).collect();
+    let lines: Vec<String> = text.lines().map(paint_verdict).collect();
     context.printer.data(&lines.join("\n"))
 }
 
 /// Groups findings by check, in the order in which the checks first appear.
-fn merged(findings: &[Finding]) -> Vec<Row> {
+fn group_by_check(findings: &[Finding]) -> Vec<Row> {
     let mut checks: Vec<Vec<Row>> = Vec::new();
     for one in findings {
         let at = checks.iter().position(|rows| rows[0].finding.check == one.check);
@@ -78,11 +78,11 @@ fn merged(findings: &[Finding]) -> Vec<Row> {
             None => rows.push(Row { finding, hosts: hosts.collect() }),
         }
     }
-    checks.into_iter().flat_map(summarized).collect()
+    checks.into_iter().flat_map(summarize).collect()
 }
 
 /// Replaces the rows of a check that have passed with one, if there are many.
-fn summarized(mut rows: Vec<Row>) -> Vec<Row> {
+fn summarize(mut rows: Vec<Row>) -> Vec<Row> {
     let has_passed = |row: &Row| row.finding.verdict == Verdict::Ok;
     if rows.iter().filter(|row| has_passed(row)).count() > PASSED_MAX {
         let passed: Vec<Row> = rows.extract_if(.., |row| has_passed(row)).collect();
@@ -95,7 +95,7 @@ fn summarized(mut rows: Vec<Row>) -> Vec<Row> {
 }
 
 /// Colours the verdict at the start of a line.
-fn painted(line: &str) -> String {
+fn paint_verdict(line: &str) -> String {
     let all = [Verdict::Ok, Verdict::Warning, Verdict::Problem].map(verdict);
     let found = all
         .into_iter()
@@ -127,7 +127,7 @@ mod tests {
             };
             [Finding::ok("docker", "Docker 28"), disk].map(|one| one.on(&format!("h{n}")))
         };
-        let rows = merged(&(1..=50).flat_map(of_host).collect::<Vec<_>>());
+        let rows = group_by_check(&(1..=50).flat_map(of_host).collect::<Vec<_>>());
         let rows: Vec<_> =
             rows.iter().map(|row| (row.finding.found.as_str(), row.hosts.len())).collect();
         let passed = "49 checks passed; `--json` lists them";

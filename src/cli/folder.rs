@@ -13,10 +13,10 @@ use crate::model::sha256_hex;
 
 /// Contains the path and hash of each exported file, as JSON. The name has no extension, because
 /// `kubectl apply -R -f` would read a `.json` file.
-const LEDGER: &str = ".muster-export";
+const MANIFEST_FILE: &str = ".muster-export";
 /// Permissions for new files with secrets, and for other new files, before the umask.
-const PRIVATE: u32 = 0o600;
-const SHARED: u32 = 0o666;
+const PRIVATE_MODE: u32 = 0o600;
+const DEFAULT_MODE: u32 = 0o666;
 
 /// Writes the files. After an error, the folder is unchanged.
 ///
@@ -26,25 +26,25 @@ const SHARED: u32 = 0o666;
 pub(super) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), CliError> {
     let failed =
         |error: io::Error| CliError::user(format!("cannot write `{}`: {error}", folder.display()));
-    let ledger = ledger(folder, force)?;
+    let ledger = read_manifest(folder, force)?;
     let hashes: BTreeMap<&str, String> =
         files.iter().map(|file| (&*file.path, sha256_hex(file.text.as_bytes()))).collect();
     let (mut changed, mut stale, mut fresh) = (Vec::new(), Vec::new(), BTreeSet::new());
     let known = ledger.keys().map(String::as_str);
     for path in known.chain(hashes.keys().copied()).collect::<BTreeSet<_>>() {
         let (old, new) = (ledger.get(path), hashes.get(path));
-        match look(&folder.join(path)).map_err(failed)? {
-            Found::Nothing => drop(new.map(|_| fresh.insert(path))),
-            Found::File(hash) if new == Some(&hash) => {}
-            Found::Folder => {
-                let words = format!("`{}` is a folder", folder.join(path).display());
-                return Err(CliError::user(words).hint("choose another folder with `-o`"));
+        match inspect(&folder.join(path)).map_err(failed)? {
+            PathState::Nothing => drop(new.map(|_| fresh.insert(path))),
+            PathState::File(hash) if new == Some(&hash) => {}
+            PathState::Folder => {
+                let message = format!("`{}` is a folder", folder.join(path).display());
+                return Err(CliError::user(message).hint("choose another folder with `-o`"));
             }
-            Found::File(hash) if old == Some(&hash) => match new {
+            PathState::File(hash) if old == Some(&hash) => match new {
                 Some(_) => drop(fresh.insert(path)),
                 None => stale.push(path),
             },
-            Found::File(_) | Found::Other => {
+            PathState::File(_) | PathState::Other => {
                 changed.push(path);
                 match new {
                     Some(_) => drop(fresh.insert(path)),
@@ -54,30 +54,30 @@ pub(super) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
         }
     }
     if !changed.is_empty() && !force {
-        let words = format!("files were changed since the last export: {}", changed.join(", "));
-        return Err(CliError::user(words).hint(
+        let message = format!("files were changed since the last export: {}", changed.join(", "));
+        return Err(CliError::user(message).hint(
             "move your changes to separate files (an overlay or values file), or overwrite them \
              with `--force`",
         ));
     }
     let text = serde_json::to_string_pretty(&hashes).map_err(|error| failed(error.into()))?;
     let text = format!("{text}\n");
-    let mut work = Work::default();
+    let mut work = Transaction::default();
     let result = (|| {
         work.make_folder(folder)?;
         for file in files.iter().filter(|file| fresh.contains(&*file.path)) {
             work.stage(&folder.join(&file.path), &file.text)?;
         }
-        if fs::read(folder.join(LEDGER)).ok().as_deref() != Some(text.as_bytes()) {
-            work.stage(&folder.join(LEDGER), &text)?;
+        if fs::read(folder.join(MANIFEST_FILE)).ok().as_deref() != Some(text.as_bytes()) {
+            work.stage(&folder.join(MANIFEST_FILE), &text)?;
         }
-        work.exchange(stale.iter().map(|path| folder.join(path)))
+        work.swap_in(stale.iter().map(|path| folder.join(path)))
     })();
     if let Err(error) = result {
-        work.undo();
+        work.roll_back();
         return Err(failed(error));
     }
-    work.finish();
+    work.commit();
     for path in stale {
         // Remove folders that are empty now. Removing others fails.
         let above = Path::new(path).ancestors().skip(1).filter(|it| !it.as_os_str().is_empty());
@@ -87,10 +87,10 @@ pub(super) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), Cl
 }
 
 /// Reads the files of the last export.
-fn ledger(folder: &Path, force: bool) -> Result<BTreeMap<String, String>, CliError> {
+fn read_manifest(folder: &Path, force: bool) -> Result<BTreeMap<String, String>, CliError> {
     let unreadable =
         |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", folder.display()));
-    let ledger = fs::read(folder.join(LEDGER)).ok();
+    let ledger = fs::read(folder.join(MANIFEST_FILE)).ok();
     let ledger: Option<BTreeMap<String, String>> =
         ledger.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     if let Some(mut ledger) = ledger {
@@ -106,11 +106,11 @@ fn ledger(folder: &Path, force: bool) -> Result<BTreeMap<String, String>, CliErr
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(unreadable(error)),
         Ok(true) if !force => {
-            let words =
+            let message =
                 format!("`{}` is not empty, and was not written by an export", folder.display());
             let hint = "choose another folder, or use `--force`, which keeps files with other \
                         names";
-            return Err(CliError::user(words).hint(hint));
+            return Err(CliError::user(message).hint(hint));
         }
         Ok(_) => {}
     }
@@ -128,7 +128,7 @@ fn has_files(folder: &Path) -> io::Result<bool> {
 }
 
 /// What exists at a path.
-enum Found {
+enum PathState {
     Nothing,
     /// A file with the hash of its content.
     File(String),
@@ -137,22 +137,22 @@ enum Found {
     Other,
 }
 
-fn look(path: &Path) -> io::Result<Found> {
+fn inspect(path: &Path) -> io::Result<PathState> {
     let metadata = match fs::symlink_metadata(path) {
         Ok(metadata) => metadata,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathState::Nothing),
         Err(error) => return Err(error),
     };
     Ok(match metadata.file_type() {
-        kind if kind.is_file() => Found::File(sha256_hex(&fs::read(path)?)),
-        kind if kind.is_dir() => Found::Folder,
-        _ => Found::Other,
+        kind if kind.is_file() => PathState::File(sha256_hex(&fs::read(path)?)),
+        kind if kind.is_dir() => PathState::Folder,
+        _ => PathState::Other,
     })
 }
 
 /// A transaction that replaces files.
 #[derive(Default)]
-struct Work {
+struct Transaction {
     /// Created folders, the outermost first.
     folders: Vec<PathBuf>,
     /// New files with temporary names, and their destinations.
@@ -164,9 +164,9 @@ struct Work {
     n_names: usize,
 }
 
-impl Work {
+impl Transaction {
     /// Returns an unused name in the same folder.
-    fn beside(&mut self, path: &Path) -> PathBuf {
+    fn temp_sibling(&mut self, path: &Path) -> PathBuf {
         self.n_names += 1;
         path.with_file_name(format!(".muster-{}-{}", std::process::id(), self.n_names))
     }
@@ -184,9 +184,9 @@ impl Work {
     /// Writes a new file under a temporary name, with the owner and mode of the old one.
     fn stage(&mut self, path: &Path, text: &str) -> io::Result<()> {
         path.parent().map_or(Ok(()), |parent| self.make_folder(parent))?;
-        let beside = self.beside(path);
+        let beside = self.temp_sibling(path);
         let is_secret = path.components().any(|part| part.as_os_str() == "secrets");
-        let mode = if is_secret { PRIVATE } else { SHARED };
+        let mode = if is_secret { PRIVATE_MODE } else { DEFAULT_MODE };
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
         self.staged.push((beside, path.to_owned()));
         file.write_all(text.as_bytes())?;
@@ -199,21 +199,21 @@ impl Work {
     }
 
     /// Moves all new files to their destinations, and `stale` ones away.
-    fn exchange(&mut self, stale: impl Iterator<Item = PathBuf>) -> io::Result<()> {
+    fn swap_in(&mut self, stale: impl Iterator<Item = PathBuf>) -> io::Result<()> {
         for path in stale {
-            self.put_aside(&path)?;
+            self.move_aside(&path)?;
         }
         for (from, to) in self.staged.clone() {
             if fs::symlink_metadata(&to).is_ok() {
-                self.put_aside(&to)?;
+                self.move_aside(&to)?;
             }
             self.rename(from, to)?;
         }
         Ok(())
     }
 
-    fn put_aside(&mut self, path: &Path) -> io::Result<()> {
-        let beside = self.beside(path);
+    fn move_aside(&mut self, path: &Path) -> io::Result<()> {
+        let beside = self.temp_sibling(path);
         self.rename(path.to_owned(), beside.clone())?;
         self.old.push(beside);
         Ok(())
@@ -226,7 +226,7 @@ impl Work {
     }
 
     /// Undoes all changes. Files that cannot be restored keep their temporary names.
-    fn undo(self) {
+    fn roll_back(self) {
         for (from, to) in self.moved.iter().rev() {
             let _ = fs::rename(to, from);
         }
@@ -239,7 +239,7 @@ impl Work {
     }
 
     /// Removes the old files. All new ones are in place, so errors do not matter.
-    fn finish(self) {
+    fn commit(self) {
         for path in &self.old {
             let _ = fs::remove_file(path);
         }
@@ -262,8 +262,8 @@ mod tests {
             let path = entry.unwrap().path();
             let it = fs::symlink_metadata(&path).unwrap();
             let time = if it.is_dir() { 0 } else { it.mtime_nsec() };
-            let words = format!("{} {} {:o} {time}", it.ino(), it.uid(), it.mode());
-            found.insert(path.clone(), words);
+            let message = format!("{} {} {:o} {time}", it.ino(), it.uid(), it.mode());
+            found.insert(path.clone(), message);
             if it.is_dir() {
                 state(&path, found);
             }
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_of_an_export_are_touched() {
+    fn only_exported_files_are_touched() {
         let above = tempfile::tempdir().unwrap();
         let folder = above.path().join("out");
         let first = [file("a.yaml", "1"), file("same.yaml", "1"), file("old/deep/b.yaml", "2")];
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_is_not_written_over() {
+    fn modified_files_are_not_overwritten() {
         let above = tempfile::tempdir().unwrap();
         let folder = above.path().join("out");
         write(&folder, &[file("a.yaml", "1")], false).unwrap();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_in_the_place_of_a_file_is_not_followed() {
+    fn symlink_in_place_of_a_file_is_not_followed() {
         let above = tempfile::tempdir().unwrap();
         let (folder, theirs) = (above.path().join("out"), above.path().join("theirs"));
         write(&folder, &[file("a.yaml", "1")], false).unwrap();
@@ -339,19 +339,19 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_reaches_nothing_outside_of_its_folder() {
+    fn manifest_paths_cannot_escape_the_folder() {
         let above = tempfile::tempdir().unwrap();
         let (folder, theirs) = (above.path().join("out"), above.path().join("theirs"));
         fs::create_dir(&folder).unwrap();
         fs::write(&theirs, "1").unwrap();
         let ledger = BTreeMap::from([("../theirs", sha256_hex(b"1"))]);
-        fs::write(folder.join(LEDGER), serde_json::to_vec(&ledger).unwrap()).unwrap();
+        fs::write(folder.join(MANIFEST_FILE), serde_json::to_vec(&ledger).unwrap()).unwrap();
         write(&folder, &[file("a.yaml", "1")], false).unwrap();
         assert_eq!(fs::read_to_string(theirs).unwrap(), "1");
     }
 
     #[test]
-    fn a_folder_of_others_is_left_alone() {
+    fn unrelated_folder_is_left_alone() {
         let above = tempfile::tempdir().unwrap();
         fs::write(above.path().join("theirs"), "1").unwrap();
         assert!(write(above.path(), &[file("a.yaml", "1")], false).is_err());
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_that_fails_changes_nothing() {
+    fn failed_export_changes_nothing() {
         let above = tempfile::tempdir().unwrap();
         let folder = above.path().join("out");
         write(&folder, &[file("a.yaml", "1"), file("b.yaml", "1")], false).unwrap();

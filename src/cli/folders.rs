@@ -10,7 +10,7 @@ use rustix::fs::llistxattr;
 use rustix::io::Errno;
 
 use super::errors::CliError;
-use super::wanted::Wanted;
+use super::wanted::DesiredApp;
 use super::{Context, apply, cp, show};
 use crate::api::client::Client;
 use crate::api::{Advice, FillVolume, PlanPreview};
@@ -20,23 +20,23 @@ use crate::translate::Folder;
 /// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
 const BYTES_MAX: u64 = 10_000_000_000;
 /// Maximum size of the names of a file's extended attributes in bytes.
-const NAMES_MAX: usize = 64 * 1024;
+const XATTR_NAMES_MAX: usize = 64 * 1024;
 /// The label that Docker sets itself.
-const SELINUX: &[u8] = b"security.selinux";
+const SELINUX_XATTR: &[u8] = b"security.selinux";
 
 /// A folder and its volume.
-struct Found<'w> {
+struct FolderVolume<'w> {
     folder: &'w Folder,
     /// Name of the volume in Docker.
     volume: String,
     /// Whether the cluster has the volume.
     exists: bool,
-    about: Content,
+    about: FolderStats,
 }
 
 /// Content of a folder.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct Content {
+struct FolderStats {
     files: usize,
     /// Size without holes.
     bytes: u64,
@@ -44,7 +44,7 @@ struct Content {
     attributed: Option<(usize, PathBuf)>,
 }
 
-impl Found<'_> {
+impl FolderVolume<'_> {
     fn is_copied(&self) -> bool {
         !self.exists && self.about.files > 0
     }
@@ -52,7 +52,7 @@ impl Found<'_> {
     /// Returns what happens with the folder, unless it is empty.
     fn advice(&self) -> Option<Advice> {
         let Self { folder: Folder { path, .. }, volume, exists, about } = self;
-        let Content { files, bytes, attributed: _ } = about;
+        let FolderStats { files, bytes, attributed: _ } = about;
         let (message, hint) = match exists {
             true => {
                 let message = format!(
@@ -87,7 +87,7 @@ impl Found<'_> {
 ///
 /// If a folder cannot be read or is too large, or the agent does not respond.
 pub(super) async fn notes(
-    wanted: &Wanted,
+    wanted: &DesiredApp,
     revision: &SealedRevision,
     client: &Client,
 ) -> Result<Vec<Advice>, CliError> {
@@ -101,7 +101,7 @@ pub(super) async fn notes(
 ///
 /// If a folder cannot be copied, or the plan has refusals.
 pub(super) async fn send(
-    wanted: &Wanted,
+    wanted: &DesiredApp,
     revision: &SealedRevision,
     client: &Client,
     context: &Context,
@@ -115,19 +115,19 @@ pub(super) async fn send(
         one.advice().into_iter().for_each(|advice| context.printer.say(&line(advice)));
         one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
     }
-    let new: Vec<&Found<'_>> = found.iter().filter(|one| one.is_copied()).collect();
+    let new: Vec<&FolderVolume<'_>> = found.iter().filter(|one| one.is_copied()).collect();
     if new.is_empty() {
         return Ok(());
     }
     let preview = client.plan_project(revision, &wanted.folder).await?;
-    apply::refused(&preview)?;
-    for Found { folder, volume, .. } in new {
+    apply::check_refusals(&preview)?;
+    for FolderVolume { folder, volume, .. } in new {
         let host = match host_of(&preview, folder) {
             Some(host) => host,
             None => client.status().await?.name,
         };
         let path = Path::new(&folder.path);
-        let about = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+        let about = fs::metadata(path).map_err(|error| read_error(path, &error))?;
         let request = FillVolume {
             app: revision.app.clone(),
             key: folder.volume.clone(),
@@ -150,10 +150,10 @@ fn host_of(preview: &PlanPreview, folder: &Folder) -> Option<String> {
 }
 
 async fn find<'w>(
-    wanted: &'w Wanted,
+    wanted: &'w DesiredApp,
     revision: &SealedRevision,
     client: &Client,
-) -> Result<Vec<Found<'w>>, CliError> {
+) -> Result<Vec<FolderVolume<'w>>, CliError> {
     let folders = wanted.translation.folders.iter();
     let folders = folders.filter_map(|one| Some((one, revision.volumes.get(&one.volume)?)));
     let folders: Vec<_> = folders.map(|(one, spec)| (one, spec.name.clone())).collect();
@@ -177,22 +177,22 @@ async fn find<'w>(
         let is_whole = is_there(&volume) && !is_there(&format!("{volume}.incoming"));
         let exists = is_whole || is_used.into_iter().any(|spec| spec.name == volume);
         let path = PathBuf::from(&folder.path);
-        let measured = tokio::task::spawn_blocking(move || survey(&path)).await;
+        let measured = tokio::task::spawn_blocking(move || scan(&path)).await;
         let about =
             measured.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))?;
-        let one = Found { folder, volume, exists, about };
+        let one = FolderVolume { folder, volume, exists, about };
         if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
-            let words = format!(
+            let message = format!(
                 "host `{}` does not respond, and may already have the data of `{}`",
                 silent.host, folder.path
             );
-            return Err(CliError::cluster(words)
+            return Err(CliError::cluster(message)
                 .hint("try again when it is back, or remove it with `muster node rm`"));
         }
         if one.is_copied() && one.about.bytes > BYTES_MAX {
             let (bytes, most) = (show::bytes(one.about.bytes), show::bytes(BYTES_MAX));
-            let words = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
-            return Err(CliError::user(words)
+            let message = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
+            return Err(CliError::user(message)
                 .hint("copy it to a host, and run `up` there, or use a named volume"));
         }
         found.push(one);
@@ -201,18 +201,18 @@ async fn find<'w>(
 }
 
 /// Counts the files of a folder. A missing one is empty.
-fn survey(folder: &Path) -> Result<Content, CliError> {
+fn scan(folder: &Path) -> Result<FolderStats, CliError> {
     // With `.`, a link to the folder is followed.
-    let (mut content, mut paths) = (Content::default(), vec![folder.join(".")]);
-    let mut names = vec![0; NAMES_MAX];
+    let (mut content, mut paths) = (FolderStats::default(), vec![folder.join(".")]);
+    let mut names = vec![0; XATTR_NAMES_MAX];
     while let Some(path) = paths.pop() {
         let shown: PathBuf = path.components().collect();
-        let failed = |error: io::Error| unreadable(&shown, &error);
+        let failed = |error: io::Error| read_error(&shown, &error);
         let about = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             about => about.map_err(failed)?,
         };
-        if has_attributes(&path, &mut names).map_err(failed)? {
+        if has_xattrs(&path, &mut names).map_err(failed)? {
             content.attributed.get_or_insert_with(|| (0, shown.clone())).0 += 1;
         }
         if about.is_dir() {
@@ -228,15 +228,17 @@ fn survey(folder: &Path) -> Result<Content, CliError> {
 }
 
 /// Returns true if a file has extended attributes, which include ACLs. `names` is a buffer.
-fn has_attributes(path: &Path, names: &mut [u8]) -> io::Result<bool> {
+fn has_xattrs(path: &Path, names: &mut [u8]) -> io::Result<bool> {
     let length = match llistxattr(path, &mut *names) {
         Err(Errno::OPNOTSUPP | Errno::NOENT) => 0,
         length => length?,
     };
-    Ok(names[..length].split(|byte| *byte == 0).any(|name| !name.is_empty() && name != SELINUX))
+    Ok(names[..length]
+        .split(|byte| *byte == 0)
+        .any(|name| !name.is_empty() && name != SELINUX_XATTR))
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> CliError {
+fn read_error(path: &Path, error: &io::Error) -> CliError {
     CliError::user(format!("cannot read `{}`: {error}", path.display()))
         .hint("change its permissions, or use a named volume")
 }
@@ -249,15 +251,15 @@ mod tests {
     fn only_files_count() {
         let folder = tempfile::tempdir().expect("there is room for temporary files");
         let at = |name: &str| folder.path().join(name);
-        assert_eq!(survey(&at("missing")), Ok(Content::default()));
+        assert_eq!(scan(&at("missing")), Ok(FolderStats::default()));
         fs::create_dir(at("inner")).expect("the folder is ours");
-        assert_eq!(survey(folder.path()), Ok(Content::default()));
+        assert_eq!(scan(folder.path()), Ok(FolderStats::default()));
         fs::write(at("inner/file"), "text").expect("the folder is ours");
-        assert_eq!(survey(folder.path()), Ok(Content { files: 1, bytes: 4, attributed: None }));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 4, attributed: None }));
     }
 
     #[test]
-    fn holes_do_not_count_and_extended_attributes_are_found() {
+    fn scan_ignores_holes_and_detects_xattrs() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("sparse");
         fs::File::create(&path).unwrap().set_len(2 * BYTES_MAX).unwrap();
@@ -265,6 +267,6 @@ mod tests {
             rustix::fs::setxattr(path, "user.key", b"", rustix::fs::XattrFlags::empty()).unwrap();
         }
         let attributed = Some((2, folder.path().to_owned()));
-        assert_eq!(survey(folder.path()), Ok(Content { files: 1, bytes: 0, attributed }));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 0, attributed }));
     }
 }

@@ -5,30 +5,30 @@ use std::time::{Duration, Instant};
 
 use super::Context;
 use super::bars::Bars;
-use super::errors::{CliError, Complaint, Kind};
-use super::last_words::{self, last_words};
-use super::progress::words;
+use super::errors::{CliError, ErrorMessage, Kind};
+use super::last_words::{self, failure_logs};
+use super::progress::describe;
 use super::show;
-use super::started::Start;
-use super::users::Users;
+use super::started::StartTracker;
+use super::users::VolumeUsers;
 use crate::api::client::{Client, ClientError};
 use crate::api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
 use crate::model::{AppName, Intent, ServiceName, Stage};
 
 /// Polling interval.
-pub(super) const LOOK: Duration = Duration::from_millis(200);
-/// Initial polling interval. It grows with the elapsed time, up to [`LOOK`].
-const LOOK_MIN: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Initial polling interval. It grows with the elapsed time, up to [`POLL_INTERVAL`].
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// How long a command that could return early waits before it prints the reason for waiting.
-const EXPLAIN: Duration = Duration::from_secs(1);
+const EXPLAIN_DELAY: Duration = Duration::from_secs(1);
 /// Maximum time without a response, as an agent may be restarting or its host may be busy.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time that a detached command waits for its revision to reach the agent. Gossip takes a few round trips.
-const ARRIVAL: Duration = Duration::from_secs(5);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum time without progress while a replica waits for something that the cluster cannot
 /// provide.
-pub(super) const STUCK: Duration = Duration::from_secs(10);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// When an app has reached its goal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(super) enum Until<'a> {
     /// The app has no containers and networks left.
     Removed,
     /// The replicas that use some volumes are running, and have proven stable.
-    Using(&'a Users),
+    Using(&'a VolumeUsers),
 }
 
 /// What to wait for.
@@ -74,7 +74,7 @@ pub(super) async fn follow_current(
     let client = context.client();
     let AppSummary { revision, sequence, intent, .. } = client.app(app).await?.summary;
     if intent != Intent::Run {
-        return Err(removed(app));
+        return Err(removed_error(app));
     }
     let submitted = Submitted { revision, sequence, changed: false, stored: 0, alive: 0 };
     let goal = Goal { app, submitted: &submitted, until, limit: Some(limit) };
@@ -83,14 +83,14 @@ pub(super) async fn follow_current(
 
 /// Waits briefly until the agent has a revision that another host has accepted, so that the next command sees it. The
 /// revision is stored in any case, so this cannot fail.
-pub(super) async fn await_arrival(client: &Client, app: &AppName, submitted: &Submitted) {
+pub(super) async fn await_revision(client: &Client, app: &AppName, submitted: &Submitted) {
     let is_it = |one: &AppSummary| one.app == *app && one.sequence >= submitted.sequence;
     let arrival = async {
         while client.apps().await.is_ok_and(|apps| !apps.iter().any(is_it)) {
-            tokio::time::sleep(LOOK_MIN).await;
+            tokio::time::sleep(POLL_INTERVAL_MIN).await;
         }
     };
-    let _ = tokio::time::timeout(ARRIVAL, arrival).await;
+    let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, arrival).await;
 }
 
 /// Returns the last state of the app once it has reached the goal, or `None` if its removal has left nothing.
@@ -110,7 +110,7 @@ pub(super) async fn follow(
     let mut last: Option<AppDetail> = None;
     let mut moved = Instant::now();
     let mut told = false;
-    let mut start = (goal.until == Until::Started).then(Start::default);
+    let mut start = (goal.until == Until::Started).then(StartTracker::default);
     let result = loop {
         match client.app(goal.app).await {
             Ok(mut detail) => {
@@ -119,24 +119,24 @@ pub(super) async fn follow(
                     detail.replicas.retain(|replica| users.includes(replica));
                 }
                 // Do not show the state of an older revision.
-                if has_arrived(&detail, goal) {
+                if has_revision(&detail, goal) {
                     progress.update(&detail);
                 }
-                if last.as_ref().is_none_or(|last| has_moved(last, &detail)) {
+                if last.as_ref().is_none_or(|last| has_progressed(last, &detail)) {
                     moved = Instant::now();
                 }
-                let mut end = judge(&detail, goal, start.as_mut(), moved.elapsed());
+                let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
                 if end.is_none()
                     && !told
                     && (matches!(goal.until, Until::Ready | Until::Settled | Until::Using(_))
-                        || moved.elapsed() >= EXPLAIN)
-                    && let Some(words) = watched(&detail, goal)
+                        || moved.elapsed() >= EXPLAIN_DELAY)
+                    && let Some(message) = monitoring_message(&detail, goal)
                 {
                     told = true;
-                    context.printer.say(&words);
+                    context.printer.say(&message);
                 }
-                if end.is_none() && moved.elapsed() >= STUCK {
-                    end = stuck(&detail).map(Err);
+                if end.is_none() && moved.elapsed() >= STALL_TIMEOUT {
+                    end = stall_error(&detail).map(Err);
                 }
                 last = Some(detail);
                 if let Some(end) = end {
@@ -145,16 +145,16 @@ pub(super) async fn follow(
             }
             Err(error) if error.is_not_found() => {
                 heard = Instant::now();
-                let had_arrived = last.take().is_some_and(|last| has_arrived(&last, goal));
+                let had_arrived = last.take().is_some_and(|last| has_revision(&last, goal));
                 if goal.until == Until::Removed {
                     break Ok(());
                 }
                 if had_arrived {
-                    break Err(removed(goal.app));
+                    break Err(removed_error(goal.app));
                 }
                 // The coordinator has accepted a new app, which this agent does not know yet.
             }
-            Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {
+            Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
                 context.printer.detail(&error.to_string());
             }
             Err(error) => {
@@ -163,14 +163,14 @@ pub(super) async fn follow(
             }
         }
         if let Some(limit) = goal.limit.filter(|limit| begun.elapsed() >= *limit) {
-            break Err(too_long(goal.app, limit));
+            break Err(timeout_error(goal.app, limit));
         }
-        tokio::time::sleep((begun.elapsed() / 25).clamp(LOOK_MIN, LOOK)).await;
+        tokio::time::sleep((begun.elapsed() / 25).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)).await;
     };
     progress.finish(last.as_ref());
     match (result, &last) {
         (Err(error), Some(detail)) if detail.failed => {
-            let excerpt = last_words(client, detail).await;
+            let excerpt = failure_logs(client, detail).await;
             Err(CliError { excerpt, ..error })
         }
         (result, _) => result.map(|()| last),
@@ -178,30 +178,30 @@ pub(super) async fn follow(
 }
 
 /// Returns how to check an app later.
-pub(super) fn how_to_look(app: &AppName) -> String {
+pub(super) fn status_hint(app: &AppName) -> String {
     format!("the cluster continues; check with `muster ps -p {app}`")
 }
 
 /// Returns true if the agent has the submitted revision, or a later one.
-fn has_arrived(detail: &AppDetail, goal: &Goal<'_>) -> bool {
+fn has_revision(detail: &AppDetail, goal: &Goal<'_>) -> bool {
     detail.summary.sequence >= goal.submitted.sequence
 }
 
 /// Returns the result if waiting is over. `unchanged` is the time since the last progress.
-fn judge(
+fn evaluate(
     detail: &AppDetail,
     goal: &Goal<'_>,
-    start: Option<&mut Start>,
+    start: Option<&mut StartTracker>,
     unchanged: Duration,
 ) -> Option<Result<(), CliError>> {
     let (summary, submitted) = (&detail.summary, goal.submitted);
-    if !has_arrived(detail, goal) {
+    if !has_revision(detail, goal) {
         return None;
     }
     if summary.revision != submitted.revision {
-        let words = format!("app `{}` was changed by someone else in the meantime", goal.app);
+        let message = format!("app `{}` was changed by someone else in the meantime", goal.app);
         let hint = format!("check its current state with `muster ps -p {}`", goal.app);
-        return Some(Err(CliError::user(words).hint(hint)));
+        return Some(Err(CliError::user(message).hint(hint)));
     }
     if let Until::Using(users) = goal.until {
         return users.result(detail, goal.app);
@@ -209,10 +209,10 @@ fn judge(
     if let Some(start) = start {
         // A paused update may have started all containers.
         let started = detail.started.then_some(Ok(()));
-        let undone = || undone(detail, goal.app).map(Err);
+        let undone = || rollout_error(detail, goal.app).map(Err);
         return started.or_else(undone).or_else(|| start.result(detail, goal.app, unchanged));
     }
-    if let Some(error) = undone(detail, goal.app)
+    if let Some(error) = rollout_error(detail, goal.app)
         .filter(|_| !matches!(goal.until, Until::Settled) || is_paused(detail))
     {
         return Some(Err(error));
@@ -231,10 +231,10 @@ fn judge(
 
 /// Returns a message if all replicas are running and only being monitored. Waits below a second are
 /// not worth one.
-fn watched(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
+fn monitoring_message(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
     let seconds = detail.watched_ms?.div_ceil(1_000);
-    let words = format!("all replicas are running; watching them for {seconds} s");
-    (has_arrived(detail, goal) && seconds > 1).then_some(words)
+    let message = format!("all replicas are running; watching them for {seconds} s");
+    (has_revision(detail, goal) && seconds > 1).then_some(message)
 }
 
 /// Returns true if an update or its rollback is paused, so that the app will not settle.
@@ -244,7 +244,7 @@ fn is_paused(detail: &AppDetail) -> bool {
 }
 
 /// Returns an error for updates that failed, once nothing changes any more.
-fn undone(detail: &AppDetail, app: &AppName) -> Option<CliError> {
+fn rollout_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
     let ended = |one: &&ServiceView| match one.rollout.as_ref().map(|rollout| rollout.stage) {
         Some(Stage::Paused | Stage::RollbackPaused | Stage::RolledBack) => true,
         Some(Stage::Rolling | Stage::Canary | Stage::RollingBack) | None => false,
@@ -254,10 +254,10 @@ fn undone(detail: &AppDetail, app: &AppName) -> Option<CliError> {
         return None;
     }
     let ended = detail.services.iter().filter(ended);
-    let complaints: Vec<Complaint> = ended
+    let complaints: Vec<ErrorMessage> = ended
         .filter_map(|one| {
             let hint = format!("check its output with `muster logs -p {app} {}`", one.service);
-            Some(Complaint { message: show::rollout(one)?, hint: Some(hint) })
+            Some(ErrorMessage { message: show::rollout(one)?, hint: Some(hint) })
         })
         .collect();
     let error = CliError { kind: Kind::User, complaints, excerpt: None };
@@ -267,12 +267,12 @@ fn undone(detail: &AppDetail, app: &AppName) -> Option<CliError> {
 /// Returns an app's failures, which may have happened after the last command returned.
 pub(super) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
     let app = &detail.summary.app;
-    let error = undone(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
+    let error = rollout_error(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
     error.into_iter().flat_map(|error| error.complaints).map(|one| one.message).collect()
 }
 
 /// Returns true if a replica or an update has changed.
-pub(super) fn has_moved(before: &AppDetail, now: &AppDetail) -> bool {
+pub(super) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
     let state = |one: &ReplicaView| {
         (one.replica.clone(), one.host.clone(), one.phase, one.ready, one.current, one.restarts)
     };
@@ -286,13 +286,13 @@ pub(super) fn has_moved(before: &AppDetail, now: &AppDetail) -> bool {
 }
 
 /// Returns an error if replicas wait for something that the cluster cannot provide.
-pub(super) fn stuck(detail: &AppDetail) -> Option<CliError> {
+pub(super) fn stall_error(detail: &AppDetail) -> Option<CliError> {
     let stuck = detail.replicas.iter().filter(|replica| replica.stuck);
-    let mut complaints: Vec<Complaint> = stuck
+    let mut complaints: Vec<ErrorMessage> = stuck
         .map(|replica| {
             let reason = replica.reason.as_deref().unwrap_or("it waits");
             let name = show::replica_name(replica);
-            Complaint { message: format!("replica `{name}` cannot run: {reason}"), hint: None }
+            ErrorMessage { message: format!("replica `{name}` cannot run: {reason}"), hint: None }
         })
         .collect();
     complaints.last_mut()?.hint = Some(
@@ -305,7 +305,7 @@ pub(super) fn stuck(detail: &AppDetail) -> Option<CliError> {
 
 /// Returns the error for an app with replicas that failed or keep failing.
 pub(super) fn failure(detail: &AppDetail, app: &AppName) -> CliError {
-    failure_of(last_words::failed(detail), app)
+    failure_of(last_words::failed_replicas(detail), app)
 }
 
 /// Returns the error for these replicas.
@@ -313,34 +313,34 @@ pub(super) fn failure_of<'r>(
     replicas: impl Iterator<Item = &'r ReplicaView>,
     app: &AppName,
 ) -> CliError {
-    let complaints: Vec<Complaint> = replicas
+    let complaints: Vec<ErrorMessage> = replicas
         .map(|replica| {
             let service = &replica.replica.service;
-            Complaint {
-                message: format!("replica `{}` {}", show::replica_name(replica), words(replica)),
+            ErrorMessage {
+                message: format!("replica `{}` {}", show::replica_name(replica), describe(replica)),
                 hint: Some(format!("check its output with `muster logs -p {app} {service}`")),
             }
         })
         .collect();
     if complaints.is_empty() {
-        return CliError::user(format!("app `{app}` failed")).hint(how_to_look(app));
+        return CliError::user(format!("app `{app}` failed")).hint(status_hint(app));
     }
     CliError { kind: Kind::User, complaints, excerpt: None }
 }
 
 /// Returns the error for an app that disappeared while a command was waiting for it.
-pub(super) fn removed(app: &AppName) -> CliError {
+pub(super) fn removed_error(app: &AppName) -> CliError {
     CliError::user(format!("app `{app}` was removed in the meantime"))
         .hint("run `muster audit` to see who removed it")
 }
 
-pub(super) fn too_long(app: &AppName, limit: Duration) -> CliError {
+pub(super) fn timeout_error(app: &AppName, limit: Duration) -> CliError {
     let limit = show::elapsed(limit);
-    CliError::cluster(format!("app `{app}` is not ready after {limit}")).hint(how_to_look(app))
+    CliError::cluster(format!("app `{app}` is not ready after {limit}")).hint(status_hint(app))
 }
 
 /// Returns true for errors of an agent that is restarting.
-pub(super) fn is_passing(error: &ClientError) -> bool {
+pub(super) fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::NoAgent { .. } | ClientError::Broken { .. } | ClientError::TimedOut { .. } => {
             true
@@ -369,9 +369,9 @@ mod tests {
     }
 
     #[test]
-    fn what_only_people_can_mend_is_said_with_its_reason() {
-        assert!(stuck(&detail(false, false)).is_none(), "it may still come");
-        let error = stuck(&detail(false, true)).expect("no host fits");
+    fn unschedulable_replica_fails_with_the_reason() {
+        assert!(stall_error(&detail(false, false)).is_none(), "it may still come");
+        let error = stall_error(&detail(false, true)).expect("no host fits");
         let said = &error.complaints[0];
         assert_eq!(said.message, "replica `web/1` cannot run: no host fits: port taken (3 hosts)");
         assert!(said.hint.is_some());
@@ -382,28 +382,28 @@ mod tests {
     }
 
     #[test]
-    fn that_all_is_only_watched_is_said_where_it_is_worth_it() {
+    fn monitoring_message_is_omitted_for_short_waits() {
         let (app, submitted) = (AppName::new("shop"), submitted());
         let goal = Goal { app: &app, submitted: &submitted, until: Until::Ready, limit: None };
         let said = |watched_ms, sequence| {
             let mut detail = AppDetail { watched_ms, ..detail(true, false) };
             detail.summary.sequence = sequence;
-            watched(&detail, &goal)
+            monitoring_message(&detail, &goal)
         };
-        let words = "all replicas are running; watching them for 5 s";
-        assert_eq!(said(Some(4_800), 2).as_deref(), Some(words));
+        let message = "all replicas are running; watching them for 5 s";
+        assert_eq!(said(Some(4_800), 2).as_deref(), Some(message));
         assert_eq!(said(Some(900), 2), None, "it is over in a moment");
         assert_eq!(said(Some(4_800), 1), None, "that is the revision before");
         assert_eq!(said(None, 2), None);
     }
 
     #[test]
-    fn a_change_of_any_replica_is_a_move() {
+    fn any_replica_change_counts_as_progress() {
         let before = detail(false, true);
-        assert!(!has_moved(&before, &before));
-        assert!(has_moved(&before, &detail(true, true)));
+        assert!(!has_progressed(&before, &before));
+        assert!(has_progressed(&before, &detail(true, true)));
         let mut again = before.clone();
         again.summary.sequence = 2;
-        assert!(has_moved(&before, &again));
+        assert!(has_progressed(&before, &again));
     }
 }

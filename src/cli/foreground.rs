@@ -11,10 +11,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(super) use self::options::OutputArgs;
 use super::apply::{Wait, apply, submit};
 use super::bars::Bars;
-use super::converse::exited;
+use super::converse::exit_outcome;
 use super::errors::{CliError, Outcome};
-use super::exits::{Exit, Exits, Rules};
-use super::follow::{self, LOOK, PATIENCE, is_passing};
+use super::exits::{Exit, ExitRules, ExitTracker};
+use super::follow::{self, POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use super::lifecycle::Change;
 use super::logs::Output;
 use super::{Context, exits, show};
@@ -24,7 +24,7 @@ use crate::model::{AppName, Condition, Held, Intent, ServiceName};
 use crate::translate::Translation;
 
 /// Maximum time to wait for the containers to stop, in addition to their grace periods.
-const STOP: Duration = Duration::from_secs(600);
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A command in the foreground.
 pub(super) struct Session<'c> {
@@ -36,7 +36,7 @@ pub(super) struct Session<'c> {
     grace: Option<u32>,
     /// `None` if no output is printed.
     output: Option<Output<'c>>,
-    exits: Exits,
+    exits: ExitTracker,
 }
 
 /// Something that the command reacts to.
@@ -63,11 +63,12 @@ impl<'c> Session<'c> {
         context: &'c Context,
     ) -> Result<Self, CliError> {
         let revision = &translation.revision;
-        let printed = args.printed(revision, &selected, &translation.foreground.silent)?;
+        let printed =
+            args.attached_services(revision, &selected, &translation.foreground.silent)?;
         let dependencies = revision.deployments.values().flat_map(|one| &one.depends_on);
         let awaited =
             dependencies.filter(|(_, one)| one.condition == Condition::CompletedSuccessfully);
-        let rules = Rules {
+        let rules = ExitRules {
             on_exit: args.on_exit(),
             exit_code_from: args.exit_code_from.as_ref().map(ServiceName::new),
             services: match selected.as_slice() {
@@ -84,7 +85,7 @@ impl<'c> Session<'c> {
             selected,
             grace: args.grace,
             output,
-            exits: Exits::new(rules, before),
+            exits: ExitTracker::new(rules, before),
         })
     }
 
@@ -103,8 +104,8 @@ impl<'c> Session<'c> {
             output.skip().await?;
         }
         let submitted = submit(self.context, &self.client, &request).await?;
-        let mut signals = Signals::take_over(self.context)?;
-        let mut watch = Watch::new(self.context, &self.app, submitted.sequence, limit);
+        let mut signals = Signals::install(self.context)?;
+        let mut watch = AppWatcher::new(self.context, &self.app, submitted.sequence, limit);
         let is_interrupted = loop {
             // All branches are cancel-safe.
             let event = tokio::select! {
@@ -116,7 +117,7 @@ impl<'c> Session<'c> {
                 Event::Exits(exits) => {
                     // Print the last lines of the containers before the messages.
                     catch_up(&mut self.output).await?;
-                    exits.iter().for_each(|exit| self.context.printer.say(&exit.words()));
+                    exits.iter().for_each(|exit| self.context.printer.say(&exit.describe()));
                     if self.exits.trigger().is_some() {
                         break false;
                     }
@@ -124,7 +125,7 @@ impl<'c> Session<'c> {
                 Event::Complete => {
                     watch.finish();
                     catch_up(&mut self.output).await?;
-                    return Ok(exited(self.exits.code()));
+                    return Ok(exit_outcome(self.exits.code()));
                 }
                 Event::Interrupted => break true,
             }
@@ -132,7 +133,7 @@ impl<'c> Session<'c> {
         watch.finish();
         let is_interrupted = self.stop(&mut signals).await? || is_interrupted;
         catch_up(&mut self.output).await?;
-        Ok(if is_interrupted { Outcome::Interrupted } else { exited(self.exits.code()) })
+        Ok(if is_interrupted { Outcome::Interrupted } else { exit_outcome(self.exits.code()) })
     }
 
     /// Stops the services. If the user interrupts this, kills them and returns true.
@@ -147,7 +148,7 @@ impl<'c> Session<'c> {
                 error = read(&mut self.output) => return Err(error),
                 detail = halted => {
                     if let Some(detail) = detail? {
-                        self.exits.take_in(&detail);
+                        self.exits.observe(&detail);
                     }
                     let time = show::elapsed(begun.elapsed());
                     printer.say(&format!("stopped app `{}` after {time}", self.app));
@@ -193,12 +194,13 @@ async fn halt(
 ) -> Result<Option<AppDetail>, CliError> {
     let mut change = Change::of(app, services, context).await?;
     change.hold(state, grace);
-    let applied = apply(context, &context.client(), change.request("up"), Wait::UpTo(STOP)).await?;
+    let applied =
+        apply(context, &context.client(), change.request("up"), Wait::UpTo(STOP_TIMEOUT)).await?;
     Ok(applied.app)
 }
 
 /// Follows the state of the app.
-struct Watch<'c> {
+struct AppWatcher<'c> {
     context: &'c Context,
     app: AppName,
     /// Sequence number of the submitted revision.
@@ -214,7 +216,7 @@ struct Watch<'c> {
     bars: Option<Bars<'c>>,
 }
 
-impl<'c> Watch<'c> {
+impl<'c> AppWatcher<'c> {
     fn new(context: &'c Context, app: &AppName, sequence: u64, limit: Option<Duration>) -> Self {
         let now = Instant::now();
         let (begun, heard, moved) = (now, now, now);
@@ -223,17 +225,17 @@ impl<'c> Watch<'c> {
     }
 
     /// Waits until containers have exited.
-    async fn next(&mut self, client: &Client, exits: &mut Exits) -> Result<Event, CliError> {
+    async fn next(&mut self, client: &Client, exits: &mut ExitTracker) -> Result<Event, CliError> {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let detail = match client.app(&self.app).await {
                 Ok(detail) => Some(detail),
                 Err(error) if error.is_not_found() && self.last.is_some() => {
-                    return self.removed(exits);
+                    return self.on_removed(exits);
                 }
                 Err(error) if error.is_not_found() => None,
-                Err(error) if is_passing(&error) && self.heard.elapsed() < PATIENCE => {
-                    self.check_limit()?;
+                Err(error) if is_transient(&error) && self.heard.elapsed() < RESPONSE_TIMEOUT => {
+                    self.check_timeout()?;
                     continue;
                 }
                 Err(error) => return Err(error.into()),
@@ -241,13 +243,13 @@ impl<'c> Watch<'c> {
             self.heard = Instant::now();
             // The agent may not have the app or the revision yet.
             let Some(detail) = detail.filter(|one| one.summary.sequence >= self.sequence) else {
-                self.check_limit()?;
+                self.check_timeout()?;
                 continue;
             };
             if detail.summary.intent != Intent::Run {
-                return self.removed(exits);
+                return self.on_removed(exits);
             }
-            let new = exits.take_in(&detail);
+            let new = exits.observe(&detail);
             self.start(&detail, exits)?;
             let is_complete = exits.are_complete(&detail);
             self.last = Some(detail);
@@ -262,23 +264,23 @@ impl<'c> Watch<'c> {
 
     /// Ends after another command has removed the app. That is a failure if the app had not started, or if the exit code
     /// was to be that of a container.
-    fn removed(&self, exits: &Exits) -> Result<Event, CliError> {
-        if self.bars.is_some() || exits.decide_the_code() {
-            return Err(follow::removed(&self.app));
+    fn on_removed(&self, exits: &ExitTracker) -> Result<Event, CliError> {
+        if self.bars.is_some() || exits.sets_exit_code() {
+            return Err(follow::removed_error(&self.app));
         }
         Ok(Event::Complete)
     }
 
     /// Returns an error if the containers have not started in time.
-    fn check_limit(&self) -> Result<(), CliError> {
+    fn check_timeout(&self) -> Result<(), CliError> {
         match self.limit.filter(|limit| self.bars.is_some() && self.begun.elapsed() >= *limit) {
-            Some(limit) => Err(follow::too_long(&self.app, limit)),
+            Some(limit) => Err(follow::timeout_error(&self.app, limit)),
             None => Ok(()),
         }
     }
 
     /// Shows the progress until all containers have started.
-    fn start(&mut self, detail: &AppDetail, exits: &Exits) -> Result<(), CliError> {
+    fn start(&mut self, detail: &AppDetail, exits: &ExitTracker) -> Result<(), CliError> {
         let Some(mut bars) = self.bars.take() else { return Ok(()) };
         bars.update(detail);
         if exits.have_started(detail) {
@@ -287,14 +289,14 @@ impl<'c> Watch<'c> {
             return Ok(());
         }
         self.bars = Some(bars);
-        if self.last.as_ref().is_none_or(|last| follow::has_moved(last, detail)) {
+        if self.last.as_ref().is_none_or(|last| follow::has_progressed(last, detail)) {
             self.moved = Instant::now();
         }
-        let waits = self.moved.elapsed() >= follow::STUCK;
-        let stuck = if waits { follow::stuck(detail) } else { None };
-        match exits::not_started(detail, &self.app).or(stuck) {
+        let waits = self.moved.elapsed() >= follow::STALL_TIMEOUT;
+        let stuck = if waits { follow::stall_error(detail) } else { None };
+        match exits::start_error(detail, &self.app).or(stuck) {
             Some(error) => Err(error),
-            None => self.check_limit(),
+            None => self.check_timeout(),
         }
     }
 
@@ -314,7 +316,7 @@ struct Signals {
 
 impl Signals {
     /// From now on, signals no longer end the command by themselves.
-    fn take_over(context: &Context) -> Result<Self, CliError> {
+    fn install(context: &Context) -> Result<Self, CliError> {
         let listen = |kind| {
             signal(kind)
                 .map_err(|error| CliError::cluster(format!("cannot wait for signals: {error}")))

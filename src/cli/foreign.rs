@@ -14,7 +14,7 @@ use super::{Cli, Context, printer, switches};
 
 /// An option of Docker Compose without an equivalent.
 #[derive(Debug)]
-pub struct Foreign {
+pub struct UnsupportedOption {
     /// The commands with this option; empty for global options.
     pub commands: &'static [&'static str],
     /// Long name without `--`. Empty if muster supports the long form.
@@ -24,12 +24,12 @@ pub struct Foreign {
     /// Whether it has a value.
     pub has_value: bool,
     /// How muster handles it.
-    pub answer: Answer,
+    pub answer: Handling,
 }
 
 /// How muster handles an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum Handling {
     /// Accepted silently: muster always behaves like this, as the text explains.
     Always(&'static str),
     /// Accepted with a note that it has no effect, and the reason.
@@ -38,31 +38,40 @@ pub enum Answer {
     Refused(&'static str, &'static str),
 }
 
-use Answer::{Always, Ignored, Refused};
+pub use crate::deprecated::foreign::*;
+use Handling::{Always, Ignored, Refused};
 
-const fn flag(commands: &'static [&'static str], long: &'static str, answer: Answer) -> Foreign {
-    Foreign { commands, long, short: None, has_value: false, answer }
+const fn flag(
+    commands: &'static [&'static str],
+    long: &'static str,
+    answer: Handling,
+) -> UnsupportedOption {
+    UnsupportedOption { commands, long, short: None, has_value: false, answer }
 }
 
-const fn value(commands: &'static [&'static str], long: &'static str, answer: Answer) -> Foreign {
-    Foreign { commands, long, short: None, has_value: true, answer }
+const fn value(
+    commands: &'static [&'static str],
+    long: &'static str,
+    answer: Handling,
+) -> UnsupportedOption {
+    UnsupportedOption { commands, long, short: None, has_value: true, answer }
 }
 
-impl Foreign {
+impl UnsupportedOption {
     const fn or(mut self, short: char) -> Self {
         self.short = Some(short);
         self
     }
 }
 
-const ATTESTATIONS: Answer = Ignored("attestations only apply to images in a registry");
-const ORPHANS: Answer = Always("services that are no longer in the file are always removed");
-const LISTED: Answer = Always("stopped containers are always listed");
-const WHOLE: Answer = Always("names are only truncated to fit a terminal");
-const QUIET: Answer = Always("`--quiet` hides all progress");
+const ATTESTATIONS: Handling = Ignored("attestations only apply to images in a registry");
+const ORPHANS: Handling = Always("services that are no longer in the file are always removed");
+const ALWAYS_LISTED: Handling = Always("stopped containers are always listed");
+const NO_TRUNC: Handling = Always("names are only truncated to fit a terminal");
+const QUIET: Handling = Always("`--quiet` hides all progress");
 
 /// All options without an equivalent.
-pub const OPTIONS: &[Foreign] = &[
+pub const OPTIONS: &[UnsupportedOption] = &[
     flag(&[""], "all-resources", Ignored("unused networks and volumes are never created")),
     flag(&[""], "compatibility", Ignored("the names of containers always contain hyphens")),
     value(&[""], "parallel", Ignored("each host limits its own operations")),
@@ -122,8 +131,8 @@ pub const OPTIONS: &[Foreign] = &[
             "copy the files of a container with `muster cp --index NUMBER SERVICE:/ -`",
         ),
     ),
-    flag(&["stats"], "all", LISTED).or('a'),
-    flag(&["ps", "stats"], "no-trunc", WHOLE),
+    flag(&["stats"], "all", ALWAYS_LISTED).or('a'),
+    flag(&["ps", "stats"], "no-trunc", NO_TRUNC),
     flag(&["ps"], "orphans", ORPHANS),
     value(&["pull"], "policy", Ignored("`muster pull` always asks the registry for newer images")),
     value(&["run"], "pull", Ignored("`pull_policy` in the Compose file applies")),
@@ -161,11 +170,11 @@ pub const COMMANDS: &[(&str, &str, &str)] = &[
 ];
 
 /// Commands that support `--dry-run`. In Docker Compose, it is a global option.
-const DRY_RUN: &str = "dry_run";
+const DRY_RUN_COMMANDS: &str = "dry_run";
 
 /// Arguments of a command without an equivalent.
 #[derive(Debug, clap::Args)]
-pub(super) struct Anything {
+pub(super) struct IgnoredArgs {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     _rest: Vec<String>,
 }
@@ -181,7 +190,7 @@ pub(super) fn refuse(name: &str) -> CliError {
 pub fn parser() -> Command {
     let own = Cli::command();
     let names: Vec<String> = own.get_subcommands().map(|one| one.get_name().to_owned()).collect();
-    let dry_run = Arg::new(DRY_RUN).long("dry-run").global(true).hide(true);
+    let dry_run = Arg::new(DRY_RUN_COMMANDS).long("dry-run").global(true).hide(true);
     let mut all = with_options(own, "").arg(dry_run.action(ArgAction::SetTrue));
     for name in names {
         all = all.mut_subcommand(&name, |command| with_options(command, &name));
@@ -208,7 +217,7 @@ fn with_options(command: Command, name: &str) -> Command {
 }
 
 /// Returns the parser id of an option, which differs from the ids of all fields.
-fn id(one: &Foreign) -> &'static str {
+fn id(one: &UnsupportedOption) -> &'static str {
     if one.long.is_empty() { "-" } else { one.long }
 }
 
@@ -237,7 +246,7 @@ pub fn parse_from(
     };
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut parser))?;
     cli.dialect = dialect;
-    cli.foreign = found(&matches);
+    cli.foreign = find_unsupported(&matches);
     if let Some(choice) = &cli.global.ansi {
         printer::choose_colours(choice);
     }
@@ -252,16 +261,16 @@ fn is_bare(error: &clap::Error) -> bool {
     matches!(error.kind(), MissingSubcommand | DisplayHelpOnMissingArgumentOrSubcommand)
 }
 
-static NO_DRY_RUN: Foreign = flag(
+static NO_DRY_RUN: UnsupportedOption = flag(
     &[],
     "dry-run",
     Refused("this command has no dry run", "preview the changes of `muster up` with `muster plan`"),
 );
 
 /// Returns the options in [`OPTIONS`] that were given.
-fn found(matches: &ArgMatches) -> Vec<&'static Foreign> {
+fn find_unsupported(matches: &ArgMatches) -> Vec<&'static UnsupportedOption> {
     let (name, below) = matches.subcommand().unzip();
-    let of = |matches: &ArgMatches, name: &'static str, one: &Foreign| {
+    let of = |matches: &ArgMatches, name: &'static str, one: &UnsupportedOption| {
         let given = || {
             let is_given = matches.value_source(id(one)) == Some(ValueSource::CommandLine);
             let mut values = matches.get_many::<String>(id(one)).into_iter().flatten();
@@ -270,7 +279,7 @@ fn found(matches: &ArgMatches) -> Vec<&'static Foreign> {
         one.commands.contains(&name) && given()
     };
     let command = OPTIONS.iter().flat_map(|one| one.commands).find(|one| Some(**one) == name);
-    let is_given = |one: &&Foreign| {
+    let is_given = |one: &&UnsupportedOption| {
         of(matches, "", one)
             || command.zip(below).is_some_and(|(command, below)| of(below, command, one))
     };
@@ -284,8 +293,8 @@ fn wants_dry_run(matches: &ArgMatches) -> bool {
         let Some(next) = command.find_subcommand(name).cloned() else { break };
         (command, matches) = (next, below);
     }
-    let has_own = command.get_arguments().any(|one| one.get_id() == DRY_RUN);
-    !has_own && matches.try_get_one::<bool>(DRY_RUN).ok().flatten() == Some(&true)
+    let has_own = command.get_arguments().any(|one| one.get_id() == DRY_RUN_COMMANDS);
+    !has_own && matches.try_get_one::<bool>(DRY_RUN_COMMANDS).ok().flatten() == Some(&true)
 }
 
 /// Checks the given options, and prints a note for those without effect.
@@ -293,7 +302,10 @@ fn wants_dry_run(matches: &ArgMatches) -> bool {
 /// # Errors
 ///
 /// If an option is refused.
-pub(super) fn answer(given: &[&Foreign], context: &Context) -> Result<(), CliError> {
+pub(super) fn check_options(
+    given: &[&UnsupportedOption],
+    context: &Context,
+) -> Result<(), CliError> {
     for one in given {
         let name = match (one.long, one.short) {
             ("", Some(short)) => format!("-{short}"),
@@ -322,13 +334,13 @@ mod tests {
     }
 
     #[test]
-    fn the_parser_has_no_contradictions() {
+    fn parser_definition_is_valid() {
         parser().debug_assert();
     }
 
     #[test]
-    fn options_without_an_equivalent_are_found() {
-        for (words, expected) in [
+    fn unsupported_options_are_detected() {
+        for (message, expected) in [
             ("up -d", &[][..]),
             ("up --remove-orphans -t 5 -V", &["remove-orphans", "renew-anon-volumes"]),
             ("--ansi never --parallel 4 stats --all", &["parallel", "all"]),
@@ -339,7 +351,7 @@ mod tests {
             ("stop --dry-run", &["dry-run"]),
             ("node rm beta --dry-run", &[]),
         ] {
-            assert_eq!(given(words), expected, "{words}");
+            assert_eq!(given(message), expected, "{message}");
         }
         assert!(parse_from(["muster", "--dry-run", "up"]).is_ok_and(|cli| cli.is_dry_up()));
     }

@@ -88,7 +88,7 @@ impl Template {
     /// # Errors
     ///
     /// If the row has no such field.
-    fn fill(&self, row: &Row) -> Result<String, CliError> {
+    fn render(&self, row: &Row) -> Result<String, CliError> {
         let whole = Value::Object(row.clone());
         let find = |name: &str| {
             let found = if name.is_empty() { Some(&whole) } else { row.get(name) };
@@ -101,10 +101,10 @@ impl Template {
         let mut text = String::new();
         for part in &self.parts {
             match part {
-                Part::Text(words) => text.push_str(words),
+                Part::Text(message) => text.push_str(message),
                 Part::Json(name) => text.push_str(&find(name)?.to_string()),
                 Part::Field(name) => match find(name)? {
-                    Value::String(words) => text.push_str(words),
+                    Value::String(message) => text.push_str(message),
                     other => text.push_str(&other.to_string()),
                 },
             }
@@ -115,7 +115,7 @@ impl Template {
     /// Returns the header of a table.
     fn header(&self) -> String {
         let parts = self.parts.iter().map(|part| match part {
-            Part::Text(words) => words.clone(),
+            Part::Text(message) => message.clone(),
             Part::Field(name) | Part::Json(name) => name.to_ascii_uppercase(),
         });
         parts.collect()
@@ -136,7 +136,8 @@ pub(super) fn print(format: &Format, rows: &[Row], context: &Context) -> Result<
         }
         Format::Template(template) => template,
     };
-    let lines: Vec<String> = rows.iter().map(|row| template.fill(row)).collect::<Result<_, _>>()?;
+    let lines: Vec<String> =
+        rows.iter().map(|row| template.render(row)).collect::<Result<_, _>>()?;
     if template.is_table {
         let header = template.header();
         let columns: Vec<Column<'_>> = header.split('\t').map(Column::new).collect();
@@ -175,16 +176,16 @@ pub(super) fn row<const N: usize>(fields: [(&str, Value); N]) -> Row {
 mod tests {
     use super::*;
 
-    fn filled(template: &str) -> Result<String, String> {
+    fn render(template: &str) -> Result<String, String> {
         let row = row([("Name", "web".into()), ("ExitCode", 3.into())]);
         match parse(template)? {
-            Format::Template(template) => template.fill(&row).map_err(|error| error.to_string()),
+            Format::Template(template) => template.render(&row).map_err(|error| error.to_string()),
             Format::Table | Format::Json => Ok("no template".to_owned()),
         }
     }
 
     #[test]
-    fn a_template_has_fields_and_text() {
+    fn template_renders_fields_and_text() {
         for (template, expected) in [
             ("{{.Name}}", "web"),
             ("{{ .Name }}: {{.ExitCode}}", "web: 3"),
@@ -194,10 +195,10 @@ mod tests {
             ("json", "no template"),
             ("table", "no template"),
         ] {
-            assert_eq!(filled(template).as_deref(), Ok(expected), "{template}");
+            assert_eq!(render(template).as_deref(), Ok(expected), "{template}");
         }
         for wrong in ["{{.Name", "{{range .}}", "names", "{{.Nothing}}", "{{upper .Name}}"] {
-            assert!(filled(wrong).is_err(), "{wrong}");
+            assert!(render(wrong).is_err(), "{wrong}");
         }
     }
 }

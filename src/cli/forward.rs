@@ -17,18 +17,18 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project};
 use crate::api::client::{Client, ClientError};
-use crate::api::tunnel::{Session, bytes_over, carry};
+use crate::api::tunnel::{Session, bytes_over, relay_stream};
 use crate::api::{ApiError, ErrorKind, ForwardRequest, Frame};
 use crate::docker::{BoxStream, stream_of};
 use crate::model::{AppName, ServiceName};
 use crate::supervisor::Supervisor;
 
 /// Maximum time that a new connection waits for a ready replica, for example during an update.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REPLICA_READY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay between attempts to find one.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Capacity of the channel to the agent, in frames.
-const FRAMES: usize = 4;
+const FRAME_QUEUE_CAPACITY: usize = 4;
 
 /// Forward local ports to a service
 ///
@@ -46,13 +46,13 @@ pub(super) struct ForwardArgs {
     #[arg(value_name = "SERVICE")]
     service: String,
     /// TCP port of the service; `LOCAL:PORT` opens another local port, and `:PORT` any free one
-    #[arg(value_name = "PORT", required = true, value_parser = ports)]
-    ports: Vec<Ports>,
+    #[arg(value_name = "PORT", required = true, value_parser = parse_ports)]
+    ports: Vec<PortMapping>,
 }
 
 /// A local port, and the port of the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Ports {
+struct PortMapping {
     /// 0 for any free one.
     local: u16,
     remote: u16,
@@ -60,18 +60,18 @@ struct Ports {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Opened {
+struct ForwardOutput {
     address: SocketAddr,
     port: u16,
 }
 
-fn ports(text: &str) -> Result<Ports, String> {
+fn parse_ports(text: &str) -> Result<PortMapping, String> {
     let words = || format!("invalid port `{text}`: use a number such as `5432`, or `8080:80`");
     let port = |text: &str| text.parse::<u16>().map_err(|_| words());
     let ports = match text.split_once(':') {
-        None => Ports { local: port(text)?, remote: port(text)? },
-        Some(("", remote)) => Ports { local: 0, remote: port(remote)? },
-        Some((local, remote)) => Ports { local: port(local)?, remote: port(remote)? },
+        None => PortMapping { local: port(text)?, remote: port(text)? },
+        Some(("", remote)) => PortMapping { local: 0, remote: port(remote)? },
+        Some((local, remote)) => PortMapping { local: port(local)?, remote: port(remote)? },
     };
     if ports.remote == 0 { Err(words()) } else { Ok(ports) }
 }
@@ -81,9 +81,9 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let service = ServiceName::new(&args.service);
-    let to = To { client: context.client(), app, service, index: args.index };
+    let to = Destination { client: context.client(), app, service, index: args.index };
     let mut listeners = Vec::new();
     for ports in &args.ports {
         listeners.push((listen(&args.service, *ports).await?, ports.remote));
@@ -92,11 +92,11 @@ pub(super) async fn run(
     let session = to.open().await?;
     let mut opened = Vec::new();
     for (listener, port) in &listeners {
-        opened.push(Opened { address: listener.local_addr()?, port: *port });
+        opened.push(ForwardOutput { address: listener.local_addr()?, port: *port });
     }
-    for Opened { address, port } in &opened {
-        let words = format!("forwarding {address} to port {port} of `{}`", to.service);
-        context.printer.say(&words);
+    for ForwardOutput { address, port } in &opened {
+        let message = format!("forwarding {address} to port {port} of `{}`", to.service);
+        context.printer.say(&message);
     }
     if context.json {
         context.printer.json(&opened)?;
@@ -115,7 +115,10 @@ pub(super) async fn run(
     connections.run(listeners).await
 }
 
-async fn listen(service: &str, Ports { local, remote }: Ports) -> Result<TcpListener, CliError> {
+async fn listen(
+    service: &str,
+    PortMapping { local, remote }: PortMapping,
+) -> Result<TcpListener, CliError> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, local)).await.map_err(|error| {
         let other = format!("use another one: `muster forward {service} :{remote}`");
         match error.kind() {
@@ -134,18 +137,18 @@ async fn listen(service: &str, Ports { local, remote }: Ports) -> Result<TcpList
 
 /// The destination of all connections.
 #[derive(Debug, Clone)]
-struct To {
+struct Destination {
     client: Client,
     app: AppName,
     service: ServiceName,
     index: Option<u32>,
 }
 
-impl To {
+impl Destination {
     /// Opens a session to a ready replica.
     async fn open(&self) -> Result<Session, ClientError> {
-        let (typed, input) = mpsc::channel(FRAMES);
-        let To { client, app, service, index } = self;
+        let (typed, input) = mpsc::channel(FRAME_QUEUE_CAPACITY);
+        let Destination { client, app, service, index } = self;
         let (app, service, index) = (app.clone(), service.clone(), *index);
         let request = ForwardRequest { app, service, index };
         let said = client.forward(&request, stream_of(input)).await?;
@@ -158,7 +161,7 @@ impl To {
 }
 
 /// An accepted connection.
-struct Accepted {
+struct PendingConnection {
     tcp: TcpStream,
     port: u16,
     since: Instant,
@@ -166,10 +169,10 @@ struct Accepted {
     is_refused: bool,
 }
 
-enum Done {
+enum JobResult {
     Opened(Result<Session, ClientError>),
     /// The session with this number has ended, so the connection needs another one.
-    Gone(u64, Accepted, ApiError),
+    Gone(u64, PendingConnection, ApiError),
     /// The connection was established, or has failed and is not retried.
     Settled,
 }
@@ -177,21 +180,21 @@ enum Done {
 /// Passes new connections to a session. Established ones run independently.
 struct Connections<'c> {
     context: &'c Context,
-    to: To,
+    to: Destination,
     /// The session for new connections, with its number.
     session: Option<(u64, Session)>,
     n_sessions: u64,
     is_opening: bool,
-    waiting: VecDeque<Accepted>,
+    waiting: VecDeque<PendingConnection>,
     /// Time of the next attempt to find a replica.
     not_before: Instant,
-    jobs: FuturesUnordered<LocalBoxFuture<'c, Done>>,
+    jobs: FuturesUnordered<LocalBoxFuture<'c, JobResult>>,
     tasks: Supervisor,
 }
 
 impl Connections<'_> {
     async fn run(mut self, listeners: Vec<(TcpListener, u16)>) -> Result<Outcome, CliError> {
-        let mut accepted: SelectAll<BoxStream<io::Result<Accepted>>> =
+        let mut accepted: SelectAll<BoxStream<io::Result<PendingConnection>>> =
             listeners.into_iter().map(|(listener, port)| incoming(listener, port)).collect();
         loop {
             self.start_jobs();
@@ -202,12 +205,12 @@ impl Connections<'_> {
                     Ok(connection) => self.waiting.push_back(connection),
                     // Too many open files, or the client has already disconnected.
                     Err(error) => {
-                        let words = format!("cannot accept a connection: {error}");
-                        self.context.printer.warn(&words);
-                        tokio::time::sleep(PAUSE).await;
+                        let message = format!("cannot accept a connection: {error}");
+                        self.context.printer.warn(&message);
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 },
-                Some(done) = self.jobs.next() => self.end_job(done),
+                Some(done) = self.jobs.next() => self.finish_job(done),
                 () = sleep_until(self.not_before), if must_wait => {}
             }
         }
@@ -221,18 +224,18 @@ impl Connections<'_> {
                 self.jobs.push(Box::pin(async move {
                     match session.connect(accepted.port).await {
                         Ok((from, to)) => {
-                            tasks.spawn("forward", carry(accepted.tcp, from, to));
-                            Done::Settled
+                            tasks.spawn("forward", relay_stream(accepted.tcp, from, to));
+                            JobResult::Settled
                         }
                         // The program refused the connection.
                         Err(error) if error.kind == ErrorKind::User && accepted.is_refused => {
                             reset(&accepted);
                             printer.error(&error.into());
-                            Done::Settled
+                            JobResult::Settled
                         }
                         Err(error) => {
                             accepted.is_refused |= error.kind == ErrorKind::User;
-                            Done::Gone(number, accepted, error)
+                            JobResult::Gone(number, accepted, error)
                         }
                     }
                 }));
@@ -241,36 +244,38 @@ impl Connections<'_> {
         {
             self.is_opening = true;
             let to = self.to.clone();
-            self.jobs.push(Box::pin(async move { Done::Opened(to.open().await) }));
+            self.jobs.push(Box::pin(async move { JobResult::Opened(to.open().await) }));
         }
     }
 
-    fn end_job(&mut self, done: Done) {
+    fn finish_job(&mut self, done: JobResult) {
         match done {
-            Done::Settled => {}
-            Done::Gone(number, accepted, error) => {
+            JobResult::Settled => {}
+            JobResult::Gone(number, accepted, error) => {
                 if self.session.as_ref().is_some_and(|(current, _)| *current == number) {
                     self.session = None;
-                    self.not_before = Instant::now() + PAUSE;
+                    self.not_before = Instant::now() + RETRY_DELAY;
                 }
-                if accepted.since.elapsed() > PATIENCE {
+                if accepted.since.elapsed() > REPLICA_READY_TIMEOUT {
                     reset(&accepted);
                     return self.context.printer.error(&error.into());
                 }
                 self.waiting.push_back(accepted);
             }
-            Done::Opened(Ok(session)) => {
+            JobResult::Opened(Ok(session)) => {
                 self.is_opening = false;
                 self.n_sessions += 1;
                 self.session = Some((self.n_sessions, session));
                 // If this replica is gone as well, do not ask again immediately.
-                self.not_before = Instant::now() + PAUSE;
+                self.not_before = Instant::now() + RETRY_DELAY;
             }
-            Done::Opened(Err(error)) => {
+            JobResult::Opened(Err(error)) => {
                 self.is_opening = false;
-                self.not_before = Instant::now() + PAUSE;
+                self.not_before = Instant::now() + RETRY_DELAY;
                 let is_lasting = error.is_not_found();
-                let is_late = |one: &Accepted| is_lasting || one.since.elapsed() > PATIENCE;
+                let is_late = |one: &PendingConnection| {
+                    is_lasting || one.since.elapsed() > REPLICA_READY_TIMEOUT
+                };
                 let n_waiting = self.waiting.len();
                 self.waiting.iter().filter(|one| is_late(one)).for_each(reset);
                 self.waiting.retain(|one| !is_late(one));
@@ -283,18 +288,18 @@ impl Connections<'_> {
 }
 
 /// Resets the connection, so that the client sees an error instead of a normal end.
-fn reset(accepted: &Accepted) {
+fn reset(accepted: &PendingConnection) {
     // The client may have disconnected.
     let _ = accepted.tcp.set_zero_linger();
 }
 
 /// Returns the connections to a port.
-fn incoming(listener: TcpListener, port: u16) -> BoxStream<io::Result<Accepted>> {
+fn incoming(listener: TcpListener, port: u16) -> BoxStream<io::Result<PendingConnection>> {
     Box::pin(unfold(listener, move |listener| async move {
         let accepted = listener.accept().await.map(|(tcp, _)| {
             // Send small packets immediately, for interactive protocols.
             let _ = tcp.set_nodelay(true);
-            Accepted { tcp, port, since: Instant::now(), is_refused: false }
+            PendingConnection { tcp, port, since: Instant::now(), is_refused: false }
         });
         Some((accepted, listener))
     }))
@@ -306,12 +311,12 @@ mod tests {
 
     #[test]
     fn ports_are_parsed() {
-        let found = |text| ports(text).map(|ports| (ports.local, ports.remote));
+        let found = |text| parse_ports(text).map(|ports| (ports.local, ports.remote));
         assert_eq!(found("5432"), Ok((5432, 5432)));
         assert_eq!(found("8080:80"), Ok((8080, 80)));
         assert_eq!((found(":80"), found("0:80")), (Ok((0, 80)), Ok((0, 80))));
         for wrong in ["", ":", "0", "80:", "http", "80/udp", "65536", "1:2:3", "-1"] {
-            assert!(ports(wrong).is_err(), "{wrong}");
+            assert!(parse_ports(wrong).is_err(), "{wrong}");
         }
     }
 }

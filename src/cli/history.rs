@@ -8,7 +8,7 @@ use crate::api::RevisionView;
 use crate::model::AppName;
 
 /// Maximum number of changes for each revision. `muster diff` shows all.
-const SHOWN: usize = 4;
+const CHANGES_MAX: usize = 4;
 
 /// List the revisions of an app, newest first
 ///
@@ -29,7 +29,7 @@ pub(super) async fn run(
 ) -> Result<Outcome, CliError> {
     let app = match args.app {
         Some(app) => AppName::new(app),
-        None => project::app_name(&global.then(args.project))?,
+        None => project::app_name(&global.merge(args.project))?,
     };
     let all = context.client().history(&app).await?;
     let columns = [
@@ -61,8 +61,8 @@ pub(super) async fn run(
 fn row(one: &RevisionView) -> Vec<String> {
     let mark = if one.counts { " *" } else { "" };
     let mut changes: Vec<String> =
-        one.changes.iter().take(SHOWN).map(ToString::to_string).collect();
-    let more = one.changes.len().saturating_sub(SHOWN);
+        one.changes.iter().take(CHANGES_MAX).map(ToString::to_string).collect();
+    let more = one.changes.len().saturating_sub(CHANGES_MAX);
     if more > 0 {
         changes.push(format!("{more} more"));
     }

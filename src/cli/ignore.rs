@@ -63,7 +63,7 @@ impl Ignore {
             if path.is_empty() || path == "." {
                 continue;
             }
-            let tokens = tokens(path).map_err(|reason| (index + 1, reason))?;
+            let tokens = tokenize(path).map_err(|reason| (index + 1, reason))?;
             patterns.push(Pattern { keeps, tokens });
         }
         Ok(Self { patterns })
@@ -82,12 +82,12 @@ impl Ignore {
     }
 
     /// Returns true if an ignored folder can contain files that are not ignored.
-    pub(super) fn takes_back(&self) -> bool {
+    pub(super) fn has_exceptions(&self) -> bool {
         self.patterns.iter().any(|pattern| pattern.keeps)
     }
 }
 
-fn tokens(path: &str) -> Result<Vec<Token>, String> {
+fn tokenize(path: &str) -> Result<Vec<Token>, String> {
     let mut tokens = Vec::new();
     let mut chars = path.chars().peekable();
     while let Some(next) = chars.next() {
@@ -103,7 +103,7 @@ fn tokens(path: &str) -> Result<Vec<Token>, String> {
             }
             '*' => Token::Some,
             '?' => Token::One,
-            '[' => class(&mut chars)?,
+            '[' => parse_class(&mut chars)?,
             '\\' => {
                 let escaped = chars.next();
                 Token::Literal(escaped.ok_or("a pattern cannot end with `\\`")?)
@@ -116,7 +116,7 @@ fn tokens(path: &str) -> Result<Vec<Token>, String> {
 }
 
 /// Parses the rest of a class `[…]`.
-fn class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, String> {
+fn parse_class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, String> {
     let open = || "a `[` has no `]`".to_owned();
     // Unlike in a shell, `!` does not negate a class.
     let negated = chars.next_if_eq(&'^').is_some();
@@ -218,21 +218,21 @@ mod tests {
     }
 
     #[test]
-    fn a_name_matches_at_the_top_and_all_in_it() {
+    fn name_matches_a_top_level_entry_and_its_contents() {
         check("target", &["target", "target/debug/a"], &["src/target", "targets"]);
         check("/target/", &["target/a"], &["src/target"]);
         check("./a/../b//c", &["b/c", "b/c/d"], &["a", "b", "c"]);
     }
 
     #[test]
-    fn a_star_stays_in_its_folder() {
+    fn star_does_not_cross_folders() {
         check("*.md", &["a.md", ".md"], &["docs/a.md", "a.mdx"]);
         check("*/temp*", &["a/temp", "a/tempo.txt", "a/temp/b"], &["temp", "a/b/temp"]);
         check("a?c", &["abc", "aüc"], &["ac", "a/c", "abbc"]);
     }
 
     #[test]
-    fn two_stars_cross_folders() {
+    fn double_star_crosses_folders() {
         check("**/*.go", &["a.go", "a/b/c.go"], &["a.got"]);
         check("**/node_modules", &["node_modules/x", "a/node_modules/x"], &["a_node_modules"]);
         check("a/**/b", &["a/b", "a/x/b", "a/x/y/b/c"], &["a/xb", "xa/b", "ab"]);
@@ -242,12 +242,12 @@ mod tests {
     }
 
     #[test]
-    fn two_stars_within_a_name_may_match_nothing() {
+    fn double_star_within_a_name_may_match_nothing() {
         check("*x**/b", &["xb", "xxb", "x/b", "xy/z/b"], &["xyb", "b"]);
     }
 
     #[test]
-    fn the_last_match_decides() {
+    fn last_match_wins() {
         check("*\n!src\n!Cargo.toml", &["a", "b/c"], &["src", "src/main.rs", "Cargo.toml"]);
         check("*.md\n!README*.md\nREADME-secret.md", &["a.md", "README-secret.md"], &["README.md"]);
         check("!a\n*", &["a"], &[]);
@@ -265,25 +265,25 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_blanks_are_nothing() {
+    fn comments_and_blank_lines_are_skipped() {
         check("\u{feff}# target\n\n  target  \n.\n", &["target"], &["src", "# target"]);
         check("  # a", &["# a"], &["a"]);
     }
 
     #[test]
-    fn what_is_above_the_context_is_not_in_it() {
+    fn pattern_outside_the_context_matches_nothing() {
         check("../a\n/b", &["b"], &["a"]);
     }
 
     #[test]
-    fn a_broken_pattern_is_named_by_its_line() {
+    fn invalid_pattern_reports_its_line() {
         assert_eq!(Ignore::parse("a\n[b"), Err((2, "a `[` has no `]`".to_owned())));
         assert_eq!(Ignore::parse("!"), Err((1, "`!` without a pattern".to_owned())));
         assert_eq!(Ignore::parse("[z-a]"), Err((1, "`z-a` is not a range".to_owned())));
     }
 
     #[test]
-    fn a_pattern_of_many_stars_is_not_slow() {
+    fn pattern_with_many_stars_is_fast() {
         let file = "*a".repeat(60);
         let path = "a".repeat(2_000) + "b";
         check(&file, &[], &[&path]);

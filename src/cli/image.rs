@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
-use super::reopen::say_silent;
+use super::reopen::warn_unresponsive;
 use super::show::{self, Column};
 use super::{Context, project, terminal};
 use crate::api::{
@@ -88,7 +88,7 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
             },
         )?;
     }
-    say_silent(&context.printer, &images.silent);
+    warn_unresponsive(&context.printer, &images.silent);
     Ok(Outcome::Done)
 }
 
@@ -115,30 +115,30 @@ fn names(image: &LocalImage) -> Vec<String> {
     match (tags.is_empty(), digests.is_empty()) {
         (false, _) => tags,
         (true, false) => digests,
-        (true, true) => vec![short(&image.id)],
+        (true, true) => vec![short_id(&image.id)],
     }
 }
 
 /// Shortens an id as Docker does.
-fn short(id: &str) -> String {
+fn short_id(id: &str) -> String {
     id.strip_prefix("sha256:").unwrap_or(id).chars().take(12).collect()
 }
 
 async fn rm(names: Vec<String>, force: bool, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("some images may have been removed; run `muster image ls`");
+    context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
     let request = RemoveImages { names: names.clone(), force, ..RemoveImages::default() };
     let removed = context.client().remove_images(&request).await?;
     if removed.images.is_empty() {
-        say_silent(&context.printer, &removed.silent);
-        let words = format!("no host has image `{}`", names.join("`, `"));
-        return Err(CliError::user(words).hint("run `muster image ls` to see all images"));
+        warn_unresponsive(&context.printer, &removed.silent);
+        let message = format!("no host has image `{}`", names.join("`, `"));
+        return Err(CliError::user(message).hint("run `muster image ls` to see all images"));
     }
     finish(&removed, context)?;
     let kept: Vec<&RemovedImage> = removed.images.iter().filter(|one| one.kept.is_some()).collect();
     let Some(first) = kept.first() else { return Ok(Outcome::Done) };
     let reason = first.kept.as_deref().unwrap_or_default();
-    let words = format!("`{}` stays on host `{}`: {reason}", first.image, first.host);
-    Err(CliError::user(words)
+    let message = format!("`{}` stays on host `{}`: {reason}", first.image, first.host);
+    Err(CliError::user(message)
         .hint("`--force` also removes images that are only needed for a rollback"))
 }
 
@@ -148,13 +148,13 @@ async fn prune(
     yes: bool,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let unused = Some(if all { Unused::All } else { Unused::Untagged });
     let client = context.client();
     let look = RemoveImages { unused, dry_run: true, ..RemoveImages::default() };
     let plan = client.remove_images(&look).await?;
     if plan.images.is_empty() {
-        say_silent(&context.printer, &plan.silent);
+        warn_unresponsive(&context.printer, &plan.silent);
         let more = if all { "" } else { "; `--all` also removes those with a tag" };
         context.printer.say(&format!("there is nothing to remove{more}"));
         return Ok(Outcome::Done);
@@ -167,7 +167,7 @@ async fn prune(
     }
     context.printer.say(&format!("this frees {}", show::decimal_bytes(freed(&plan))));
     terminal::confirm(yes, &context.printer).await?;
-    context.if_interrupted("some images may have been removed; run `muster image ls`");
+    context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
     let removed = client.remove_images(&RemoveImages { dry_run: false, ..look }).await?;
     finish(&removed, context)?;
     Ok(Outcome::Done)
@@ -192,7 +192,7 @@ fn finish(removed: &ImagesRemoved, context: &Context) -> Result<(), CliError> {
             (show::count(gone.count(), "image"), show::decimal_bytes(freed(removed)));
         context.printer.say(&format!("{count}, {freed}"));
     }
-    say_silent(&context.printer, &removed.silent);
+    warn_unresponsive(&context.printer, &removed.silent);
     Ok(())
 }
 
@@ -212,7 +212,7 @@ pub(super) struct ImagesArgs {
 /// The image of a container.
 #[derive(Debug, serde::Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Used {
+struct ContainerImage {
     #[serde(rename = "ID")]
     id: String,
     container_name: String,
@@ -228,13 +228,13 @@ pub(super) async fn run_images(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let (detail, images) = (client.app(&app).await?, client.images().await?);
     let is_wanted = |one: &&ReplicaView| {
         args.services.is_empty() || args.services.iter().any(|s| s == one.replica.service.as_str())
     };
-    let used: Vec<Used> =
+    let used: Vec<ContainerImage> =
         detail.replicas.iter().filter(is_wanted).filter_map(|one| of(one, &images)).collect();
     if args.format == Format::Json {
         // Docker Compose prints a single array.
@@ -257,18 +257,18 @@ pub(super) async fn run_images(
                 one.host.clone(),
                 one.repository.clone(),
                 one.tag.clone(),
-                short(&one.id),
+                short_id(&one.id),
                 show::decimal_bytes(one.size),
                 one.created.clone(),
             ]
         },
     )?;
-    say_silent(&context.printer, &images.silent);
+    warn_unresponsive(&context.printer, &images.silent);
     Ok(Outcome::Done)
 }
 
-fn fields(used: &Used) -> format::Row {
-    let Used { id, container_name, repository, tag, host, size, created } = used;
+fn fields(used: &ContainerImage) -> format::Row {
+    let ContainerImage { id, container_name, repository, tag, host, size, created } = used;
     format::row([
         ("ID", id.clone().into()),
         ("ContainerName", container_name.clone().into()),
@@ -281,12 +281,12 @@ fn fields(used: &Used) -> format::Row {
 }
 
 /// Returns the image that a replica's container uses, or `None` if its host did not respond.
-fn of(replica: &ReplicaView, images: &ClusterImages) -> Option<Used> {
+fn of(replica: &ReplicaView, images: &ClusterImages) -> Option<ContainerImage> {
     let host = images.hosts.iter().find(|host| host.host == replica.host)?;
     let view = host.images.iter().find(|view| view.image.is_called(&replica.image))?;
     let reference = normal_reference(&replica.image);
     let (repository, tag) = reference.split_once('@').unwrap_or_else(|| split_tag(&reference));
-    Some(Used {
+    Some(ContainerImage {
         id: view.image.id.clone(),
         container_name: replica.container.clone()?,
         repository: repository.to_owned(),

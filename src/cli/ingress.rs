@@ -73,17 +73,17 @@ pub(super) async fn run(args: IngressArgs, context: &Context) -> Result<Outcome,
             add(&cert, &key, context).await
         }
         IngressCommand::Certificate(CertificateCommand::Rm { name }) => {
-            context.if_interrupted("it may have been removed; check with `muster ingress ls`");
-            let words = format!("the certificate `{name}` is removed");
+            context.set_interrupt_hint("it may have been removed; check with `muster ingress ls`");
+            let message = format!("the certificate `{name}` is removed");
             let changed = context.client().remove_certificate(&RemoveCertificate { name }).await?;
-            stored::finish(changed, &words, context)
+            stored::finish(changed, &message, context)
         }
     }
 }
 
 async fn add(cert: &Path, key: &Path, context: &Context) -> Result<Outcome, CliError> {
     let request = AddCertificate { certificate: read(cert)?, key: read(key)? };
-    context.if_interrupted("it may have been stored; check with `muster ingress ls`");
+    context.set_interrupt_hint("it may have been stored; check with `muster ingress ls`");
     let added = context.client().add_certificate(&request).await?;
     if context.json {
         context.printer.json(&added)?;
@@ -91,7 +91,7 @@ async fn add(cert: &Path, key: &Path, context: &Context) -> Result<Outcome, CliE
     let CertificateAdded { certificate, stored } = added;
     let hosts: Vec<String> = certificate.hosts.iter().map(|host| format!("`{host}`")).collect();
     let (hosts, expires) = (hosts.join(", "), show::time(certificate.expires));
-    let words = format!("the certificate for {hosts}, which expires at {expires}, is stored");
-    stored::report(stored, &words, context);
+    let message = format!("the certificate for {hosts}, which expires at {expires}, is stored");
+    stored::report(stored, &message, context);
     Ok(Outcome::Done)
 }

@@ -44,7 +44,7 @@ pub(super) struct InitArgs {
 }
 
 pub(super) async fn run(args: InitArgs, context: &Context) -> Result<Outcome, CliError> {
-    let (advertise, advertise_more) = args::advertised(args.advertise);
+    let (advertise, advertise_more) = args::split_advertised(args.advertise);
     let request = InitRequest {
         name: args.name,
         advertise,
@@ -54,7 +54,7 @@ pub(super) async fn run(args: InitArgs, context: &Context) -> Result<Outcome, Cl
         labels: args::labels(args.labels),
     };
     let status = context.client().init(&request).await?;
-    said(&status, "created a cluster with this host", context)?;
+    report_membership(&status, "created a cluster with this host", context)?;
     context
         .printer
         .say("to add a host, run `muster token create` here and `muster join TOKEN` there");
@@ -62,7 +62,11 @@ pub(super) async fn run(args: InitArgs, context: &Context) -> Result<Outcome, Cl
 }
 
 /// Reports the host and its cluster.
-pub(super) fn said(status: &Status, what: &str, context: &Context) -> Result<(), CliError> {
+pub(super) fn report_membership(
+    status: &Status,
+    what: &str,
+    context: &Context,
+) -> Result<(), CliError> {
     if context.json {
         return context.printer.json(status);
     }
@@ -70,7 +74,7 @@ pub(super) fn said(status: &Status, what: &str, context: &Context) -> Result<(),
     let address = status.address.map_or_else(String::new, |address| format!(" at {address}"));
     let (name, alive) =
         (&status.name, super::show::count(status.hosts_alive as usize, "live host"));
-    let words = format!("{what}: host `{name}`{address}, cluster `{cluster}` of {alive}");
-    context.printer.say(&words);
+    let message = format!("{what}: host `{name}`{address}, cluster `{cluster}` of {alive}");
+    context.printer.say(&message);
     Ok(())
 }

@@ -4,9 +4,9 @@ use futures_util::StreamExt;
 use jiff::Timestamp;
 
 use super::args::{ProjectArgs, ProjectArgsLong};
-use super::attach::{attach, lines_of, outcome};
+use super::attach::{attach, logs_query, outcome};
 use super::errors::{CliError, Outcome};
-use super::run::variables;
+use super::run::parse_variables;
 use super::show::Column;
 use super::{Context, project, show};
 use crate::api::client::ClientError;
@@ -97,7 +97,7 @@ pub(super) async fn run(
 }
 
 async fn ls(args: LsArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let jobs = context.client().jobs(&app).await?;
     let Some(name) = args.job else {
         let columns = [
@@ -200,8 +200,8 @@ async fn start(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was run");
-    let app = project::app_name(&global.then(args.project))?;
+    context.set_interrupt_hint("nothing was run");
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     find(client.jobs(&app).await?, &app, &args.job)?;
     let request = StartRun {
@@ -209,7 +209,7 @@ async fn start(
         of: ServiceName::new(&args.job),
         command: None,
         entrypoint: None,
-        environment: variables(&args.env)?,
+        environment: parse_variables(&args.env)?,
         user: None,
         working_dir: None,
         attended: None,
@@ -217,7 +217,7 @@ async fn start(
     };
     let begun = client.start_run(&request).await?;
     let hint = format!("show its output with `muster job logs {} {}`", begun.name, begun.run);
-    context.if_interrupted(format!("run {} continues; {hint}", begun.run));
+    context.set_interrupt_hint(format!("run {} continues; {hint}", begun.run));
     if args.wait {
         return outcome(&attach(context, &client, &app, &begun).await?);
     }
@@ -229,7 +229,7 @@ async fn start(
 }
 
 async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let job = find(client.jobs(&app).await?, &app, &args.job)?;
     let begun = |run: &&RunView| run.state != RunState::Announced && run.state != RunState::Queued;
@@ -238,19 +238,19 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<
         None => job.runs.iter().find(begun),
     };
     let Some(run) = run else {
-        let words = match args.run {
+        let message = match args.run {
             Some(number) => format!("job `{}` has no run {number}", args.job),
             None => format!("job `{}` has not run yet", args.job),
         };
         let hint = format!("list its runs with `muster job ls {}`", args.job);
-        return Err(CliError::user(words).hint(hint));
+        return Err(CliError::user(message).hint(hint));
     };
     let name = RunName { name: job.name.clone(), run: run.run };
     if args.follow && !run.state.is_over() {
         attach(context, &client, &app, &name).await?;
         return Ok(Outcome::Done);
     }
-    let mut lines = client.logs(&lines_of(&app, &name, false)).await?;
+    let mut lines = client.logs(&logs_query(&app, &name, false)).await?;
     while let Some(line) = lines.next().await {
         let line = line.map_err(ClientError::Refused)?;
         context.printer.raw(&format!("{}\n", line.line))?;
@@ -259,7 +259,7 @@ async fn logs(args: LogsArgs, global: ProjectArgs, context: &Context) -> Result<
 }
 
 async fn rm(args: RmArgs, global: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let request = ForgetRun { app, name: ServiceName::new(&args.job), run: args.run };
     let RunName { name, run } = context.client().forget_run(&request).await?;
     context.printer.say(&format!("removed run {run} of job `{name}`"));

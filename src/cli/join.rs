@@ -26,22 +26,22 @@ pub(super) struct JoinArgs {
 }
 
 pub(super) async fn run(args: JoinArgs, context: &Context) -> Result<Outcome, CliError> {
-    let (advertise, advertise_more) = args::advertised(args.advertise);
+    let (advertise, advertise_more) = args::split_advertised(args.advertise);
     let request = JoinRequest {
-        token: token(args.token)?,
+        token: read_token(args.token)?,
         name: args.name,
         advertise,
         advertise_more,
         labels: args::labels(args.labels),
     };
-    context.if_interrupted("the agent may have joined; check with `muster nodes`");
+    context.set_interrupt_hint("the agent may have joined; check with `muster nodes`");
     let status = context.client().join(&request).await?;
-    init::said(&status, "joined", context)?;
+    init::report_membership(&status, "joined", context)?;
     Ok(Outcome::Done)
 }
 
 /// Reads the token. As an argument, it is visible in the process list.
-fn token(typed: String) -> Result<String, CliError> {
+fn read_token(typed: String) -> Result<String, CliError> {
     if typed != "-" {
         return Ok(typed);
     }

@@ -12,26 +12,26 @@ use crate::api::{AppDetail, LogsQuery, ReplicaView};
 use crate::model::Phase;
 
 /// Number of lines for each replica.
-const LINES: u32 = 5;
+const TAIL_LINES: u32 = 5;
 /// Maximum number of replicas. Others usually have the same problem.
-const REPLICAS: usize = 3;
+const REPLICAS_MAX: usize = 3;
 /// Maximum time to read the lines of a replica, whose host may be down.
-const PATIENCE: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the replicas of the current revision that failed or keep failing.
-pub(super) fn failed(detail: &AppDetail) -> impl Iterator<Item = &ReplicaView> {
+pub(super) fn failed_replicas(detail: &AppDetail) -> impl Iterator<Item = &ReplicaView> {
     detail.replicas.iter().filter(|replica| {
         replica.current && matches!(replica.phase, Some(Phase::Failed | Phase::Backoff))
     })
 }
 
 /// Returns their last lines in the format of `muster logs`, or `None` if there are none.
-pub(super) async fn last_words(client: &Client, detail: &AppDetail) -> Option<String> {
+pub(super) async fn failure_logs(client: &Client, detail: &AppDetail) -> Option<String> {
     let mut said = Vec::new();
-    for replica in failed(detail).take(REPLICAS) {
+    for replica in failed_replicas(detail).take(REPLICAS_MAX) {
         let query = LogsQuery {
             services: vec![replica.replica.service.clone()],
-            tail: Some(LINES),
+            tail: Some(TAIL_LINES),
             index: Some(replica.replica.index),
             ..LogsQuery::new(replica.replica.app.clone())
         };
@@ -43,7 +43,7 @@ pub(super) async fn last_words(client: &Client, detail: &AppDetail) -> Option<St
             }
         };
         // After a timeout, show the lines so far.
-        let _ = timeout(PATIENCE, reading).await;
+        let _ = timeout(READ_TIMEOUT, reading).await;
     }
     (!said.is_empty()).then(|| said.join("\n"))
 }

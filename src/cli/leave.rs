@@ -16,7 +16,7 @@ pub(super) struct LeaveArgs {
 }
 
 pub(super) async fn run(args: LeaveArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("the agent may have left; check with `muster nodes`");
+    context.set_interrupt_hint("the agent may have left; check with `muster nodes`");
     let left = context.client().leave(&LeaveRequest { force: args.force }).await?;
     if context.json {
         context.printer.json(&left)?;
@@ -24,7 +24,7 @@ pub(super) async fn run(args: LeaveArgs, context: &Context) -> Result<Outcome, C
     for app in &left.apps {
         context.printer.say(&format!("removed the containers of app `{app}`; its volumes stay"));
     }
-    let words = format!("deleted cluster `{}`; this host can join another one", left.cluster);
-    context.printer.say(&words);
+    let message = format!("deleted cluster `{}`; this host can join another one", left.cluster);
+    context.printer.say(&message);
     Ok(Outcome::Done)
 }

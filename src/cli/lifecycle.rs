@@ -20,7 +20,7 @@ use crate::model::{
 
 /// Arguments of all these commands.
 #[derive(Debug, clap::Args)]
-pub(super) struct Chosen {
+pub(super) struct ServiceArgs {
     /// Do not wait until the change is complete
     #[arg(short, long)]
     detach: bool,
@@ -46,7 +46,7 @@ pub(super) struct StartArgs {
     #[arg(long, conflicts_with = "detach")]
     wait: bool,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Stop services without removing their containers
@@ -58,10 +58,10 @@ pub(super) struct StopArgs {
     #[command(flatten)]
     project: ProjectArgs,
     /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
-    #[arg(short, long, value_name = "SECONDS", value_parser = grace)]
+    #[arg(short, long, value_name = "SECONDS", value_parser = parse_grace)]
     timeout: Option<u32>,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Restart the containers of services
@@ -76,10 +76,10 @@ pub(super) struct RestartArgs {
     #[arg(long)]
     no_deps: bool,
     /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
-    #[arg(short, long, value_name = "SECONDS", value_parser = grace)]
+    #[arg(short, long, value_name = "SECONDS", value_parser = parse_grace)]
     timeout: Option<u32>,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Kill services, or send a signal to them
@@ -94,7 +94,7 @@ pub(super) struct KillArgs {
     #[arg(short, long, value_name = "SIGNAL", default_value = "SIGKILL")]
     signal: String,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Pause the processes of services
@@ -103,7 +103,7 @@ pub(super) struct PauseArgs {
     #[command(flatten)]
     project: ProjectArgs,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Unpause paused services
@@ -112,7 +112,7 @@ pub(super) struct UnpauseArgs {
     #[command(flatten)]
     project: ProjectArgs,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Remove the containers of stopped services
@@ -136,11 +136,11 @@ pub(super) struct RmArgs {
     #[arg(id = "verbose", long = "verbose", help_heading = "Global options")]
     _verbose: bool,
     #[command(flatten)]
-    chosen: Chosen,
+    chosen: ServiceArgs,
 }
 
 /// Parses a number of seconds.
-pub(super) fn grace(text: &str) -> Result<u32, String> {
+pub(super) fn parse_grace(text: &str) -> Result<u32, String> {
     let time = args::duration(text)?;
     u32::try_from(time.as_secs()).map_err(|_| format!("`{text}` is too long"))
 }
@@ -150,27 +150,30 @@ pub(super) async fn start(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let chosen = Chosen { until_ready: args.wait, ..args.chosen };
-    let mut change = Change::begin(global.then(args.project), &chosen, context).await?;
+    let chosen = ServiceArgs { until_ready: args.wait, ..args.chosen };
+    let mut change = Change::begin(global.merge(args.project), &chosen, context).await?;
     let detail = context.client().app(&change.revision.app).await?;
-    let stopped = stopped_by_hand(&detail);
+    let stopped = manually_stopped(&detail);
     for (name, deployment) in change.selected() {
         let was_held = deployment.held.take().is_some();
         if !was_held && stopped.contains(name) {
-            ask(deployment, ContainerAction::Restart { timeout: None, only_stopped: true });
+            request_action(
+                deployment,
+                ContainerAction::Restart { timeout: None, only_stopped: true },
+            );
             continue;
         }
         // Docker Compose starts every container that is not running. Here, `start` without names must not repeat a
         // migration.
         if !was_held && !chosen.services.is_empty() && has_ended(&detail, name) {
-            ask(deployment, ContainerAction::restart(None));
+            request_action(deployment, ContainerAction::restart(None));
         }
     }
     change.submit("start", "started", chosen, context).await
 }
 
 /// Returns the services with containers that a person has stopped with Docker.
-pub(super) fn stopped_by_hand(detail: &AppDetail) -> BTreeSet<ServiceName> {
+pub(super) fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
     let stopped = detail.replicas.iter().filter(|one| one.past.stopped_by_hand);
     stopped.map(|one| one.replica.service.clone()).collect()
 }
@@ -187,7 +190,7 @@ pub(super) async fn stop(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     change.hold(Held::Stopped, args.timeout);
@@ -199,7 +202,7 @@ pub(super) async fn restart(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     if !args.no_deps {
@@ -207,7 +210,7 @@ pub(super) async fn restart(
     }
     for (_, deployment) in change.selected() {
         if deployment.held.take().is_none() {
-            ask(deployment, ContainerAction::restart(args.timeout));
+            request_action(deployment, ContainerAction::restart(args.timeout));
         }
     }
     change.submit("restart", "restarted", args.chosen, context).await
@@ -222,10 +225,10 @@ pub(super) async fn kill(
     let kills = ["9", "KILL", "SIGKILL"].contains(&name.as_str());
     let signal = signal(&args.signal);
     if !kills && signal.is_none() {
-        let words = format!("`{}` is not a signal that a program can receive", args.signal);
-        return Err(CliError::user(words).hint("use a name such as `SIGHUP`, or `muster pause`"));
+        let message = format!("`{}` is not a signal that a program can receive", args.signal);
+        return Err(CliError::user(message).hint("use a name such as `SIGHUP`, or `muster pause`"));
     }
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     match signal.filter(|_| !kills) {
@@ -233,7 +236,7 @@ pub(super) async fn kill(
         Some(signal) => {
             for (_, deployment) in change.selected() {
                 if deployment.held.is_none() {
-                    ask(deployment, ContainerAction::Signal(signal.clone()));
+                    request_action(deployment, ContainerAction::Signal(signal.clone()));
                 }
             }
         }
@@ -247,7 +250,7 @@ pub(super) async fn pause(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     change.hold(Held::Paused, None);
@@ -259,7 +262,7 @@ pub(super) async fn unpause(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = required(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     for (_, deployment) in change.selected() {
@@ -273,7 +276,7 @@ pub(super) async fn rm(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let found = existing(&project, &args.chosen.services, context).await?;
     let Some(mut change) = found else { return Ok(Outcome::Done) };
     if !args.stop {
@@ -290,6 +293,6 @@ pub(super) async fn rm(
     change.submit("rm", "removed", args.chosen, context).await
 }
 
-fn ask(deployment: &mut Deployment, action: ContainerAction) {
+fn request_action(deployment: &mut Deployment, action: ContainerAction) {
     deployment.request = Some(ContainerRequest { number: 0, action });
 }

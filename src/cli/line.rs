@@ -8,37 +8,37 @@ use super::errors::CliError;
 use super::printer::{Paint, Printer};
 
 /// Refresh interval of the spinner.
-const TICK: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Progress of one task.
-pub(super) struct Line<'p> {
+pub(super) struct ProgressLine<'p> {
     printer: &'p Printer,
     task: String,
     bar: Option<ProgressBar>,
 }
 
-impl<'p> Line<'p> {
+impl<'p> ProgressLine<'p> {
     pub(super) fn new(printer: &'p Printer, task: &str) -> Self {
         let bar = printer.can_move().then(|| {
             let style = ProgressStyle::with_template("{spinner} {prefix}  {msg}");
             let bar = ProgressBar::new_spinner().with_prefix(task.to_owned());
             let bar = bar.with_style(style.expect("the template is valid"));
             let bar = printer.bars().add(bar);
-            bar.enable_steady_tick(TICK);
+            bar.enable_steady_tick(TICK_INTERVAL);
             bar
         });
         Self { printer, task: task.to_owned(), bar }
     }
 
-    pub(super) fn say(&self, words: &str) {
+    pub(super) fn set_message(&self, message: &str) {
         match &self.bar {
-            Some(bar) => bar.set_message(words.to_owned()),
-            None => self.printer.say(&format!("{}: {words}", self.task)),
+            Some(bar) => bar.set_message(message.to_owned()),
+            None => self.printer.say(&format!("{}: {message}", self.task)),
         }
     }
 
     /// Replaces the line with the result.
-    pub(super) fn end(self, result: &Result<(), CliError>) {
+    pub(super) fn finish(self, result: &Result<(), CliError>) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }

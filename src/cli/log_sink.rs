@@ -3,7 +3,7 @@
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, destinations, stored};
-use crate::api::{AddLogSink, LogSinkView, Named};
+use crate::api::{AddLogSink, LogSinkView, NameRequest};
 use crate::model::AppName;
 
 /// Forward the output of containers to syslog, Loki or a file
@@ -47,13 +47,13 @@ pub(super) async fn run(args: LogSinkArgs, context: &Context) -> Result<Outcome,
     let client = context.client();
     match args.command {
         LogSinkCommand::Add { name, url, apps, no_test } => {
-            context.if_interrupted("nothing was changed");
+            context.set_interrupt_hint("nothing was changed");
             let url = destinations::url(url, context).await?;
-            context.if_interrupted("it may have been stored; check with `muster log-sink ls`");
-            let words = format!("log sink `{name}` is stored");
+            context.set_interrupt_hint("it may have been stored; check with `muster log-sink ls`");
+            let message = format!("log sink `{name}` is stored");
             let apps = apps.into_iter().map(AppName::new).collect();
             let request = AddLogSink { name, url, apps, test: !no_test };
-            stored::finish(client.add_log_sink(&request).await?, &words, context)
+            stored::finish(client.add_log_sink(&request).await?, &message, context)
         }
         LogSinkCommand::Ls => {
             let all = client.log_sinks().await?;
@@ -68,8 +68,8 @@ pub(super) async fn run(args: LogSinkArgs, context: &Context) -> Result<Outcome,
             Ok(Outcome::Done)
         }
         LogSinkCommand::Rm { name } => {
-            let words = format!("log sink `{name}` is removed");
-            stored::finish(client.remove_log_sink(&Named { name }).await?, &words, context)
+            let message = format!("log sink `{name}` is removed");
+            stored::finish(client.remove_log_sink(&NameRequest { name }).await?, &message, context)
         }
     }
 }

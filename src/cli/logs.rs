@@ -7,17 +7,17 @@ use futures_util::StreamExt;
 use super::args::{ProjectArgs, ProjectArgsLong};
 use super::errors::{CliError, Kind, Outcome};
 use super::printer::Paint;
-use super::reopen::{next, read_on, say_host};
+use super::reopen::{next, report_host, resume};
 use super::show::log_name;
 use super::{Context, args, printer, project, ps};
 use crate::api::client::Client;
 use crate::api::{
-    AccessForm, ApiError, AppDetail, Grep, LogLine, LogsQuery, LogsReader, Previous, Told,
+    AccessForm, ApiError, AppDetail, FollowItem, Grep, LogLine, LogsQuery, LogsReader, Previous,
 };
 use crate::docker::{BoxStream, leading_time};
 use crate::model::{ReplicaId, ServiceName};
 
-const PAINTS: [Paint; 5] = [Paint::Cyan, Paint::Yellow, Paint::Green, Paint::Magenta, Paint::Blue];
+const PALETTE: [Paint; 5] = [Paint::Cyan, Paint::Yellow, Paint::Green, Paint::Magenta, Paint::Blue];
 
 /// Print the output of an app's containers on all hosts
 ///
@@ -31,16 +31,16 @@ pub(super) struct LogsArgs {
     #[arg(short = 'f', long)]
     follow: bool,
     /// Number of lines for each replica, from the last, or `all`
-    #[arg(short = 'n', long, value_name = "LINES", value_parser = tail)]
+    #[arg(short = 'n', long, value_name = "LINES", value_parser = parse_tail)]
     tail: Option<Tail>,
     /// Print the time of each line
     #[arg(short = 't', long)]
     timestamps: bool,
     /// Only output since a time: `10m` ago, or `2026-12-22T19:48:30Z`
-    #[arg(long, value_name = "TIME", value_parser = args::moment)]
+    #[arg(long, value_name = "TIME", value_parser = args::parse_time)]
     since: Option<u64>,
     /// Only output before a time, in the same form
-    #[arg(long, value_name = "TIME", value_parser = args::moment, conflicts_with = "follow")]
+    #[arg(long, value_name = "TIME", value_parser = args::parse_time, conflicts_with = "follow")]
     until: Option<u64>,
     /// Only lines that match this regular expression; begin it with `(?i)` to ignore case
     #[arg(long, value_name = "PATTERN")]
@@ -71,7 +71,7 @@ enum Tail {
     Last(u32),
 }
 
-fn tail(text: &str) -> Result<Tail, String> {
+fn parse_tail(text: &str) -> Result<Tail, String> {
     if text == "all" {
         return Ok(Tail::All);
     }
@@ -83,7 +83,7 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let is_search = args.since.is_some() || args.until.is_some() || args.grep.is_some();
     let query = LogsQuery {
         services: args.services.iter().map(ServiceName::new).collect(),
@@ -153,7 +153,7 @@ pub(super) async fn print(
             && query.index.is_none_or(|index| index == replica.index)
     });
     let mut prefixes = Prefixes::new(style);
-    known.for_each(|replica| _ = prefixes.learn(replica));
+    known.for_each(|replica| _ = prefixes.register(replica));
     Output::new(query, until, prefixes, context).read().await?;
     Ok(Outcome::Done)
 }
@@ -171,7 +171,7 @@ pub(super) struct Output<'c> {
     has_printed: bool,
     prefixes: Prefixes,
     reader: LogsReader,
-    lines: Option<BoxStream<Result<Told<LogLine>, ApiError>>>,
+    lines: Option<BoxStream<Result<FollowItem<LogLine>, ApiError>>>,
 }
 
 impl<'c> Output<'c> {
@@ -217,12 +217,12 @@ impl<'c> Output<'c> {
             };
             match next(lines, self.follow).await {
                 None => return Ok(()),
-                Some(Ok(Told::Line(line))) => self.print(line)?,
-                Some(Ok(Told::Host(note))) => say_host(&self.context.printer, &note),
+                Some(Ok(FollowItem::Line(line))) => self.print(line)?,
+                Some(Ok(FollowItem::Host(note))) => report_host(&self.context.printer, &note),
                 Some(Err(error)) => {
                     let (client, reader) = (&self.client, &mut self.reader);
                     let open = async || client.all_logs(&reader.ask()).await;
-                    let opened = read_on(&self.context.printer, self.follow, error, open).await?;
+                    let opened = resume(&self.context.printer, self.follow, error, open).await?;
                     self.lines = Some(opened);
                 }
             }
@@ -240,7 +240,7 @@ impl<'c> Output<'c> {
         let mut lines = self.client.all_logs(&query).await?;
         // Hosts that do not respond can be ignored here.
         while let Some(told) = lines.next().await {
-            if let Told::Line(line) = told? {
+            if let FollowItem::Line(line) = told? {
                 self.reader.skip(&line);
             }
         }
@@ -258,7 +258,7 @@ impl<'c> Output<'c> {
         let query = LogsQuery { follow: false, ..self.reader.ask() };
         let mut lines = self.client.all_logs(&query).await?;
         while let Some(told) = lines.next().await {
-            if let Told::Line(line) = told? {
+            if let FollowItem::Line(line) = told? {
                 self.print(line)?;
             }
         }
@@ -277,7 +277,7 @@ impl<'c> Output<'c> {
         if self.context.json {
             return self.context.printer.json_line(&line);
         }
-        self.context.printer.raw(&format!("{}{}\n", self.prefixes.of(&line), line.line))
+        self.context.printer.raw(&format!("{}{}\n", self.prefixes.prefix(&line), line.line))
     }
 }
 
@@ -307,17 +307,17 @@ impl Prefixes {
     }
 
     /// Chooses the colour of a replica, and widens the column of names if necessary.
-    pub(super) fn learn(&mut self, replica: &ReplicaId) -> Paint {
+    pub(super) fn register(&mut self, replica: &ReplicaId) -> Paint {
         self.width = self.width.max(log_name(replica).chars().count());
-        let next = PAINTS[self.paints.len() % PAINTS.len()];
+        let next = PALETTE[self.paints.len() % PALETTE.len()];
         *self.paints.entry(replica.clone()).or_insert(next)
     }
 
-    fn of(&mut self, line: &LogLine) -> String {
+    fn prefix(&mut self, line: &LogLine) -> String {
         if !self.on {
             return String::new();
         }
-        let paint = self.learn(&line.replica);
+        let paint = self.register(&line.replica);
         let prefix = format!("{:<width$} |", log_name(&line.replica), width = self.width);
         let prefix = if self.coloured { paint.on(prefix) } else { prefix };
         printer::block(&prefix) + " "

@@ -17,7 +17,7 @@ pub(super) struct LsArgs {
     #[arg(short, long)]
     all: bool,
     /// Only apps whose name contains this: `name=TEXT`; `^` and `$` mark its start and end
-    #[arg(long, value_name = "FILTER", value_parser = named)]
+    #[arg(long, value_name = "FILTER", value_parser = parse_filter)]
     filter: Vec<String>,
     /// `table`, `json` for a list with the fields of Docker Compose, or a template such as `{{.Name}}`
     #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
@@ -25,20 +25,20 @@ pub(super) struct LsArgs {
 }
 
 /// Parses `name=TEXT`.
-fn named(text: &str) -> Result<String, String> {
+fn parse_filter(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("name=").map(str::to_owned);
     name.ok_or_else(|| format!("unknown filter `{text}`: use `name=TEXT`"))
 }
 
 pub(super) async fn run(args: LsArgs, context: &Context) -> Result<Outcome, CliError> {
     let mut apps = context.client().apps().await?;
-    apps.retain(|app| args.filter.iter().all(|pattern| is_like(app.app.as_str(), pattern)));
+    apps.retain(|app| args.filter.iter().all(|pattern| matches_pattern(app.app.as_str(), pattern)));
     let is_compose = context.dialect == Dialect::Compose;
     if !context.json && (is_compose || !context.quiet() && args.format != Format::Table) {
         let mut rows = Vec::new();
         for app in &apps {
             let states = states(app, &context.client()).await?;
-            let runs = |state: &State| !is_compose || args.all || state.runs();
+            let runs = |state: &State| !is_compose || args.all || state.is_active();
             let states: Vec<State> = states.into_iter().filter(runs).collect();
             if !is_compose || !states.is_empty() {
                 rows.push(fields(app, states));
@@ -65,7 +65,7 @@ fn status(app: &AppSummary) -> &'static str {
 }
 
 /// Returns true if a name matches a simple pattern, in which `^` and `$` mark the start and end.
-fn is_like(name: &str, pattern: &str) -> bool {
+fn matches_pattern(name: &str, pattern: &str) -> bool {
     let (start, rest) = pattern.strip_prefix('^').map_or((false, pattern), |rest| (true, rest));
     let (end, part) = rest.strip_suffix('$').map_or((false, rest), |part| (true, part));
     match (start, end) {
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_is_a_part_of_a_name() {
+    fn filter_matches_a_substring_of_the_name() {
         for (pattern, expected) in [
             ("plane", true),
             ("app", true),
@@ -148,7 +148,7 @@ mod tests {
             ("^app", false),
             ("plane$", false),
         ] {
-            assert_eq!(is_like("plane-app", pattern), expected, "{pattern}");
+            assert_eq!(matches_pattern("plane-app", pattern), expected, "{pattern}");
         }
     }
 }

@@ -141,7 +141,7 @@ use tokio::runtime::Runtime;
 use args::{GlobalArgs, ProjectArgs};
 use command::{Command, dispatch};
 use drop_in::Dialect;
-use elsewhere::Said;
+use elsewhere::ConnectionOptions;
 use errors::{CliError, Outcome};
 use printer::{Level, Printer};
 // Public in the first release, where it had no public fields or methods either.
@@ -163,7 +163,7 @@ pub struct Cli {
     command: Command,
     /// Given options of Docker Compose without an equivalent.
     #[arg(skip)]
-    foreign: Vec<&'static foreign::Foreign>,
+    foreign: Vec<&'static foreign::UnsupportedOption>,
     /// Which command-line conventions to follow.
     #[arg(skip)]
     dialect: Dialect,
@@ -182,7 +182,7 @@ impl Cli {
     /// Returns true for `up` without changes.
     #[cfg(test)]
     fn is_dry_up(&self) -> bool {
-        matches!(&self.command, Command::Up(args) if args.is_dry())
+        matches!(&self.command, Command::Up(args) if args.is_dry_run())
     }
 
     /// Returns true for the agent itself, which has its own log and threads.
@@ -212,13 +212,13 @@ pub fn run_on(
 ///
 /// Returns the printer, and an error that is not printed yet.
 pub async fn run(cli: Cli, printer: Printer) -> (Printer, Result<Outcome, CliError>) {
-    let options = Said { socket: cli.global.socket, context: cli.global.context };
-    let cluster = match elsewhere::chosen(options) {
+    let options = ConnectionOptions { socket: cli.global.socket, context: cli.global.context };
+    let cluster = match elsewhere::select_agent(options) {
         Ok(chosen) => chosen,
         Err(error) => return (printer, Err(error)),
     };
     let context = Context::new(printer, cluster, cli.global.json, cli.dialect);
-    if let Err(error) = foreign::answer(&cli.foreign, &context) {
+    if let Err(error) = foreign::check_options(&cli.foreign, &context) {
         return (context.printer, Err(error));
     }
     let result = match cli.command {
@@ -251,12 +251,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_do_not_contradict_each_other() {
+    fn cli_definition_is_valid() {
         <Cli as clap::CommandFactory>::command().debug_assert();
     }
 
     #[test]
-    fn an_agent_starts_without_options() {
+    fn agent_needs_no_options() {
         let cli = <Cli as clap::Parser>::try_parse_from(["muster", "agent"]);
         assert!(cli.is_ok_and(|cli| cli.is_agent()));
     }

@@ -37,7 +37,7 @@ pub(super) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome,
             match with(|one| Some(&one.name)).as_slice() {
                 [one] if context.json => context.printer.json(one)?,
                 [] => match with(|one| one.shared.as_deref()).as_slice() {
-                    [] => return Err(CliError::from(unknown(&network, &all))),
+                    [] => return Err(CliError::from(unknown_network(&network, &all))),
                     parts => inspect(parts, true, context)?,
                 },
                 parts => inspect(parts, parts.len() > 1, context)?,
@@ -47,7 +47,7 @@ pub(super) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome,
     Ok(Outcome::Done)
 }
 
-fn unknown(network: &str, all: &[NetworkView]) -> ApiError {
+fn unknown_network(network: &str, all: &[NetworkView]) -> ApiError {
     let known = all.iter().map(|one| one.name.as_str());
     ApiError {
         kind: ErrorKind::NotFound,

@@ -5,8 +5,8 @@ mod volumes;
 
 use std::time::Duration;
 
-use super::apply::say_changes;
-use super::drain::{self, Ended};
+use super::apply::show_changes;
+use super::drain::{self, DrainResult};
 use super::errors::{CliError, Kind, Outcome};
 use super::nodes::{self, NodesArgs};
 use super::printer::Paint;
@@ -49,7 +49,7 @@ struct ChangeArgs {
     /// Name or id of the host
     host: String,
     #[command(flatten)]
-    how: HowArgs,
+    how: CommonArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,11 +69,11 @@ struct LabelArgs {
     #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = args::label_change)]
     labels: Vec<(String, Option<String>)>,
     #[command(flatten)]
-    how: HowArgs,
+    how: CommonArgs,
 }
 
 #[derive(Debug, clap::Args)]
-struct HowArgs {
+struct CommonArgs {
     /// Do not wait until all replicas have moved
     #[arg(short, long)]
     detach: bool,
@@ -90,10 +90,10 @@ struct HowArgs {
 
 /// Output of `--json`.
 #[derive(Debug, serde::Serialize)]
-struct Changed {
+struct ChangeOutput {
     changed: HostChanged,
     /// `None` with `--detach`.
-    end: Option<Ended>,
+    end: Option<DrainResult>,
 }
 
 pub(super) async fn run(args: NodeArgs, context: &Context) -> Result<Outcome, CliError> {
@@ -110,14 +110,14 @@ pub(super) async fn run(args: NodeArgs, context: &Context) -> Result<Outcome, Cl
             apply(change, (&args.how, false), "is active", context).await
         }
         NodeCommand::Label(args) => {
-            let words = args.labels.iter().map(|(key, value)| match value {
+            let message = args.labels.iter().map(|(key, value)| match value {
                 Some(value) => format!("has the label `{key}={value}`"),
                 None => format!("has no label `{key}`"),
             });
-            let words = words.collect::<Vec<_>>().join(" and ");
+            let message = message.collect::<Vec<_>>().join(" and ");
             let labels = args.labels.into_iter().collect();
             let change = HostChange { host: args.host, availability: None, labels };
-            apply(change, (&args.how, false), &words, context).await
+            apply(change, (&args.how, false), &message, context).await
         }
         NodeCommand::Reboot(args) => reboot::run(args, context).await,
         NodeCommand::Rm(args) => node_rm::run(args, context).await,
@@ -128,11 +128,11 @@ pub(super) async fn run(args: NodeArgs, context: &Context) -> Result<Outcome, Cl
 /// Shows the plan, changes the host, waits, and reports the result.
 async fn apply(
     change: HostChange,
-    (how, with_volumes): (&HowArgs, bool),
-    words: &str,
+    (how, with_volumes): (&CommonArgs, bool),
+    message: &str,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let mut plan = client.plan_host(&change).await?;
     if with_volumes {
@@ -140,38 +140,41 @@ async fn apply(
     }
     drain::warn_of_lost_data(&plan, context);
     if how.dry_run {
-        return dry_run(&plan, words, context);
+        return dry_run(&plan, message, context);
     }
-    say_changes(&plan.changes, context);
-    context.if_interrupted(format!("it may have been changed; {}", drain::how_to_look(&plan.host)));
+    show_changes(&plan.changes, context);
+    context.set_interrupt_hint(format!(
+        "it may have been changed; {}",
+        drain::status_hint(&plan.host)
+    ));
     let changed = client.change_host(&change).await?;
-    context.if_interrupted(drain::how_to_look(&plan.host));
+    context.set_interrupt_hint(drain::status_hint(&plan.host));
     let HostChanged { host, stored, alive, .. } = &changed;
     if changed.changed {
         let hosts = show::count(*alive as usize, "host");
-        context.printer.say(&format!("host `{host}` {words}: stored on {stored} of {hosts}"));
+        context.printer.say(&format!("host `{host}` {message}: stored on {stored} of {hosts}"));
     } else {
-        context.printer.say(&format!("host `{host}` {words} already"));
+        context.printer.say(&format!("host `{host}` {message} already"));
     }
     if how.detach {
-        context.printer.say(&drain::how_to_look(host));
-        return finish(Changed { changed, end: None }, with_volumes, context);
+        context.printer.say(&drain::status_hint(host));
+        return finish(ChangeOutput { changed, end: None }, with_volumes, context);
     }
     if with_volumes {
         volumes::move_all(host, how.timeout, &client, context).await?;
     }
     let end = drain::follow(context, &client, &plan, change.availability, how.timeout).await?;
-    finish(Changed { changed, end: Some(end) }, with_volumes, context)
+    finish(ChangeOutput { changed, end: Some(end) }, with_volumes, context)
 }
 
-fn dry_run(plan: &HostPlan, words: &str, context: &Context) -> Result<Outcome, CliError> {
+fn dry_run(plan: &HostPlan, message: &str, context: &Context) -> Result<Outcome, CliError> {
     if context.json {
         context.printer.json(plan)?;
     } else if !plan.changes.is_empty() {
         context.printer.data(&show::plan(&plan.changes, printer::stdout_width()))?;
     }
     let summary = match (plan.changed, show::plan_summary(&plan.changes)) {
-        (false, _) => format!("{words} already"),
+        (false, _) => format!("{message} already"),
         (true, summary) if summary.is_empty() => "no replica would change".to_owned(),
         (true, summary) => summary,
     };
@@ -180,7 +183,7 @@ fn dry_run(plan: &HostPlan, words: &str, context: &Context) -> Result<Outcome, C
 }
 
 /// Reports the result and returns the exit code. Replicas with data may stay, unless their volumes were to move.
-fn finish(done: Changed, with_volumes: bool, context: &Context) -> Result<Outcome, CliError> {
+fn finish(done: ChangeOutput, with_volumes: bool, context: &Context) -> Result<Outcome, CliError> {
     if context.json {
         context.printer.json(&done)?;
     }
@@ -203,7 +206,7 @@ fn finish(done: Changed, with_volumes: bool, context: &Context) -> Result<Outcom
     if complaints.is_empty() {
         return Ok(Outcome::Done);
     }
-    let complaints = complaints.into_iter().map(|stays| super::errors::Complaint {
+    let complaints = complaints.into_iter().map(|stays| super::errors::ErrorMessage {
         message: format!("`{}` stays on `{host}`: {}", stays.replica, stays.reason),
         hint: Some(stays.hint.clone()),
     });

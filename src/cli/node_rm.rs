@@ -1,6 +1,6 @@
 //! `muster node rm`.
 
-use super::apply::say_changes;
+use super::apply::show_changes;
 use super::errors::{CliError, Outcome};
 use super::{Context, show};
 use crate::api::RemoveRequest;
@@ -26,15 +26,15 @@ pub(super) struct NodeRmArgs {
 
 pub(super) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, CliError> {
     let NodeRmArgs { host, force, dry_run, yes: _ } = args;
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let look = RemoveRequest { host, force, dry_run: true };
     let planned = client.remove_node(&look).await?;
-    say_changes(&planned.changes, context);
+    show_changes(&planned.changes, context);
     let done = if dry_run {
         planned
     } else {
-        context.if_interrupted("it may have been removed; check with `muster nodes`");
+        context.set_interrupt_hint("it may have been removed; check with `muster nodes`");
         // Uses the id, because another host could get the name in the meantime.
         let host = planned.id.to_string();
         client.remove_node(&RemoveRequest { host, force, dry_run: false }).await?

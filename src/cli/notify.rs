@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, destinations, show, stored};
-use crate::api::{AddChannel, AlertsView, ChannelView, Named};
+use crate::api::{AddChannel, AlertsView, ChannelView, NameRequest};
 use crate::model::{Channel, Receiver};
 
 /// Send alerts to a webhook, ntfy, email or a command
@@ -76,7 +76,7 @@ pub(super) async fn run(args: NotifyArgs, context: &Context) -> Result<Outcome, 
         NotifyCommand::Add(args) => add(*args, context).await,
         NotifyCommand::Ls => ls(context).await,
         NotifyCommand::Test { name } => {
-            let tested = context.client().test_channel(&Named { name: name.clone() }).await?;
+            let tested = context.client().test_channel(&NameRequest { name: name.clone() }).await?;
             if context.json {
                 context.printer.json(&tested)?;
             }
@@ -84,15 +84,19 @@ pub(super) async fn run(args: NotifyArgs, context: &Context) -> Result<Outcome, 
             Ok(Outcome::Done)
         }
         NotifyCommand::Rm { name } => {
-            let words = format!("channel `{name}` is removed");
-            stored::finish(context.client().remove_channel(&Named { name }).await?, &words, context)
+            let message = format!("channel `{name}` is removed");
+            stored::finish(
+                context.client().remove_channel(&NameRequest { name }).await?,
+                &message,
+                context,
+            )
         }
     }
 }
 
 async fn add(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
     let AddArgs { name, webhook, ntfy, email, smtp, from, command, after, no_test } = args;
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let url = async |text| destinations::url(text, context).await;
     let receiver = match (webhook, ntfy, smtp) {
         (Some(text), _, _) => Receiver::Webhook { url: url(text).await? },
@@ -103,12 +107,12 @@ async fn add(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
         }
         (None, None, None) => Receiver::Command { program: command.unwrap_or_default() },
     };
-    context.if_interrupted("it may have been stored; check with `muster notify ls`");
+    context.set_interrupt_hint("it may have been stored; check with `muster notify ls`");
     let sent = if no_test { "" } else { "sent a test message; " };
-    let words = format!("{sent}channel `{name}` is stored");
+    let message = format!("{sent}channel `{name}` is stored");
     let channel = Channel { receiver, after_seconds: after.as_secs() };
     let request = AddChannel { name, channel, test: !no_test };
-    stored::finish(context.client().add_channel(&request).await?, &words, context)
+    stored::finish(context.client().add_channel(&request).await?, &message, context)
 }
 
 async fn ls(context: &Context) -> Result<Outcome, CliError> {

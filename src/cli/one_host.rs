@@ -12,23 +12,23 @@ use crate::api::{Advice, AppDetail, one_of};
 use crate::model::{Constraint, Deployment, Revision};
 
 /// Variable with the name of the host, in the environment or in the `.env` file of the project.
-pub(super) const VARIABLE: &str = "MUSTER_HOST";
+pub(super) const ENV_VAR: &str = "MUSTER_HOST";
 /// Attributes that select a single host.
-const NAMES: [&str; 2] = ["node.hostname", "node.id"];
+const HOST_ATTRIBUTES: [&str; 2] = ["node.hostname", "node.id"];
 /// Maximum number of containers in a message.
-const NAMED_MAX: usize = 3;
+const LISTED_MAX: usize = 3;
 
 /// Returns the host that a project selects.
-pub(super) fn chosen(environment: &BTreeMap<String, String>) -> Option<String> {
-    environment.get(VARIABLE).filter(|name| !name.is_empty()).cloned()
+pub(super) fn selected_host(environment: &BTreeMap<String, String>) -> Option<String> {
+    environment.get(ENV_VAR).filter(|name| !name.is_empty()).cloned()
 }
 
 /// Places all services and jobs on a host, except for those that the file places on another one.
-pub(super) fn keep_on(host: &str, revision: &mut Revision) {
+pub(super) fn pin_to(host: &str, revision: &mut Revision) {
     let jobs = revision.jobs.values_mut().map(|job| &mut job.deployment);
     for deployment in revision.deployments.values_mut().chain(jobs) {
         if !has_host(deployment) {
-            let (attribute, value) = (NAMES[0].to_owned(), host.to_owned());
+            let (attribute, value) = (HOST_ATTRIBUTES[0].to_owned(), host.to_owned());
             deployment.placement.constraints.push(Constraint { attribute, equal: true, value });
         }
     }
@@ -36,7 +36,7 @@ pub(super) fn keep_on(host: &str, revision: &mut Revision) {
 
 fn has_host(deployment: &Deployment) -> bool {
     let mut constraints = deployment.placement.constraints.iter();
-    constraints.any(|one| one.equal && NAMES.contains(&one.attribute.as_str()))
+    constraints.any(|one| one.equal && HOST_ATTRIBUTES.contains(&one.attribute.as_str()))
 }
 
 /// Checks that the cluster has this host.
@@ -50,8 +50,8 @@ pub(super) async fn check(host: &str, client: &Client) -> Result<(), CliError> {
         return Ok(());
     }
     let names = nodes.iter().map(|node| node.name.as_str());
-    let words = format!("no host `{host}` in this cluster, which `{VARIABLE}` selects");
-    Err(CliError::user(words).hint(one_of(host, names)))
+    let message = format!("no host `{host}` in this cluster, which `{ENV_VAR}` selects");
+    Err(CliError::user(message).hint(one_of(host, names)))
 }
 
 /// Tells a user of Docker Compose which containers `docker` does not show here.
@@ -59,17 +59,17 @@ pub(super) async fn check(host: &str, client: &Client) -> Result<(), CliError> {
 /// # Errors
 ///
 /// If the agent does not respond.
-pub(super) async fn note(
+pub(super) async fn report_remote(
     detail: Option<&AppDetail>,
     client: &Client,
     context: &Context,
 ) -> Result<(), CliError> {
     // A machine that is no host has no containers at all.
-    let is_host = context.dialect == Dialect::Compose && context.elsewhere().is_none();
+    let is_host = context.dialect == Dialect::Compose && context.remote().is_none();
     let Some(detail) = detail.filter(|_| is_host) else { return Ok(()) };
     let here = client.status().await?.name;
     if let Some(advice) = advice(detail, &here) {
-        apply::say_advice(&advice, context);
+        apply::show_advice(&advice, context);
     }
     Ok(())
 }
@@ -79,9 +79,9 @@ fn advice(detail: &AppDetail, here: &str) -> Option<Advice> {
     let hosts: BTreeSet<String> = others.clone().map(|one| format!("`{}`", one.host)).collect();
     let names: BTreeSet<String> =
         others.map(|one| format!("`{}`", show::replica_name(one))).collect();
-    let mut named: Vec<String> = names.iter().take(NAMED_MAX).cloned().collect();
-    if names.len() > NAMED_MAX {
-        named.push(format!("{} more", names.len() - NAMED_MAX));
+    let mut named: Vec<String> = names.iter().take(LISTED_MAX).cloned().collect();
+    if names.len() > LISTED_MAX {
+        named.push(format!("{} more", names.len() - LISTED_MAX));
     }
     let hosts: Vec<String> = hosts.into_iter().collect();
     let message = format!(
@@ -90,7 +90,7 @@ fn advice(detail: &AppDetail, here: &str) -> Option<Advice> {
         hosts.join(", ")
     );
     let hint = format!(
-        "for scripts that use `docker`, keep the app on this host: set `{VARIABLE}={here}` in \
+        "for scripts that use `docker`, keep the app on this host: set `{ENV_VAR}={here}` in \
          `.env` or the environment, and run `up` again"
     );
     (!names.is_empty()).then_some(Advice { message, hint: Some(hint) })
@@ -103,7 +103,7 @@ mod tests {
     use crate::api::fake::samples;
 
     #[test]
-    fn only_containers_on_other_hosts_are_worth_a_note() {
+    fn only_containers_on_other_hosts_are_reported() {
         let on = |host: &str, index| {
             let host = host.to_owned();
             ReplicaView { host, ..samples::replica("web", index) }
@@ -111,9 +111,9 @@ mod tests {
         let note = |replicas| advice(&samples::detail(replicas, Vec::new()), "alpha");
         assert_eq!(note(vec![on("alpha", 1), on("", 2)]), None);
         let told = note((1..=5).map(|index| on("beta", index)).collect()).unwrap();
-        let words = "`docker` does not show `web/1`, `web/2`, `web/3`, 2 more here, because they \
+        let message = "`docker` does not show `web/1`, `web/2`, `web/3`, 2 more here, because they \
                      run on `beta`";
-        assert_eq!(told.message, words);
+        assert_eq!(told.message, message);
         assert!(told.hint.unwrap().contains("`MUSTER_HOST=alpha`"));
     }
 }

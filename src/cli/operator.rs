@@ -126,7 +126,7 @@ fn row(one: &OperatorView) -> Vec<String> {
 }
 
 async fn remove(operator: String, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("it may have been removed; check with `muster operator ls`");
+    context.set_interrupt_hint("it may have been removed; check with `muster operator ls`");
     let request = RemoveOperatorRequest { operator };
     let removed = context.client().remove_operator(&request).await?;
     if context.json {

@@ -31,9 +31,9 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let mut detail = context.client().app(&app).await?;
-    ps::keep_only(&mut detail, std::slice::from_ref(&args.service))?;
+    ps::retain_services(&mut detail, std::slice::from_ref(&args.service))?;
     let mut running = detail.replicas.iter().filter(|one| one.ready).map(|one| one.replica.index);
     let index = args.index.or_else(|| running.next()).ok_or_else(|| {
         CliError::user(format!("service `{}` has no running replica", args.service))

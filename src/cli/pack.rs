@@ -18,7 +18,7 @@ const DEPTH_MAX: usize = 128;
 /// Number of hexadecimal digits of the hash in a tag.
 const TAG_DIGITS: usize = 12;
 /// Name in the tar for a Dockerfile outside the context.
-const OUTSIDE: &str = ".muster.Dockerfile";
+const EXTERNAL_DOCKERFILE: &str = ".muster.Dockerfile";
 
 /// Build context and Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(super) struct Source {
 
 /// A packed build context.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Packed {
+pub(super) struct PackedContext {
     /// Path of the Dockerfile in the tar.
     pub(super) dockerfile: String,
     /// Number of files.
@@ -79,12 +79,12 @@ pub(super) fn tag(
 /// # Errors
 ///
 /// If a file cannot be read, `.dockerignore` is invalid, or `out` fails.
-pub(super) async fn pack(source: &Source, out: impl Write) -> Result<Packed, CliError> {
+pub(super) async fn pack(source: &Source, out: impl Write) -> Result<PackedContext, CliError> {
     let context = &source.context;
     if !context.is_dir() {
-        let words = format!("build context `{}` is not a folder", context.display());
+        let message = format!("build context `{}` is not a folder", context.display());
         return Err(
-            CliError::user(words).hint("use a path relative to the folder of the Compose file")
+            CliError::user(message).hint("use a path relative to the folder of the Compose file")
         );
     }
     let (dockerfile, outside) = dockerfile(source)?;
@@ -94,10 +94,10 @@ pub(super) async fn pack(source: &Source, out: impl Write) -> Result<Packed, Cli
     let mut waiting = vec![(String::new(), 0)];
     while let Some((path, depth)) = waiting.pop() {
         let full = context.join(&path);
-        let found = fs::symlink_metadata(&full).map_err(|error| cannot_read(&full, &error))?;
+        let found = fs::symlink_metadata(&full).map_err(|error| read_error(&full, &error))?;
         let always = path == dockerfile || path == ".dockerignore";
         let ignored = !path.is_empty() && !always && ignore.ignores(&path);
-        if found.is_dir() && depth < DEPTH_MAX && (!ignored || ignore.takes_back()) {
+        if found.is_dir() && depth < DEPTH_MAX && (!ignored || ignore.has_exceptions()) {
             // Sorted in reverse on a stack, so that the tar does not depend on the file system.
             let mut names = names(&full)?;
             names.sort_by(|a, b| b.cmp(a));
@@ -105,21 +105,21 @@ pub(super) async fn pack(source: &Source, out: impl Write) -> Result<Packed, Cli
             waiting.extend(names.into_iter().map(|name| (join(name), depth + 1)));
         }
         if !ignored && !path.is_empty() {
-            packer.add(&full, &path, &found).map_err(|error| cannot_read(&full, &error))?;
+            packer.add(&full, &path, &found).map_err(|error| read_error(&full, &error))?;
         }
         tokio::task::yield_now().await;
     }
     if let Some(text) = outside {
-        packer.add_text(&dockerfile, &text).map_err(|error| cannot_read(context, &error))?;
+        packer.add_text(&dockerfile, &text).map_err(|error| read_error(context, &error))?;
     }
-    packer.finish(dockerfile).map_err(|error| cannot_read(context, &error))
+    packer.finish(dockerfile).map_err(|error| read_error(context, &error))
 }
 
 /// Returns the path of the Dockerfile in the tar, and its content if it is outside the context.
 fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), CliError> {
     let Some(dockerfile) = &source.dockerfile else { return Ok((String::new(), None)) };
     if let Some(text) = &source.inline {
-        return Ok((OUTSIDE.to_owned(), Some(text.clone().into_bytes())));
+        return Ok((EXTERNAL_DOCKERFILE.to_owned(), Some(text.clone().into_bytes())));
     }
     let full = source.context.join(dockerfile);
     let missing = |error: io::Error| {
@@ -131,7 +131,7 @@ fn dockerfile(source: &Source) -> Result<(String, Option<Vec<u8>>), CliError> {
     match real.strip_prefix(&context).ok().and_then(Path::to_str) {
         // Use the real path: a link could lead to an ignored file.
         Some(inside) => Ok((inside.to_owned(), None)),
-        None => Ok((OUTSIDE.to_owned(), Some(fs::read(&full).map_err(missing)?))),
+        None => Ok((EXTERNAL_DOCKERFILE.to_owned(), Some(fs::read(&full).map_err(missing)?))),
     }
 }
 
@@ -154,7 +154,7 @@ pub(super) fn read_ignore(source: &Source) -> Result<Ignore, CliError> {
                 });
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(cannot_read(&path, &error)),
+            Err(error) => return Err(read_error(&path, &error)),
         }
     }
     Ok(Ignore::default())
@@ -172,10 +172,10 @@ fn names(folder: &Path) -> Result<Vec<String>, CliError> {
             })
             .collect()
     };
-    read().map_err(|error| cannot_read(folder, &error))
+    read().map_err(|error| read_error(folder, &error))
 }
 
-fn cannot_read(path: &Path, error: &io::Error) -> CliError {
+fn read_error(path: &Path, error: &io::Error) -> CliError {
     CliError::user(format!("cannot pack `{}` for the build: {error}", path.display()))
         .hint("exclude files with `.dockerignore`")
 }
@@ -196,7 +196,7 @@ impl<W: Write> Packer<W> {
         if kind.is_dir() {
             header.set_entry_type(tar::EntryType::Directory);
             header.set_size(0);
-            self.note(b'd', path, &header, 0);
+            self.hash_entry(b'd', path, &header, 0);
             return self.tar.append_data(&mut header, path, io::empty());
         }
         if kind.is_symlink() {
@@ -204,7 +204,7 @@ impl<W: Write> Packer<W> {
             header.set_entry_type(tar::EntryType::Symlink);
             header.set_size(0);
             let words = target.as_os_str().as_encoded_bytes();
-            self.note(b'l', path, &header, words.len() as u64);
+            self.hash_entry(b'l', path, &header, words.len() as u64);
             self.digest.update(words);
             self.files += 1;
             return self.tar.append_link(&mut header, path, &target);
@@ -231,9 +231,10 @@ impl<W: Write> Packer<W> {
     ) -> io::Result<()> {
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(size);
-        self.note(b'f', path, header, size);
+        self.hash_entry(b'f', path, header, size);
         // A file that grows in the meantime must not corrupt the tar.
-        let mut reader = Hashing { inner: content.take(size), digest: &mut self.digest, read: 0 };
+        let mut reader =
+            HashingReader { inner: content.take(size), digest: &mut self.digest, read: 0 };
         self.tar.append_data(header, path, &mut reader)?;
         if reader.read != size {
             return Err(io::Error::other("it changed while being read"));
@@ -245,7 +246,7 @@ impl<W: Write> Packer<W> {
 
     /// Adds an entry to the hash. All parts have a fixed length or a length prefix, so that
     /// different contexts cannot have the same input.
-    fn note(&mut self, kind: u8, path: &str, header: &tar::Header, size: u64) {
+    fn hash_entry(&mut self, kind: u8, path: &str, header: &tar::Header, size: u64) {
         self.digest.update([kind]);
         self.digest.update((path.len() as u64).to_be_bytes());
         self.digest.update(path.as_bytes());
@@ -253,20 +254,20 @@ impl<W: Write> Packer<W> {
         self.digest.update(size.to_be_bytes());
     }
 
-    fn finish(self, dockerfile: String) -> io::Result<Packed> {
+    fn finish(self, dockerfile: String) -> io::Result<PackedContext> {
         self.tar.into_inner()?.flush()?;
         let hash = self.digest.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Packed { dockerfile, files: self.files, bytes: self.bytes, hash })
+        Ok(PackedContext { dockerfile, files: self.files, bytes: self.bytes, hash })
     }
 }
 
-struct Hashing<'d, R> {
+struct HashingReader<'d, R> {
     inner: R,
     digest: &'d mut Sha256,
     read: u64,
 }
 
-impl<R: Read> Read for Hashing<'_, R> {
+impl<R: Read> Read for HashingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
         self.digest.update(&buffer[..read]);
@@ -292,7 +293,7 @@ mod tests {
         Source { context: context.to_owned(), dockerfile, inline: None }
     }
 
-    async fn packed(source: &Source) -> (Packed, BTreeMap<String, String>) {
+    async fn packed(source: &Source) -> (PackedContext, BTreeMap<String, String>) {
         let mut bytes = Vec::new();
         let packed = pack(source, &mut bytes).await.unwrap();
         let mut archive = tar::Archive::new(bytes.as_slice());
@@ -307,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_ignored_stays_out_but_the_dockerfile_does_not() {
+    async fn ignored_files_are_excluded_except_the_dockerfile() {
         let folder = tempfile::tempdir().unwrap();
         let files = [
             ("Dockerfile", "FROM scratch"),
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_dockerfiles_own_ignore_file_goes_first() {
+    async fn dockerfile_specific_ignore_file_wins() {
         let folder = tempfile::tempdir().unwrap();
         let files = [
             ("Dockerfile", ""),
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_tag_follows_content_and_definition_alone() {
+    async fn tag_depends_only_on_content_and_definition() {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         for folder in [&one, &two] {
             write(folder.path(), &[("Dockerfile", "FROM scratch"), ("a", "1"), ("b/c", "2")]);
@@ -350,7 +351,7 @@ mod tests {
         let file = File::options().append(true).open(two.path().join("a")).unwrap();
         file.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
         let build = BuildImage { dockerfile: "Dockerfile".to_owned(), ..BuildImage::default() };
-        let tag = |packed: &Packed, build| super::tag(build, &packed.hash, &BTreeMap::new());
+        let tag = |packed: &PackedContext, build| super::tag(build, &packed.hash, &BTreeMap::new());
         let first = packed(&source(one.path())).await.0;
         let second = packed(&source(two.path())).await.0;
         assert_eq!(tag(&first, &build), tag(&second, &build));
@@ -367,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_dockerfile_may_be_elsewhere_or_in_the_compose_file() {
+    async fn dockerfile_may_be_external_or_inline() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), &[("web/a", "1"), ("docker/web.Dockerfile", "FROM a")]);
         let mut source = source(&folder.path().join("web"));
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_additional_context_needs_no_dockerfile() {
+    async fn additional_context_needs_no_dockerfile() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), &[("a", "1"), ("b", "2"), (".dockerignore", "b")]);
         let source = Source { dockerfile: None, ..source(folder.path()) };
@@ -390,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn links_stay_links_and_sockets_stay_out() {
+    async fn symlinks_are_preserved_and_sockets_skipped() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), &[("Dockerfile", "")]);
         std::os::unix::fs::symlink("/nowhere", folder.path().join("link")).unwrap();
@@ -401,7 +402,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_missing_is_named() {
+    async fn error_names_the_missing_path() {
         let folder = tempfile::tempdir().unwrap();
         let error = pack(&source(&folder.path().join("no")), io::sink()).await.unwrap_err();
         assert!(error.to_string().contains("is not a folder"), "{error}");

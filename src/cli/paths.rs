@@ -4,13 +4,13 @@ use super::show::{Column, table};
 use crate::api::{HostPaths, Liveness, NetworkReport, PathReport, RouteReport};
 
 /// Maximum number of hosts in the matrix. With more, each connection has its own line.
-const SQUARE_MAX: usize = 12;
+const MATRIX_HOSTS_MAX: usize = 12;
 /// Loss is computed from at least this many packets, so that one lost packet on a new connection is not shown.
-const SENT_MIN: u64 = 101;
+const LOSS_SAMPLES_MIN: u64 = 101;
 
 /// Formats the connections from each host to the others.
-pub(super) fn ways(report: &NetworkReport, width: Option<u16>) -> String {
-    if report.hosts.len() > SQUARE_MAX {
+pub(super) fn render(report: &NetworkReport, width: Option<u16>) -> String {
+    if report.hosts.len() > MATRIX_HOSTS_MAX {
         return list(report, width);
     }
     let mut columns = vec![Column::new("FROM \\ TO")];
@@ -39,15 +39,15 @@ fn list(report: &NetworkReport, width: Option<u16>) -> String {
 
 /// Formats a route with its round-trip time and loss, for example `via cloud, 41.0 ms, 3 % lost`.
 pub(super) fn route(route: &RouteReport) -> String {
-    let mut words = kind(route);
+    let mut message = kind(route);
     if let Some(micros) = route.round_trip_us {
-        words.push_str(&format!(", {:.1} ms", micros as f64 / 1000.0));
+        message.push_str(&format!(", {:.1} ms", micros as f64 / 1000.0));
     }
-    let lost = route.lost * 100 / route.sent.max(SENT_MIN);
+    let lost = route.lost * 100 / route.sent.max(LOSS_SAMPLES_MIN);
     if lost > 0 {
-        words.push_str(&format!(", {lost} % lost"));
+        message.push_str(&format!(", {lost} % lost"));
     }
-    words
+    message
 }
 
 fn kind(route: &RouteReport) -> String {
@@ -66,13 +66,13 @@ fn cell(from: &HostPaths, to: &HostPaths) -> String {
     };
     match found.paths.iter().find(|path| path.to == to.host) {
         None => "not known".to_owned(),
-        Some(path) => words(path, to.liveness),
+        Some(path) => describe(path, to.liveness),
     }
 }
 
 /// Formats the minimum, average and maximum round-trip time and the largest packet, for example
 /// `direct, 0.3/0.4/0.9 ms, 1421 B`.
-fn words(path: &PathReport, liveness: Liveness) -> String {
+fn describe(path: &PathReport, liveness: Liveness) -> String {
     let packets = path.packets;
     let (Some(min), Some(avg), Some(max)) = (packets.min_us, packets.avg_us, packets.max_us) else {
         return match (liveness, path.agent.answered > 0) {
@@ -82,19 +82,19 @@ fn words(path: &PathReport, liveness: Liveness) -> String {
         };
     };
     let [min, avg, max] = [min, avg, max].map(|micros| format!("{:.1}", micros as f64 / 1000.0));
-    let mut words = format!("{min}/{avg}/{max} ms");
+    let mut message = format!("{min}/{avg}/{max} ms");
     if let Some(route) = &path.route {
-        words = format!("{}, {words}", kind(route));
+        message = format!("{}, {message}", kind(route));
     }
     if let Some(mtu) = path.mtu {
-        words.push_str(&format!(", {mtu} B"));
+        message.push_str(&format!(", {mtu} B"));
     }
     if packets.answered < packets.sent {
         let lost = u32::from(packets.sent - packets.answered) * 100 / u32::from(packets.sent);
-        words.push_str(&format!(", {lost} % lost"));
+        message.push_str(&format!(", {lost} % lost"));
     }
     if path.agent.answered == 0 {
-        words.push_str(", agent does not respond");
+        message.push_str(", agent does not respond");
     }
-    words
+    message
 }

@@ -2,7 +2,7 @@
 
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
-use super::wanted::{Manner, Selection, Wanted};
+use super::wanted::{ApplyOptions, DesiredApp, Selection};
 use super::{Context, apply};
 
 /// Show what `up` would change
@@ -19,8 +19,8 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let mut wanted = Wanted::load(args.selection, global, "plan", context)?;
-    let (preview, missing) = wanted.preview(&context.client(), &Manner::default()).await?;
+    let mut wanted = DesiredApp::load(args.selection, global, "plan", context)?;
+    let (preview, missing) = wanted.preview(&context.client(), &ApplyOptions::default()).await?;
     for image in missing {
         context.printer.say(&format!("`muster up` would build {image} first"));
     }

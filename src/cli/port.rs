@@ -32,9 +32,9 @@ pub(super) async fn run(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let PortArgs { project, protocol, index, service, port } = args;
-    let app = project::app_name(&global.then(project))?;
+    let app = project::app_name(&global.merge(project))?;
     let mut detail = context.client().app(&app).await?;
-    ps::keep_only(&mut detail, std::slice::from_ref(&service))?;
+    ps::retain_services(&mut detail, std::slice::from_ref(&service))?;
     let mut ports = detail.services.iter().flat_map(|one| &one.ports);
     let is_it = |one: &&PublishedPort| one.target == port && one.protocol.as_str() == protocol;
     let Some(found) = ports.find(is_it).cloned() else {

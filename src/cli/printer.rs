@@ -108,14 +108,14 @@ impl Printer {
     /// Prints a message of one line.
     pub fn say(&self, text: &str) {
         if self.level >= Level::Normal {
-            self.talk(&text::message(text));
+            self.write_stderr(&text::message(text));
         }
     }
 
     /// Prints a text of several lines, such as a table.
     pub fn say_lines(&self, text: &str) {
         if self.level >= Level::Normal {
-            self.talk(&text::block(text));
+            self.write_stderr(&text::block(text));
         }
     }
 
@@ -137,7 +137,7 @@ impl Printer {
     /// Prints a message with `--verbose`.
     pub fn detail(&self, text: &str) {
         if self.level >= Level::Verbose {
-            self.talk(&text::message(&Paint::Dim.on(text)));
+            self.write_stderr(&text::message(&Paint::Dim.on(text)));
         }
     }
 
@@ -154,7 +154,7 @@ impl Printer {
             Kind::Interrupted if error.complaints.iter().all(|one| one.hint.is_none()) => return,
             Kind::User | Kind::Usage | Kind::Cluster | Kind::Interrupted => {}
         }
-        self.talk(&failure(error));
+        self.write_stderr(&format_error(error));
     }
 
     /// Removes the progress bars.
@@ -169,14 +169,14 @@ impl Printer {
     }
 
     /// Writes formatted text to standard error.
-    fn talk(&self, text: &str) {
+    fn write_stderr(&self, text: &str) {
         // Ignore a closed terminal.
         let _ = self.bars.suspend(|| writeln!(anstream::stderr(), "{text}"));
     }
 }
 
 /// Formats an error for the terminal.
-fn failure(error: &CliError) -> String {
+fn format_error(error: &CliError) -> String {
     let mut lines: Vec<String> = error.excerpt.iter().map(|excerpt| text::block(excerpt)).collect();
     for complaint in &error.complaints {
         let message = line(complaint.message.trim_end());

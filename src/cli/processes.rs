@@ -1,7 +1,7 @@
 //! `docker-compose top`: the processes in the containers of services. `muster top` does something else.
 
 use super::args::ProjectArgs;
-use super::converse::{Front, converse, typed};
+use super::converse::{LocalIo, input_channel, interact};
 use super::errors::{CliError, Outcome};
 use super::show::log_name;
 use super::{Context, project, ps};
@@ -19,7 +19,7 @@ pub(super) struct ProcessesArgs {
 }
 
 /// Lists the processes from `/proc` if the image has no `ps`.
-const LIST: &str = "ps -ef 2>/dev/null || ps 2>/dev/null || for one in /proc/[0-9]*; do \
+const LIST_SCRIPT: &str = "ps -ef 2>/dev/null || ps 2>/dev/null || for one in /proc/[0-9]*; do \
                     echo \"${one#/proc/} $(tr '\\0' ' ' <$one/cmdline)\"; done";
 
 pub(super) async fn run(
@@ -27,10 +27,10 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let mut detail = client.app(&app).await?;
-    ps::keep_only(&mut detail, &args.services)?;
+    ps::retain_services(&mut detail, &args.services)?;
     for one in detail.replicas.iter().filter(|one| one.ready) {
         context.printer.data(&log_name(&one.replica))?;
         let request = ExecRequest {
@@ -38,15 +38,15 @@ pub(super) async fn run(
             service: one.replica.service.clone(),
             index: Some(one.replica.index),
             hook: Hook {
-                command: ["sh", "-c", LIST].map(str::to_owned).to_vec(),
+                command: ["sh", "-c", LIST_SCRIPT].map(str::to_owned).to_vec(),
                 ..Hook::default()
             },
             terminal: None,
             detach: false,
         };
-        let (typed, input) = typed();
+        let (typed, input) = input_channel();
         let said = client.exec(&request, input).await?;
-        if converse(Front::Outputs, typed, said).await? != 0 {
+        if interact(LocalIo::Outputs, typed, said).await? != 0 {
             context.printer.warn("its image has no shell to list the processes with");
         }
         context.printer.data("")?;

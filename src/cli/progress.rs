@@ -11,7 +11,7 @@ use crate::api::ReplicaView;
 use crate::model::Phase;
 
 /// Maximum number of progress bars. Ready replicas are left out first.
-pub(super) const LINES: usize = 20;
+pub(super) const BARS_MAX: usize = 20;
 
 /// A replica can be listed twice: the old one and its replacement.
 type Key = (String, bool);
@@ -31,7 +31,7 @@ pub(super) struct Progress<'p> {
 
 /// State of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum Status {
     Good,
     Bad,
     Moving,
@@ -44,7 +44,7 @@ impl<'p> Progress<'p> {
     }
 
     /// Creates an empty progress display for replicas of several apps.
-    pub(super) fn of_many_apps(printer: &'p Printer) -> Self {
+    pub(super) fn for_many_apps(printer: &'p Printer) -> Self {
         Self::named(printer, |one| one.replica.to_string())
     }
 
@@ -57,7 +57,7 @@ impl<'p> Progress<'p> {
         if self.printer.can_move() {
             self.draw(replicas);
         } else {
-            self.say_changes(replicas);
+            self.print_changes(replicas);
         }
     }
 
@@ -71,7 +71,7 @@ impl<'p> Progress<'p> {
         }
         self.printer.clear();
         let Some(replicas) = last else { return };
-        let shown = self.choose(replicas);
+        let shown = self.select_visible(replicas);
         for replica in &shown {
             let (symbol, line) = (symbol(replica), self.line(replica, &shown));
             self.printer.say(&format!("{} {line}", symbol.unwrap_or_else(|| "-".to_owned())));
@@ -79,7 +79,7 @@ impl<'p> Progress<'p> {
     }
 
     fn draw(&mut self, replicas: &[ReplicaView]) {
-        let shown = self.choose(replicas);
+        let shown = self.select_visible(replicas);
         let keys: BTreeSet<Key> = shown.iter().map(|replica| self.key(replica)).collect();
         self.bars.retain(|key, bar| {
             let stays = keys.contains(key);
@@ -117,14 +117,14 @@ impl<'p> Progress<'p> {
         bar
     }
 
-    fn say_changes(&mut self, replicas: &[ReplicaView]) {
+    fn print_changes(&mut self, replicas: &[ReplicaView]) {
         for replica in replicas {
-            let words = match replica.phase {
+            let message = match replica.phase {
                 // Ignore the amount of copied data, which changes every few seconds.
-                Some(Phase::Pulling) => words(&ReplicaView { reason: None, ..replica.clone() }),
-                _ => words(replica),
+                Some(Phase::Pulling) => describe(&ReplicaView { reason: None, ..replica.clone() }),
+                _ => describe(replica),
             };
-            if self.said.get(&self.key(replica)) == Some(&words) {
+            if self.said.get(&self.key(replica)) == Some(&message) {
                 continue;
             }
             let name = (self.name)(replica);
@@ -132,8 +132,8 @@ impl<'p> Progress<'p> {
                 "" => String::new(),
                 host => format!(" on {host}"),
             };
-            self.printer.say(&format!("{name}{host}: {words}"));
-            self.said.insert(self.key(replica), words);
+            self.printer.say(&format!("{name}{host}: {message}"));
+            self.said.insert(self.key(replica), message);
         }
         let now: BTreeSet<Key> = replicas.iter().map(|replica| self.key(replica)).collect();
         let gone: Vec<Key> = self.said.keys().filter(|key| !now.contains(*key)).cloned().collect();
@@ -154,7 +154,7 @@ impl<'p> Progress<'p> {
         let (name, host) = ((self.name)(replica), show::or_dash(&replica.host));
         let name_width = longest(&self.name);
         let host_width = longest(&|one| show::or_dash(&one.host));
-        format!("{name:<name_width$}  {host:<host_width$}  {}", words(replica))
+        format!("{name:<name_width$}  {host:<host_width$}  {}", describe(replica))
     }
 
     fn key(&self, replica: &ReplicaView) -> Key {
@@ -162,12 +162,12 @@ impl<'p> Progress<'p> {
     }
 
     /// Returns all replicas, or those that are not ready first if there are too many.
-    fn choose<'r>(&self, replicas: &'r [ReplicaView]) -> Vec<&'r ReplicaView> {
+    fn select_visible<'r>(&self, replicas: &'r [ReplicaView]) -> Vec<&'r ReplicaView> {
         let mut chosen: Vec<&ReplicaView> = replicas.iter().collect();
-        if chosen.len() > LINES {
+        if chosen.len() > BARS_MAX {
             // A stable sort keeps the order of the lines.
-            chosen.sort_by_key(|replica| mark(replica) == Mark::Good);
-            chosen.truncate(LINES);
+            chosen.sort_by_key(|replica| status(replica) == Status::Good);
+            chosen.truncate(BARS_MAX);
             chosen.sort_by_key(|replica| self.key(replica));
         }
         chosen
@@ -176,10 +176,10 @@ impl<'p> Progress<'p> {
 
 /// Returns the symbol for a replica that is finished.
 fn symbol(replica: &ReplicaView) -> Option<String> {
-    match mark(replica) {
-        Mark::Good => Some(Paint::Green.on("✓")),
-        Mark::Bad => Some(Paint::Red.on("✗")),
-        Mark::Moving => None,
+    match status(replica) {
+        Status::Good => Some(Paint::Green.on("✓")),
+        Status::Bad => Some(Paint::Red.on("✗")),
+        Status::Moving => None,
     }
 }
 
@@ -187,31 +187,31 @@ fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).expect("the templates are constants")
 }
 
-fn mark(replica: &ReplicaView) -> Mark {
+fn status(replica: &ReplicaView) -> Status {
     match replica.phase {
-        _ if replica.held.is_some() => Mark::Good,
-        Some(Phase::Failed | Phase::Backoff) => Mark::Bad,
-        Some(Phase::Completed) => Mark::Good,
-        Some(Phase::Running) if replica.ready && replica.current => Mark::Good,
+        _ if replica.held.is_some() => Status::Good,
+        Some(Phase::Failed | Phase::Backoff) => Status::Bad,
+        Some(Phase::Completed) => Status::Good,
+        Some(Phase::Running) if replica.ready && replica.current => Status::Good,
         Some(
             Phase::Running | Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping,
         )
-        | None => Mark::Moving,
+        | None => Status::Moving,
     }
 }
 
 /// Describes the state of a replica with its reason.
-pub(super) fn words(replica: &ReplicaView) -> String {
-    let mut words = show::phase(replica);
+pub(super) fn describe(replica: &ReplicaView) -> String {
+    let mut message = show::phase(replica);
     if replica.phase == Some(Phase::Pulling) {
-        words = format!("{words} {}", replica.image);
+        message = format!("{message} {}", replica.image);
     }
     if !replica.current && replica.ready {
-        words.push_str(", being removed");
+        message.push_str(", being removed");
     }
     match &replica.reason {
         Some(reason) if replica.phase.is_none() => reason.clone(),
-        Some(reason) => format!("{words}: {reason}"),
-        None => words,
+        Some(reason) => format!("{message}: {reason}"),
+        None => message,
     }
 }

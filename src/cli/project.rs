@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::args::{ProjectArgs, now};
-use super::errors::{CliError, Complaint, Kind};
+use super::errors::{CliError, ErrorMessage, Kind};
 use super::printer::{self, Paint, coloured, line};
 use super::{Context, one_host};
 use crate::api::edits;
@@ -13,7 +13,7 @@ use crate::compose::{
 use crate::model::{
     AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
 };
-use crate::translate::{self, Note, Places, Translation, Verdict};
+use crate::translate::{self, LocationIndex, Note, Translation, Verdict};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
 /// Compose file.
@@ -48,7 +48,7 @@ pub(super) fn load(
     context: Option<&Context>,
 ) -> Result<Loaded, CliError> {
     let mut options = options(args)?;
-    let mut loaded = compose::load(&options).map_err(|failed| not_loaded(&failed))?;
+    let mut loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
     let disabled = loaded.project.disabled_services.iter();
     let profiles: Vec<String> = disabled
         .filter(|(name, _)| services.contains(name))
@@ -61,10 +61,10 @@ pub(super) fn load(
             options.profiles = active.iter().flat_map(|all| all.split(',')).map(trimmed).collect();
         }
         options.profiles.extend(profiles);
-        loaded = compose::load(&options).map_err(|failed| not_loaded(&failed))?;
+        loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
     }
     if let Some(context) = context {
-        say_all(&loaded.warnings, context);
+        print_diagnostics(&loaded.warnings, context);
     }
     Ok(loaded)
 }
@@ -80,8 +80,8 @@ pub(super) fn load_without(
     context: &Context,
 ) -> Result<Loaded, CliError> {
     let options = LoadOptions { skip, ..options(args)? };
-    let loaded = compose::load(&options).map_err(|failed| not_loaded(&failed))?;
-    say_all(&loaded.warnings, context);
+    let loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
+    print_diagnostics(&loaded.warnings, context);
     Ok(loaded)
 }
 
@@ -98,20 +98,20 @@ pub(super) fn load_uninterpolated(
 ) -> Result<Uninterpolated, CliError> {
     let options = LoadOptions { skip, ..options(args)? };
     let loaded = compose::load_uninterpolated(&options, any_value);
-    let loaded = loaded.map_err(|failed| not_loaded(&failed))?;
-    say_all(&loaded.warnings, context);
+    let loaded = loaded.map_err(|failed| load_error(&failed))?;
+    print_diagnostics(&loaded.warnings, context);
     Ok(loaded)
 }
 
 /// Does the same without messages. Returns `None` after an error.
-pub(super) fn raw(skip: Skip, args: &ProjectArgs) -> Option<Uninterpolated> {
+pub(super) fn try_load_raw(skip: Skip, args: &ProjectArgs) -> Option<Uninterpolated> {
     let options = LoadOptions { skip, ..options(args).ok()? };
     compose::load_uninterpolated(&options, true).ok()
 }
 
-fn say_all(warnings: &[Diagnostic], context: &Context) {
+fn print_diagnostics(warnings: &[Diagnostic], context: &Context) {
     for warning in warnings {
-        context.printer.say_lines(&rendered(warning));
+        context.printer.say_lines(&render_diagnostic(warning));
     }
 }
 
@@ -146,14 +146,14 @@ fn options(args: &ProjectArgs) -> Result<LoadOptions, CliError> {
     })
 }
 
-fn not_loaded(failed: &compose::Failed) -> CliError {
-    let all: Vec<String> = failed.diagnostics.iter().map(rendered).collect();
+fn load_error(failed: &compose::Failed) -> CliError {
+    let all: Vec<String> = failed.diagnostics.iter().map(render_diagnostic).collect();
     CliError { kind: Kind::User, complaints: Vec::new(), excerpt: Some(all.join("\n\n")) }
 }
 
 /// Renders a message about a Compose file with the lines. Control characters in the file are
 /// escaped.
-fn rendered(diagnostic: &Diagnostic) -> String {
+fn render_diagnostic(diagnostic: &Diagnostic) -> String {
     let at =
         |location: &Location| Location { file: line(&location.file).into(), ..location.clone() };
     let related = diagnostic.related.iter().map(|one| Related {
@@ -174,7 +174,7 @@ fn rendered(diagnostic: &Diagnostic) -> String {
 
 /// A project for the cluster.
 #[derive(Debug)]
-pub(super) struct Translated {
+pub(super) struct TranslatedProject {
     pub(super) translation: Translation,
     /// See [`crate::api::SubmitRequest::folder`].
     pub(super) folder: String,
@@ -189,17 +189,17 @@ pub(super) struct Translated {
 /// # Errors
 ///
 /// If the file cannot be loaded, or has refused keys.
-pub(super) fn translated(
+pub(super) fn translate_project(
     args: &ProjectArgs,
     services: &[String],
     command: &str,
     context: &Context,
-) -> Result<Translated, CliError> {
+) -> Result<TranslatedProject, CliError> {
     let loaded = load(args, services, Some(context))?;
     // The agent sets the host.
     let origin = translate::Context {
         host: HostId::new(""),
-        remote: context.elsewhere().is_some(),
+        remote: context.remote().is_some(),
         command: command.to_owned(),
         at: now(),
     };
@@ -207,25 +207,25 @@ pub(super) fn translated(
         Some(checkout) => translate::translate_checkout(&loaded.project, &origin, &checkout.root),
         None => translate::translate(&loaded.project, &origin),
     };
-    let places = Places::of(&loaded);
+    let places = LocationIndex::of(&loaded);
     // Informative notes are only shown by `check`.
     for note in translation.notes.iter().filter(|note| note.verdict != Verdict::Done) {
-        say_note(note, &places, context);
+        print_note(note, &places, context);
     }
     if translation.refusals.is_empty() {
-        if let Some(elsewhere) = context.elsewhere() {
-            stays_here(&translation.revision, elsewhere.name())?;
+        if let Some(elsewhere) = context.remote() {
+            reject_local_data(&translation.revision, elsewhere.name())?;
         }
         let folder = loaded.project.working_dir.to_string_lossy().into_owned();
-        let host = one_host::chosen(&loaded.project.environment);
-        let monitored = monitored(&loaded);
-        return Ok(Translated { translation, folder, host, monitored });
+        let host = one_host::selected_host(&loaded.project.environment);
+        let monitored = monitored_services(&loaded);
+        return Ok(TranslatedProject { translation, folder, host, monitored });
     }
-    let complaints = translation.refusals.iter().map(|note| Complaint {
+    let complaints = translation.refusals.iter().map(|note| ErrorMessage {
         message: format!(
             "`{}`{} cannot be run: {}",
             note.path,
-            place(&places, &note.path),
+            location_suffix(&places, &note.path),
             note.reason
         ),
         hint: note.remedy.clone(),
@@ -235,7 +235,7 @@ pub(super) fn translated(
 
 /// Returns the services for which the file says how updates are judged or ended. A revision does not show whether a
 /// default value was spelled out.
-fn monitored(loaded: &Loaded) -> BTreeSet<ServiceName> {
+fn monitored_services(loaded: &Loaded) -> BTreeSet<ServiceName> {
     let services = loaded.project.services.iter().filter(|(_, service)| {
         let deploy = service.deploy.as_ref();
         let update = deploy.and_then(|deploy| deploy.update_config.as_ref());
@@ -253,7 +253,7 @@ fn monitored(loaded: &Loaded) -> BTreeSet<ServiceName> {
 
 /// Refuses services that need files or volumes of this machine. With a context, this machine is not
 /// a host of the cluster.
-fn stays_here(revision: &Revision, context: &str) -> Result<(), CliError> {
+fn reject_local_data(revision: &Revision, context: &str) -> Result<(), CliError> {
     let mut complaints = Vec::new();
     for (service, deployment) in revision.all_deployments() {
         let external = |key: &str| revision.volumes.get(key).is_some_and(|spec| spec.external);
@@ -269,10 +269,10 @@ fn stays_here(revision: &Revision, context: &str) -> Result<(), CliError> {
             | MountSource::Tmpfs { .. }
             | MountSource::Anonymous => None,
         });
-        complaints.extend(binds.chain(volumes).map(|words| {
-            Complaint {
+        complaints.extend(binds.chain(volumes).map(|message| {
+            ErrorMessage {
                 message: format!(
-                    "service `{service}` {words}, which context `{context}` does not have"
+                    "service `{service}` {message}, which context `{context}` does not have"
                 ),
                 hint: Some(
                     "run this on the host that has it, or use a volume from the file or `configs`"
@@ -291,12 +291,12 @@ fn is_data(path: &str) -> bool {
     std::fs::metadata(path).is_ok_and(|found| found.is_dir() || found.is_file())
 }
 
-fn say_note(note: &Note, places: &Places<'_>, context: &Context) {
+fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {
     let word = match note.verdict {
         Verdict::Ignored => Paint::Yellow.on("warning:"),
         Verdict::Done | Verdict::Approximated | Verdict::Refused => Paint::Cyan.on("note:"),
     };
-    let place = place(places, &note.path);
+    let place = location_suffix(places, &note.path);
     let Note { path, verdict, reason, remedy } = note;
     context.printer.say(&format!("{word} `{path}`{place} is {verdict}: {reason}"));
     if let Some(remedy) = remedy {
@@ -305,7 +305,7 @@ fn say_note(note: &Note, places: &Places<'_>, context: &Context) {
 }
 
 /// Returns a location such as ` at compose.yaml:3`, if it is known.
-fn place(places: &Places<'_>, path: &str) -> String {
+fn location_suffix(places: &LocationIndex<'_>, path: &str) -> String {
     let location = places.find(path);
     location.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line))
 }
@@ -315,12 +315,12 @@ fn place(places: &Places<'_>, path: &str) -> String {
 /// # Errors
 ///
 /// If it was created by a newer version of muster, and this one would lose a part of it.
-pub(super) fn opened(current: &SealedRevision) -> Result<Revision, CliError> {
+pub(super) fn edit_revision(current: &SealedRevision) -> Result<Revision, CliError> {
     Ok(edits::open(current)?)
 }
 
 /// Sets the origin of a changed revision.
-pub(super) fn by(revision: Revision, command: &str) -> Revision {
+pub(super) fn with_origin(revision: Revision, command: &str) -> Revision {
     edits::with_origin(revision, command, now())
 }
 
@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_as_compose_has_them() {
+    fn project_names_follow_compose_rules() {
         for name in ["shop", "0", "a-b_c"] {
             assert!(AppName::new(name).is_valid(), "{name}");
         }

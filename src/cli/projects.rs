@@ -3,7 +3,7 @@
 use super::errors::{CliError, Outcome};
 use super::show::{self, Column};
 use super::{Context, apply, printer, stored};
-use crate::api::{GrantRole, Named, ProjectChanged, ProjectView, SetLimits};
+use crate::api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
 use crate::compose::project::parse_bytes;
 use crate::model::{AppName, ProjectResource, ProjectRole};
 
@@ -23,7 +23,7 @@ enum ProjectCommand {
     /// Show the members, usage and limits of a project
     Show {
         /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = project)]
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
         app: AppName,
     },
     /// Give a member a role in a project, or change it
@@ -31,7 +31,7 @@ enum ProjectCommand {
     /// Invite the person with `muster operator create NAME --role member`.
     Grant {
         /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = project)]
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
         app: AppName,
         /// Name of the person
         name: String,
@@ -42,7 +42,7 @@ enum ProjectCommand {
     /// Take a member's role away; this also ends open logs and shells
     Revoke {
         /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = project)]
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
         app: AppName,
         /// Name of the person
         name: String,
@@ -52,7 +52,7 @@ enum ProjectCommand {
     /// Other limits stay as they are. A project above a new limit keeps running, but cannot grow.
     Limit {
         /// Name of the project
-        #[arg(value_name = "PROJECT", value_parser = project)]
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
         app: AppName,
         #[command(flatten)]
         limits: LimitArgs,
@@ -73,22 +73,22 @@ enum RoleArg {
 #[group(required = true, multiple = true)]
 struct LimitArgs {
     /// Sum of the CPU limits of all containers, such as `2.5`
-    #[arg(long, value_name = "N", value_parser = cpus)]
+    #[arg(long, value_name = "N", value_parser = parse_cpus)]
     cpus: Option<Limit>,
     /// Sum of the memory limits of all containers, such as `4G`
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<Limit>,
     /// Measured size of all volumes, such as `20G`
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     volume_size: Option<Limit>,
     /// Number of replicas and unfinished runs
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     replicas: Option<Limit>,
     /// Number of published ports
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     ports: Option<Limit>,
     /// Number of host names of web addresses
-    #[arg(long, value_name = "N", value_parser = count)]
+    #[arg(long, value_name = "N", value_parser = parse_count)]
     sites: Option<Limit>,
 }
 
@@ -115,7 +115,7 @@ pub(super) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome,
     let client = context.client();
     let maybe = |app: &AppName| {
         let check = format!("check with `muster project show {app}`");
-        context.if_interrupted(format!("it may have been stored; {check}"));
+        context.set_interrupt_hint(format!("it may have been stored; {check}"));
     };
     match args.command {
         ProjectCommand::Ls => list(&client.projects().await?, context)?,
@@ -127,13 +127,13 @@ pub(super) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome,
                 RoleArg::Deployer => ProjectRole::Deployer,
                 RoleArg::Admin => ProjectRole::Admin,
             };
-            let words = format!("`{name}` has the role `{role}` in project `{app}`");
-            report(&client.grant_role(&app, &GrantRole { name, role }).await?, &words, context)?;
+            let message = format!("`{name}` has the role `{role}` in project `{app}`");
+            report(&client.grant_role(&app, &GrantRole { name, role }).await?, &message, context)?;
         }
         ProjectCommand::Revoke { app, name } => {
             maybe(&app);
-            let words = format!("`{name}` has no role in project `{app}`");
-            report(&client.revoke_role(&app, &Named { name }).await?, &words, context)?;
+            let message = format!("`{name}` has no role in project `{app}`");
+            report(&client.revoke_role(&app, &NameRequest { name }).await?, &message, context)?;
         }
         ProjectCommand::Limit { app, limits } => {
             maybe(&app);
@@ -145,15 +145,15 @@ pub(super) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome,
     Ok(Outcome::Done)
 }
 
-fn report(changed: &ProjectChanged, words: &str, context: &Context) -> Result<(), CliError> {
+fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<(), CliError> {
     if context.json {
         context.printer.json(changed)?;
     }
     match changed.stored.changed {
-        true => stored::report(changed.stored, &format!("{words}; stored"), context),
-        false => context.printer.say(&format!("{words}; nothing changed")),
+        true => stored::report(changed.stored, &format!("{message}; stored"), context),
+        false => context.printer.say(&format!("{message}; nothing changed")),
     }
-    changed.notes.iter().for_each(|note| apply::say_advice(note, context));
+    changed.notes.iter().for_each(|note| apply::show_advice(note, context));
     Ok(())
 }
 
@@ -226,7 +226,7 @@ fn amount(resource: ProjectResource, amount: Option<u64>) -> String {
 }
 
 /// Accepts what can be part of a URL. The agent checks the rest.
-fn project(text: &str) -> Result<AppName, String> {
+fn parse_project(text: &str) -> Result<AppName, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     match !text.is_empty() && text.chars().all(is_plain) {
         true => Ok(AppName::new(text)),
@@ -234,22 +234,22 @@ fn project(text: &str) -> Result<AppName, String> {
     }
 }
 
-fn limit(text: &str, amount: Option<u64>, expected: &str) -> Result<Limit, String> {
+fn parse_limit(text: &str, amount: Option<u64>, expected: &str) -> Result<Limit, String> {
     match text == "none" || amount.is_some() {
         true => Ok(Limit(amount)),
         false => Err(format!("use {expected}, or `none`")),
     }
 }
 
-fn cpus(text: &str) -> Result<Limit, String> {
+fn parse_cpus(text: &str) -> Result<Limit, String> {
     let cpus = text.parse::<f64>().ok().filter(|cpus| cpus.is_finite() && *cpus >= 0.0);
-    limit(text, cpus.map(|cpus| (cpus * 1000.0).round() as u64), "a number such as `2.5`")
+    parse_limit(text, cpus.map(|cpus| (cpus * 1000.0).round() as u64), "a number such as `2.5`")
 }
 
-fn size(text: &str) -> Result<Limit, String> {
-    limit(text, parse_bytes(text), "a number with a unit, such as `4G`")
+fn parse_size(text: &str) -> Result<Limit, String> {
+    parse_limit(text, parse_bytes(text), "a number with a unit, such as `4G`")
 }
 
-fn count(text: &str) -> Result<Limit, String> {
-    limit(text, text.parse().ok(), "a whole number")
+fn parse_count(text: &str) -> Result<Limit, String> {
+    parse_limit(text, text.parse().ok(), "a whole number")
 }

@@ -66,12 +66,12 @@ pub(super) async fn run(args: ProviderArgs, context: &Context) -> Result<Outcome
     let change = match args.command {
         None | Some(ProviderCommand::Show) => {
             let view = client.provider().await?;
-            return shown(&view, context);
+            return render(&view, context);
         }
         Some(ProviderCommand::Off) => ProviderChange { off: true, ..ProviderChange::default() },
         Some(ProviderCommand::Set(args)) => change(*args),
     };
-    context.if_interrupted("it may have been changed; check with `muster node provider`");
+    context.set_interrupt_hint("it may have been changed; check with `muster node provider`");
     let view = client.set_provider(&change).await?;
     match &view.command {
         Some(command) => context.printer.say(&format!(
@@ -105,7 +105,7 @@ fn change(args: SetArgs) -> ProviderChange {
     }
 }
 
-fn shown(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
+fn render(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
     if context.json {
         context.printer.json(view)?;
         return Ok(Outcome::Done);
@@ -134,7 +134,7 @@ fn shown(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
         view.hosts_min.to_string(),
         view.hosts_max.to_string(),
         show::or_dash(view.decides.as_deref().unwrap_or_default()),
-        view.step.as_ref().map_or_else(|| "-".to_owned(), step),
+        view.step.as_ref().map_or_else(|| "-".to_owned(), describe_step),
     ];
     let width = printer::stdout_width();
     let mut parts = vec![table(&columns, &[row], width)];
@@ -151,7 +151,7 @@ fn shown(view: &ProviderView, context: &Context) -> Result<Outcome, CliError> {
 }
 
 /// Describes the current step.
-fn step(step: &ProviderStepView) -> String {
+fn describe_step(step: &ProviderStepView) -> String {
     let ProviderStepView { stage, machine, host, reason } = step;
     let of = match (host, machine) {
         (Some(host), _) => format!(" `{host}`"),
@@ -168,8 +168,8 @@ fn warn(view: &ProviderView, context: &Context) {
     }
     if let (Some(command), Some(_)) = (&view.command, view.lacking.first()) {
         let hosts = view.lacking.iter().map(|host| format!("`{host}`")).collect::<Vec<_>>();
-        let words =
+        let message =
             format!("`{command}` is missing on {}, so other hosts run it", hosts.join(", "));
-        context.printer.detail(&words);
+        context.printer.detail(&message);
     }
 }

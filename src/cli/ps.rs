@@ -29,7 +29,7 @@ pub(super) struct PsArgs {
     #[arg(long, value_name = "STATE", value_enum)]
     status: Vec<State>,
     /// Only list replicas in a state: `status=STATE`
-    #[arg(long, value_name = "FILTER", value_parser = filter)]
+    #[arg(long, value_name = "FILTER", value_parser = parse_filter)]
     filter: Vec<State>,
     /// `table`, `json` for one object per line with the fields of Docker Compose, or a template such as
     /// `{{.Name}}`
@@ -66,7 +66,7 @@ impl State {
     }
 
     /// Returns true if Docker lists such a container without `--all`.
-    pub(super) fn runs(self) -> bool {
+    pub(super) fn is_active(self) -> bool {
         match self {
             Self::Running | Self::Paused | Self::Restarting => true,
             Self::Created | Self::Removing | Self::Exited | Self::Dead => false,
@@ -87,7 +87,7 @@ impl State {
 }
 
 /// Parses `status=STATE`.
-fn filter(text: &str) -> Result<State, String> {
+fn parse_filter(text: &str) -> Result<State, String> {
     let state = text.strip_prefix("status=").and_then(|state| State::from_str(state, true).ok());
     state.ok_or_else(|| format!("unknown filter `{text}`: use `status=running` or another state"))
 }
@@ -97,14 +97,14 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let is_compose = context.dialect == Dialect::Compose;
     let mut detail = match context.client().app(&app).await {
         // Scripts may list containers before the first `up`.
         Err(error) if is_compose && error.is_not_found() => return Ok(Outcome::Done),
         detail => detail?,
     };
-    keep_only(&mut detail, &args.only)?;
+    retain_services(&mut detail, &args.only)?;
     let mut states: Vec<State> = args.status.into_iter().chain(args.filter).collect();
     if states.is_empty() && is_compose && !args.all {
         states = vec![State::Running, State::Paused, State::Restarting];
@@ -147,11 +147,11 @@ pub(super) async fn run(
         let table = if is_compose { docker_table(&fields, width) } else { table(&detail, width) };
         context.printer.data(&table)?;
     }
-    for words in detail.services.iter().filter_map(show::rollout) {
-        context.printer.say(&words);
+    for message in detail.services.iter().filter_map(show::rollout) {
+        context.printer.say(&message);
     }
-    for words in detail.services.iter().filter_map(show::scaling) {
-        context.printer.say(&words);
+    for message in detail.services.iter().filter_map(show::scaling) {
+        context.printer.say(&message);
     }
     ls::warn_of_conflicts(&detail.summary, context);
     Ok(Outcome::Done)
@@ -244,16 +244,16 @@ fn row(replica: &ReplicaView, detail: &AppDetail) -> Vec<String> {
 }
 
 fn status(replica: &ReplicaView) -> String {
-    let mut words = show::phase(replica);
+    let mut message = show::phase(replica);
     if replica.phase.is_some() {
-        words = format!("{words} {}", show::age(replica.age_seconds));
+        message = format!("{message} {}", show::age(replica.age_seconds));
     }
     if !replica.current && replica.phase.is_some() {
-        words.push_str(", old");
+        message.push_str(", old");
     }
     match &replica.reason {
-        Some(reason) => format!("{words}: {reason}"),
-        None => words,
+        Some(reason) => format!("{message}: {reason}"),
+        None => message,
     }
 }
 
@@ -262,7 +262,7 @@ fn status(replica: &ReplicaView) -> String {
 /// # Errors
 ///
 /// If a service is not in the app.
-pub(super) fn keep_only(detail: &mut AppDetail, services: &[String]) -> Result<(), CliError> {
+pub(super) fn retain_services(detail: &mut AppDetail, services: &[String]) -> Result<(), CliError> {
     if services.is_empty() {
         return Ok(());
     }

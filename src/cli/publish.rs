@@ -9,7 +9,7 @@ use crate::model::{PortMode, Protocol, PublishedPort};
 /// # Errors
 ///
 /// If a port is invalid, or does not name the published port.
-pub(super) fn published(all: &[String]) -> Result<Vec<PublishedPort>, CliError> {
+pub(super) fn parse_ports(all: &[String]) -> Result<Vec<PublishedPort>, CliError> {
     let mut ports = Vec::new();
     for text in all {
         let wrong = |why: &str| {
@@ -37,9 +37,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_name_what_is_published() {
+    fn published_ports_are_parsed() {
         let check = |text: &str| {
-            let ports = published(&[text.to_owned()]).map_err(|error| error.to_string())?;
+            let ports = parse_ports(&[text.to_owned()]).map_err(|error| error.to_string())?;
             let one = |port: &PublishedPort| {
                 let address = port.host_ip.map(|ip| format!("{ip} ")).unwrap_or_default();
                 format!("{address}{}->{}/{}", port.published, port.target, port.protocol.as_str())

@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
-use super::wanted::{Selection, Wanted};
+use super::wanted::{DesiredApp, Selection};
 use super::{Context, build, show};
 use crate::api::client::Client;
 use crate::api::{PullImage, PulledImage, PushImage};
@@ -14,7 +14,7 @@ use crate::model::PullPolicy;
 use crate::translate::Translation;
 
 /// Maximum number of images to pull at the same time.
-const AT_ONCE: usize = 4;
+const CONCURRENT_PULLS_MAX: usize = 4;
 
 /// Pull the latest versions of an app's images
 ///
@@ -42,9 +42,9 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("running containers were not changed");
+    context.set_interrupt_hint("running containers were not changed");
     let selection = Selection::new(args.project, args.services, !args.include_deps);
-    let wanted = Wanted::load(selection, global, "pull", context)?;
+    let wanted = DesiredApp::load(selection, global, "pull", context)?;
     let images = images(&wanted.translation, |_| true);
     if images.is_empty() {
         context.printer.say("there are no images to pull");
@@ -53,7 +53,7 @@ pub(super) async fn run(
     let client = context.client();
     let (mut pulled, mut failed) = (Vec::new(), None);
     let answers = stream::iter(images).map(|image| pull(&client, image, context));
-    let mut answers = std::pin::pin!(answers.buffer_unordered(AT_ONCE));
+    let mut answers = std::pin::pin!(answers.buffer_unordered(CONCURRENT_PULLS_MAX));
     while let Some(answer) = answers.next().await {
         match answer {
             Ok(image) => pulled.push(image),
@@ -140,7 +140,7 @@ pub(super) async fn run_push(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let selection = Selection::new(args.project, args.services, !args.include_deps);
-    let mut wanted = Wanted::load(selection, global, "push", context)?;
+    let mut wanted = DesiredApp::load(selection, global, "push", context)?;
     let client = context.client();
     if wanted.translation.builds.is_empty() {
         context.printer.say("no service has `build`, so there is nothing to push");
@@ -148,8 +148,8 @@ pub(super) async fn run_push(
     }
     let missing = build::name_images(&client, &mut wanted.translation).await?;
     if let Some(image) = missing.first() {
-        let words = format!("image `{image}` has not been built");
-        return Err(CliError::user(words).hint("run `muster build`"));
+        let message = format!("image `{image}` has not been built");
+        return Err(CliError::user(message).hint("run `muster build`"));
     }
     push_all(&wanted.translation, &client, args.ignore_push_failures, context).await?;
     Ok(Outcome::Done)

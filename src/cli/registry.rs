@@ -59,8 +59,8 @@ pub(super) async fn run(args: RegistryArgs, context: &Context) -> Result<Outcome
             let registry = name(registry.as_deref());
             let request = UnstoreRequest { kind: StoredKind::Login, names: vec![registry.clone()] };
             let changed = context.client().unstore(&request).await?;
-            let words = format!("the login for `{registry}` was removed");
-            stored::finish(changed, &words, context)
+            let message = format!("the login for `{registry}` was removed");
+            stored::finish(changed, &message, context)
         }
         RegistryCommand::Ls => {
             let all = stored::of_kind(StoredKind::Login, context).await?;
@@ -81,20 +81,20 @@ fn name(address: Option<&str>) -> String {
 }
 
 async fn login(args: LoginArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let registry = name(args.registry.as_deref());
     let username = match args.username {
         Some(name) => name,
-        None if terminal::can_ask() && !args.password_stdin => {
+        None if terminal::can_prompt() && !args.password_stdin => {
             let question = format!("user name for `{registry}`: ");
-            terminal::ask(&context.printer, &question, false).await?
+            terminal::prompt(&context.printer, &question, false).await?
         }
         None => return Err(CliError::new(Kind::Usage, "name the user with `--username`")),
     };
     let password = if args.password_stdin {
-        terminal::secret_from_input("password")?
-    } else if terminal::can_ask() {
-        terminal::ask(&context.printer, "password or access token: ", true).await?
+        terminal::secret_from_stdin("password")?
+    } else if terminal::can_prompt() {
+        terminal::prompt(&context.printer, "password or access token: ", true).await?
     } else {
         return Err(CliError::new(Kind::Usage, "pass the password with `--password-stdin`"));
     };

@@ -7,15 +7,15 @@ use futures_util::StreamExt;
 use tokio::time::{Instant, sleep};
 
 use super::errors::CliError;
-use super::follow::{LOOK, is_passing};
+use super::follow::{POLL_INTERVAL, is_transient};
 use super::printer::Printer;
 use crate::api::client::ClientError;
-use crate::api::wire::{STOPPING, is_break};
+use crate::api::wire::{STOPPING, is_disconnect};
 use crate::api::{ApiError, HostNote, SilentHost};
 use crate::docker::BoxStream;
 
 /// Maximum time to wait for an agent to restart.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the next item. A followed stream ends only when its agent stops, even if the agent reports no error.
 pub(super) async fn next<T>(
@@ -31,13 +31,13 @@ pub(super) async fn next<T>(
 /// # Errors
 ///
 /// The error of the stream, if it cannot be reopened.
-pub(super) async fn read_on<T>(
+pub(super) async fn resume<T>(
     printer: &Printer,
     follow: bool,
     error: ApiError,
     open: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, CliError> {
-    let is_passing = follow && is_break(&error);
+    let is_passing = follow && is_disconnect(&error);
     let error = CliError::from(error).hint("repeat the command, because the output is incomplete");
     if is_passing { reopen(printer, error, open).await } else { Err(error) }
 }
@@ -46,23 +46,24 @@ pub(super) async fn read_on<T>(
 ///
 /// # Errors
 ///
-/// When the agent is down for longer than [`PATIENCE`] or rejects the request.
+/// When the agent is down for longer than [`RECONNECT_TIMEOUT`] or rejects the request.
 pub(super) async fn reopen<T>(
     printer: &Printer,
     why: CliError,
     mut open: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, CliError> {
-    let words = why.complaints.first().map(|one| one.message.clone()).unwrap_or_default();
-    printer.warn(&format!("{words}; waiting up to {} s for the agent", PATIENCE.as_secs()));
-    let deadline = Instant::now() + PATIENCE;
+    let message = why.complaints.first().map(|one| one.message.clone()).unwrap_or_default();
+    printer
+        .warn(&format!("{message}; waiting up to {} s for the agent", RECONNECT_TIMEOUT.as_secs()));
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         match open().await {
             Ok(stream) => {
                 printer.say("the agent is back");
                 return Ok(stream);
             }
-            Err(error) if !is_away(&error) => return Err(error.into()),
+            Err(error) if !is_retryable(&error) => return Err(error.into()),
             Err(_) if Instant::now() >= deadline => return Err(why),
             Err(_) => {}
         }
@@ -70,32 +71,32 @@ pub(super) async fn reopen<T>(
 }
 
 /// Returns true if the agent may answer again soon.
-pub(super) fn is_away(error: &ClientError) -> bool {
+pub(super) fn is_retryable(error: &ClientError) -> bool {
     match error {
-        ClientError::Refused(error) => is_break(error),
+        ClientError::Refused(error) => is_disconnect(error),
         ClientError::NoAgent { .. }
         | ClientError::Denied { .. }
         | ClientError::TimedOut { .. }
         | ClientError::Broken { .. }
-        | ClientError::Away { .. } => is_passing(error),
+        | ClientError::Away { .. } => is_transient(error),
     }
 }
 
 /// Reports that a host is missing or back.
-pub(super) fn say_host(printer: &Printer, HostNote { host, missing }: &HostNote) {
+pub(super) fn report_host(printer: &Printer, HostNote { host, missing }: &HostNote) {
     match missing {
-        Some(why) => no_word(printer, host, why),
+        Some(why) => warn_missing_output(printer, host, why),
         None => printer.say(&format!("`{host}` is back")),
     }
 }
 
 /// Warns about hosts that did not respond.
-pub(super) fn say_silent(printer: &Printer, silent: &[SilentHost]) {
-    silent.iter().for_each(|host| no_word(printer, &host.host, &host.reason));
+pub(super) fn warn_unresponsive(printer: &Printer, silent: &[SilentHost]) {
+    silent.iter().for_each(|host| warn_missing_output(printer, &host.host, &host.reason));
 }
 
 /// Warns that the output of a host is missing.
-fn no_word(printer: &Printer, host: &str, why: impl Display) {
+fn warn_missing_output(printer: &Printer, host: &str, why: impl Display) {
     printer.warn(&format!("no response from `{host}`: {why}"));
 }
 
@@ -120,15 +121,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_followed_stream_that_ends_is_a_break() {
+    async fn end_of_a_followed_stream_is_a_disconnect() {
         let ended =
             || -> BoxStream<Result<(), ApiError>> { Box::pin(futures_util::stream::empty()) };
         assert_eq!(next(&mut ended(), false).await, None);
-        assert!(matches!(next(&mut ended(), true).await, Some(Err(error)) if is_break(&error)));
+        assert!(
+            matches!(next(&mut ended(), true).await, Some(Err(error)) if is_disconnect(&error))
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_agent_is_waited_for_as_long_as_one_takes_to_restart() {
+    async fn reopen_waits_for_an_agent_restart_until_the_timeout() {
         check(0, Ok(()), Ok(())).await;
         check(20, Ok(()), Ok(())).await;
         check(usize::MAX, Ok(()), Err("it stops")).await;

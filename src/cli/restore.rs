@@ -1,7 +1,7 @@
 //! `muster restore`.
 
 use super::args::ProjectArgs;
-use super::backup::{short, with_progress};
+use super::backup::{short_id, with_progress};
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::users::WaitArgs;
@@ -46,17 +46,17 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let app = match args.app {
         Some(app) => app,
-        None => project::app_name(&global.then(args.project))?.to_string(),
+        None => project::app_name(&global.merge(args.project))?.to_string(),
     };
     let look = RestoreVolumes {
         app,
         volume: args.volume,
         host: args.host,
         // The agent decides whether it is a time, because an id can look like one.
-        until: args.at.as_deref().and_then(|at| args::moment(at).ok()),
+        until: args.at.as_deref().and_then(|at| args::parse_time(at).ok()),
         at: args.at,
         dry_run: true,
     };
@@ -90,14 +90,14 @@ pub(super) async fn run(
     let n_kept = replaced().filter(|one| one.sets_aside).count();
     if n_kept > 0 {
         let volumes = show::count(n_kept, "volume");
-        let words =
+        let message =
             format!("the current data of {volumes} will be replaced, and set aside for 7 days");
-        context.printer.say(&words);
+        context.printer.say(&message);
     }
     if replaced().next().is_some() {
         terminal::confirm(args.yes, &context.printer).await?;
     }
-    context.if_interrupted("the restore continues; `muster backup ls` shows its progress");
+    context.set_interrupt_hint("the restore continues; `muster backup ls` shows its progress");
     // Exactly what was shown, even if there is a newer backup by now.
     let until = plan.volumes.iter().map(|one| one.snapshot.at.0).max();
     let request = RestoreVolumes { dry_run: false, until: look.until.or(until), ..look };
@@ -107,8 +107,8 @@ pub(super) async fn run(
     }
     let mut failures = restored.volumes.iter().filter_map(|one| {
         let reason = one.failure.as_ref()?;
-        let words = format!("cannot restore volume `{}` on host `{}`", one.volume, one.host);
-        Some(format!("{words}: {reason}"))
+        let message = format!("cannot restore volume `{}` on host `{}`", one.volume, one.host);
+        Some(format!("{message}: {reason}"))
     });
     if let Some(first) = failures.next() {
         failures.for_each(|other| context.printer.warn(&other));
@@ -128,7 +128,7 @@ fn table(plan: &VolumesRestored) -> String {
             printer::line(&one.volume),
             one.host.clone(),
             show::time(one.snapshot.at.0),
-            short(&one.snapshot.id),
+            short_id(&one.snapshot.id),
             one.snapshot.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
         ]
     });

@@ -36,12 +36,12 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
-    let app = project::app_name(&global.then(args.project))?;
+    context.set_interrupt_hint("nothing was changed");
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let old = client.revision_at(&app, &args.revision).await?;
     let command = format!("rollback to {}", old.sequence);
-    let mut revision = project::by(project::opened(&old)?, &command);
+    let mut revision = project::with_origin(project::edit_revision(&old)?, &command);
     edits::start_all(&mut revision);
     let revision = revision.into();
     let preview = client.plan(&revision, true).await?;
@@ -51,10 +51,10 @@ pub(super) async fn run(
     context.printer.say(&format!("rolling back app `{app}` to revision {}", old.sequence));
     apply::show_plan(&preview, context)?;
     let request = SubmitRequest::new(revision, preview.from, command).retrying();
-    let wait = Wait::asked(args.detach, args.timeout);
+    let wait = Wait::from_flags(args.detach, args.timeout);
     let applied = apply(context, &client, request, wait).await?;
     if args.detach {
-        context.printer.say(&super::follow::how_to_look(&app));
+        context.printer.say(&super::follow::status_hint(&app));
     }
     apply::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

@@ -7,7 +7,7 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
 use super::show::Column;
 use super::{Context, args, project, show};
-use crate::api::{Decided, ServiceView, SubmitRequest};
+use crate::api::{RolloutDecision, ServiceView, SubmitRequest};
 use crate::model::{RolloutOrder, ServiceName};
 
 /// Show updates, and continue or abort those that wait
@@ -65,7 +65,7 @@ async fn status(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let detail = context.client().app(&app).await?;
     let under_way: Vec<&ServiceView> =
         detail.services.iter().filter(|service| service.rollout.is_some()).collect();
@@ -103,8 +103,8 @@ async fn decide(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
-    let app = project::app_name(&global.then(args.project))?;
+    context.set_interrupt_hint("nothing was changed");
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let current = client.revision(&app).await?;
     let verb = match order {
@@ -112,13 +112,17 @@ async fn decide(
         RolloutOrder::Abort => "abort",
     };
     let command = format!("rollout {verb} {}", args.service);
-    let decided = Decided { service: ServiceName::new(&args.service), order };
+    let decided = RolloutDecision { service: ServiceName::new(&args.service), order };
     let expected = Some(current.id().clone());
     let request = SubmitRequest {
         order: Some(decided),
-        ..SubmitRequest::new(project::by(project::opened(&current)?, &command), expected, command)
+        ..SubmitRequest::new(
+            project::with_origin(project::edit_revision(&current)?, &command),
+            expected,
+            command,
+        )
     };
-    let wait = Wait::asked(args.detach, args.timeout);
+    let wait = Wait::from_flags(args.detach, args.timeout);
     let aborts = order == RolloutOrder::Abort;
     let applied = match apply(context, &client, request, wait).await {
         // The rollback was requested, so it is not an error. After a timeout, it may be that of an earlier update.
@@ -133,7 +137,7 @@ async fn decide(
         applied => applied?,
     };
     if args.detach {
-        context.printer.say(&super::follow::how_to_look(&app));
+        context.printer.say(&super::follow::status_hint(&app));
     }
     apply::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::apply::{self, Applied, Wait, apply};
+use super::apply::{self, ApplyOutput, Wait, apply};
 use super::errors::{CliError, Outcome};
 use super::stored::{InputArgs, of_kind, report};
 use super::{Context, args, project};
@@ -40,9 +40,9 @@ struct Update {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Rotated {
+struct RotateOutput {
     stored: StoredChanged,
-    apps: Vec<Applied>,
+    apps: Vec<ApplyOutput>,
 }
 
 pub(super) async fn run(
@@ -50,7 +50,7 @@ pub(super) async fn run(
     args: RotateArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let RotateArgs { name, input, no_update, detach, timeout } = args;
     let name = StoredName { kind, name };
     let content = input.read(&name, context).await?;
@@ -61,7 +61,7 @@ pub(super) async fn run(
     let mut updates = Vec::new();
     for app in apps.iter().filter(|_| !no_update) {
         let current = client.revision(app).await?;
-        let mut revision = project::by(project::opened(&current)?, &command);
+        let mut revision = project::with_origin(project::edit_revision(&current)?, &command);
         replace(&mut revision, &name, &content);
         let revision = revision.into();
         let preview = client.plan(&revision, true).await?;
@@ -69,8 +69,9 @@ pub(super) async fn run(
         apply::show_plan(&preview, context)?;
         updates.push(Update { app: app.clone(), revision, from: preview.from });
     }
-    context
-        .if_interrupted(format!("the new {kind} may have been stored; apply it with `muster up`"));
+    context.set_interrupt_hint(format!(
+        "the new {kind} may have been stored; apply it with `muster up`"
+    ));
     let request =
         StoreRequest { name: name.clone(), content, labels: BTreeMap::new(), replace: true };
     let stored = client.store(&request).await?;
@@ -79,36 +80,36 @@ pub(super) async fn run(
         false => context.printer.say(&format!("{name} already has this content")),
     }
     if no_update {
-        say_left(&apps, kind, context);
+        report_skipped(&apps, kind, context);
     }
-    let wait = Wait::asked(detach, timeout);
+    let wait = Wait::from_flags(detach, timeout);
     let mut applied = Vec::new();
     for Update { app, revision, from } in updates {
         let request = SubmitRequest::new(revision, from, command.clone()).retrying();
         let one = apply(context, &client, request, wait).await;
         if one.is_err() {
             // Content that breaks one app would probably break the others.
-            say_left(&apps[applied.len() + 1..], kind, context);
+            report_skipped(&apps[applied.len() + 1..], kind, context);
         }
         let one = one?;
         apply::report(&one, app.as_str(), context);
         applied.push(one);
     }
     if context.json {
-        context.printer.json(&Rotated { stored, apps: applied })?;
+        context.printer.json(&RotateOutput { stored, apps: applied })?;
     }
     Ok(Outcome::Done)
 }
 
 /// Reports the apps that were not updated.
-fn say_left(apps: &[AppName], kind: StoredKind, context: &Context) {
+fn report_skipped(apps: &[AppName], kind: StoredKind, context: &Context) {
     if !apps.is_empty() {
         let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
-        let words = format!(
+        let message = format!(
             "not updated to the new {kind}: {}; run `muster up` to update",
             apps.join(", ")
         );
-        context.printer.say(&format!("{words} {}", if apps.len() == 1 { "it" } else { "them" }));
+        context.printer.say(&format!("{message} {}", if apps.len() == 1 { "it" } else { "them" }));
     }
 }
 

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use super::apply::{Wait, apply};
 use super::args::ProjectArgs;
-use super::attach::{attach, attend, outcome};
+use super::attach::{attach, attach_terminal, outcome};
 use super::build::{Mode, build_images};
-use super::converse::Front;
+use super::converse::LocalIo;
 use super::drop_in::Dialect;
 use super::errors::{CliError, Outcome};
-use super::publish::published;
-use super::wanted::{Manner, Selection, Wanted};
+use super::publish::parse_ports;
+use super::wanted::{ApplyOptions, DesiredApp, Selection};
 use super::{Context, project, start, up};
 use crate::api::{ForgetRun, StartRun};
 use crate::compose::{self, ShortMount};
@@ -102,21 +102,22 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was run");
+    context.set_interrupt_hint("nothing was run");
     if let Some(name) = args.name.as_ref().filter(|name| !compose::is_container_name(name)) {
-        let words = format!("invalid container name `{name}`");
-        return Err(CliError::user(words).hint("use letters, digits, `_`, `.` and `-`"));
+        let message = format!("invalid container name `{name}`");
+        return Err(CliError::user(message).hint("use letters, digits, `_`, `.` and `-`"));
     }
-    let front = Front::of(args.interactive && !args.detach, args.no_tty);
-    let project = global.then(args.project);
+    let front = LocalIo::select(args.interactive && !args.detach, args.no_tty);
+    let project = global.merge(args.project);
     let app = project::app_name(&project)?;
     let service = ServiceName::new(&args.service);
     let mut environment = BTreeMap::new();
     for file in &args.env_from_file {
         environment.extend(read_variables(file)?);
     }
-    environment.extend(variables(&args.env)?);
-    let mounts: Result<Vec<Mount>, CliError> = args.volume.iter().map(|text| mount(text)).collect();
+    environment.extend(parse_variables(&args.env)?);
+    let mounts: Result<Vec<Mount>, CliError> =
+        args.volume.iter().map(|text| parse_mount(text)).collect();
     let (cap_add, cap_drop) = (args.cap_add, args.cap_drop);
     let mut extras = Extras {
         image: None,
@@ -124,8 +125,8 @@ pub(super) async fn run(
         cap_add,
         cap_drop,
         name: args.name,
-        labels: labels(&args.label),
-        ports: published(&args.publish)?,
+        labels: parse_labels(&args.label),
+        ports: parse_ports(&args.publish)?,
         service_ports: args.service_ports,
         use_aliases: args.use_aliases,
     };
@@ -146,9 +147,9 @@ pub(super) async fn run(
         working_dir: args.workdir,
         extras,
         attended: match front {
-            Front::Terminal => Some(Attended::Terminal),
-            Front::Pipes => Some(Attended::Pipes),
-            Front::Outputs => None,
+            LocalIo::Terminal => Some(Attended::Terminal),
+            LocalIo::Pipes => Some(Attended::Pipes),
+            LocalIo::Outputs => None,
         },
     };
     let client = context.client();
@@ -169,14 +170,16 @@ pub(super) async fn run(
         };
         return context.printer.data(&shown).map(|()| Outcome::Done);
     }
-    context.if_interrupted(format!(
+    context.set_interrupt_hint(format!(
         "`{name}` continues; show its output with `muster job logs {} {}`, or stop it with \
          `muster job rm {} {}`",
         run.name, run.run, run.name, run.run
     ));
     let ended = match front {
-        Front::Outputs => attach(context, &client, &app, &run).await?,
-        Front::Terminal | Front::Pipes => attend(context, &client, (&app, &run), front).await?,
+        LocalIo::Outputs => attach(context, &client, &app, &run).await?,
+        LocalIo::Terminal | LocalIo::Pipes => {
+            attach_terminal(context, &client, (&app, &run), front).await?
+        }
     };
     if args.rm {
         client.forget_run(&ForgetRun { app, name: run.name, run: run.run }).await?;
@@ -191,12 +194,12 @@ async fn build(
     context: &Context,
 ) -> Result<Option<String>, CliError> {
     let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], true);
-    let mut wanted = Wanted::load(selection, project, "run", context)?;
+    let mut wanted = DesiredApp::load(selection, project, "run", context)?;
     build_images(context, &context.client(), &mut wanted.translation, Mode::Always).await?;
     Ok(built(&wanted, service))
 }
 
-fn built(wanted: &Wanted, service: &ServiceName) -> Option<String> {
+fn built(wanted: &DesiredApp, service: &ServiceName) -> Option<String> {
     let Translation { revision, builds, .. } = &wanted.translation;
     let is_built = builds.iter().any(|build| build.service == service.as_str());
     let deployment = revision.deployments.get(service).filter(|_| is_built);
@@ -218,15 +221,19 @@ async fn deploy(
         return Ok(None);
     }
     let selection = Selection::new(ProjectArgs::default(), vec![service.to_string()], no_deps);
-    let mut wanted = Wanted::load(selection, project, "run", context)?;
+    let mut wanted = DesiredApp::load(selection, project, "run", context)?;
     let mode = if builds { Mode::Always } else { Mode::Missing };
     build_images(context, &client, &mut wanted.translation, mode).await?;
     let image = built(&wanted, service);
-    let manner = Manner { one_off: Some(service.clone()), may_complete: true, ..Manner::default() };
-    let request = up::planned(wanted, (&manner, false), "run", &client, context).await?;
+    let manner = ApplyOptions {
+        one_off: Some(service.clone()),
+        may_complete: true,
+        ..ApplyOptions::default()
+    };
+    let request = up::prepare_request(wanted, (&manner, false), "run", &client, context).await?;
     // The container waits for its dependencies itself.
     apply(context, &client, request, Wait::No).await?;
-    context.if_interrupted("nothing was run");
+    context.set_interrupt_hint("nothing was run");
     Ok(image)
 }
 
@@ -240,7 +247,7 @@ pub(super) fn read_variables(path: &Path) -> Result<BTreeMap<String, String>, Cl
 }
 
 /// Parses a mount. Paths are relative to the current folder.
-fn mount(text: &str) -> Result<Mount, CliError> {
+fn parse_mount(text: &str) -> Result<Mount, CliError> {
     let wrong = |why: String| {
         CliError::user(format!("invalid mount `{text}`: {why}"))
             .hint("use for example `data:/data` or `./src:/src:ro`")
@@ -263,7 +270,7 @@ fn mount(text: &str) -> Result<Mount, CliError> {
 }
 
 /// Parses labels such as `A=b`. Without a value, it is empty.
-fn labels(all: &[String]) -> BTreeMap<String, String> {
+fn parse_labels(all: &[String]) -> BTreeMap<String, String> {
     let one = |text: &String| match text.split_once('=') {
         Some((name, value)) => (name.to_owned(), value.to_owned()),
         None => (text.clone(), String::new()),
@@ -272,7 +279,7 @@ fn labels(all: &[String]) -> BTreeMap<String, String> {
 }
 
 /// Parses `A=b`, or `A` with its local value.
-pub(super) fn variables(all: &[String]) -> Result<BTreeMap<String, String>, CliError> {
+pub(super) fn parse_variables(all: &[String]) -> Result<BTreeMap<String, String>, CliError> {
     let mut variables = BTreeMap::new();
     for text in all {
         let (name, value) = match text.split_once('=') {

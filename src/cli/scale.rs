@@ -19,7 +19,7 @@ pub(super) struct ScaleArgs {
     #[command(flatten)]
     project: ProjectArgs,
     /// Service and number of replicas, such as `web=5`
-    #[arg(required = true, value_name = "SERVICE=N", value_parser = target)]
+    #[arg(required = true, value_name = "SERVICE=N", value_parser = parse_target)]
     targets: Vec<(String, u32)>,
     /// Do not wait until all replicas are running
     #[arg(short, long)]
@@ -34,38 +34,38 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
-    let app = project::app_name(&global.then(args.project))?;
+    context.set_interrupt_hint("nothing was changed");
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let current = client.revision(&app).await?;
     edits::check_running(&current)?;
     let expected = current.id().clone();
-    let mut revision = project::by(project::opened(&current)?, "scale");
+    let mut revision = project::with_origin(project::edit_revision(&current)?, "scale");
     for (service, count) in &args.targets {
         edits::scale(&mut revision, service, *count)?;
         if revision.deployments[&ServiceName::new(service)].autoscale.is_some() {
-            let words = format!(
+            let message = format!(
                 "autoscaling of service `{service}` continues from {count} replicas; check it \
                  with `muster autoscale {service}`"
             );
-            context.printer.say(&words);
+            context.printer.say(&message);
         }
     }
     let revision = revision.into();
     let preview = client.plan(&revision, false).await?;
     apply::show_plan(&preview, context)?;
     let request = SubmitRequest::new(revision, Some(expected), "scale");
-    let wait = Wait::asked(args.detach, args.timeout).like(context.dialect);
+    let wait = Wait::from_flags(args.detach, args.timeout).for_dialect(context.dialect);
     let applied = apply(context, &client, request, wait).await?;
     if args.detach {
-        context.printer.say(&super::follow::how_to_look(&app));
+        context.printer.say(&super::follow::status_hint(&app));
     }
     apply::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)
 }
 
 /// Parses `web=5`.
-pub(super) fn target(text: &str) -> Result<(String, u32), String> {
+pub(super) fn parse_target(text: &str) -> Result<(String, u32), String> {
     let words = || format!("invalid target `{text}`: use a service and a number, such as `web=5`");
     let (service, count) = text.split_once('=').ok_or_else(words)?;
     let count: u32 = count.parse().map_err(|_| words())?;
@@ -81,11 +81,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_a_name_and_a_number() {
-        assert_eq!(target("web=5"), Ok(("web".to_owned(), 5)));
-        assert_eq!(target("web=0"), Ok(("web".to_owned(), 0)));
+    fn target_parses_as_name_and_count() {
+        assert_eq!(parse_target("web=5"), Ok(("web".to_owned(), 5)));
+        assert_eq!(parse_target("web=0"), Ok(("web".to_owned(), 0)));
         for wrong in ["web", "=5", "web=", "web=-1", "web=many", "web=10001"] {
-            assert!(target(wrong).is_err(), "{wrong}");
+            assert!(parse_target(wrong).is_err(), "{wrong}");
         }
     }
 }

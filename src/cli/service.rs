@@ -20,16 +20,16 @@ use crate::network;
 use crate::telemetry::chain;
 
 /// Name of the unit.
-const UNIT: &str = "muster.service";
+const UNIT_NAME: &str = "muster.service";
 /// Folder for units of the administrator.
-const FOLDER: &str = "/etc/systemd/system";
+const UNIT_DIR: &str = "/etc/systemd/system";
 /// Exists if systemd is running, see sd_booted(3).
-const BOOTED: &str = "/run/systemd/system";
+const SYSTEMD_RUN_DIR: &str = "/run/systemd/system";
 
 /// Maximum time for an agent to stop, the same as in the unit.
-const END: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Run the agent as a systemd service
 ///
@@ -60,20 +60,20 @@ pub(super) async fn install(args: &InstallArgs, context: &Context) -> Result<Out
         context.printer.raw(&unit)?;
         return Ok(Outcome::Done);
     }
-    need_systemd("`muster agent install --print` prints the unit as an example")?;
+    require_systemd("`muster agent install --print` prints the unit as an example")?;
     let other = other_agent(&args.agent, &context.socket).await?;
-    let path = Path::new(FOLDER).join(UNIT);
-    context.if_interrupted(format!("see `systemctl status {UNIT}`"));
-    write(&path, &unit).map_err(|error| cannot("write", &path, &error))?;
+    let path = Path::new(UNIT_DIR).join(UNIT_NAME);
+    context.set_interrupt_hint(format!("see `systemctl status {UNIT_NAME}`"));
+    write(&path, &unit).map_err(|error| io_error("write", &path, &error))?;
     systemctl(&["daemon-reload"])?;
-    systemctl(&["enable", UNIT])?;
+    systemctl(&["enable", UNIT_NAME])?;
     if let Some(other) = other {
-        end(other).await?;
+        stop_agent(other).await?;
         context
             .printer
             .say("stopped the agent that `muster up` had started; systemd starts a new one");
     }
-    systemctl(&["restart", UNIT])?;
+    systemctl(&["restart", UNIT_NAME])?;
     context.printer.say(&format!(
         "wrote `{}`; the agent is running, and starts with this machine",
         path.display()
@@ -83,21 +83,21 @@ pub(super) async fn install(args: &InstallArgs, context: &Context) -> Result<Out
 }
 
 pub(super) async fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Outcome, CliError> {
-    need_systemd("stop the agent in the same way as it was started")?;
-    let path = Path::new(FOLDER).join(UNIT);
+    require_systemd("stop the agent in the same way as it was started")?;
+    let path = Path::new(UNIT_DIR).join(UNIT_NAME);
     if !path.exists() {
         context.printer.say(&format!("`{}` does not exist; nothing to remove", path.display()));
         return Ok(Outcome::Done);
     }
     let data_dir = data_dir_of(&command_line(&main_pid()?)).unwrap_or(DEFAULT_DATA_DIR.into());
-    systemctl(&["disable", "--now", UNIT])?;
+    systemctl(&["disable", "--now", UNIT_NAME])?;
     // The rules keep the networks of containers apart.
     let is_in_use = network::has_containers().unwrap_or(true);
     if !is_in_use {
         crate::agent::end_ingress(&data_dir).await;
         network::remove_all().await.map_err(|error| CliError::cluster(chain(&error)))?;
     }
-    fs::remove_file(&path).map_err(|error| cannot("remove", &path, &error))?;
+    fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))?;
     systemctl(&["daemon-reload"])?;
     context.printer.say("stopped the agent and removed it from systemd");
     context.printer.say(match is_in_use {
@@ -109,8 +109,8 @@ pub(super) async fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Ou
     Ok(Outcome::Done)
 }
 
-fn need_systemd(hint: &str) -> Result<(), CliError> {
-    if !Path::new(BOOTED).exists() {
+fn require_systemd(hint: &str) -> Result<(), CliError> {
+    if !Path::new(SYSTEMD_RUN_DIR).exists() {
         return Err(CliError::user("this machine does not use systemd")
             .hint(format!("run `muster agent` as root with your service manager; {hint}")));
     }
@@ -129,7 +129,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
     fs::rename(&temporary, path)
 }
 
-fn cannot(verb: &str, path: &Path, error: &io::Error) -> CliError {
+fn io_error(verb: &str, path: &Path, error: &io::Error) -> CliError {
     CliError::cluster(format!("cannot {verb} `{}`: {error}", path.display()))
 }
 
@@ -167,7 +167,7 @@ async fn other_agent(agent: &RunArgs, socket: &Path) -> Result<Option<Pid>, CliE
 
 /// Returns the process id of the service; 0 if it does not run.
 fn main_pid() -> Result<String, CliError> {
-    Ok(systemctl(&["show", "--value", "--property=MainPID", UNIT])?.trim().to_owned())
+    Ok(systemctl(&["show", "--value", "--property=MainPID", UNIT_NAME])?.trim().to_owned())
 }
 
 fn command_line(pid: &str) -> Vec<OsString> {
@@ -180,35 +180,35 @@ fn data_dir_of(command_line: &[OsString]) -> Option<PathBuf> {
 }
 
 /// Stops an agent and waits until it releases its state. Containers keep running.
-async fn end(agent: Pid) -> Result<(), CliError> {
+async fn stop_agent(agent: Pid) -> Result<(), CliError> {
     let number = agent.as_raw_nonzero();
     // It may have stopped already.
     let _ = kill_process(agent, Signal::TERM);
     let begun = Instant::now();
     // A zombie process has no `exe`.
     while fs::read_link(format!("/proc/{number}/exe")).is_ok() {
-        if begun.elapsed() >= END {
-            let words =
+        if begun.elapsed() >= STOP_TIMEOUT {
+            let message =
                 format!("the agent that `muster up` started does not stop (process {number})");
             return Err(
-                CliError::cluster(words).hint(format!("run `kill -9 {number}`, then repeat"))
+                CliError::cluster(message).hint(format!("run `kill -9 {number}`, then repeat"))
             );
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Runs systemctl and returns its output.
 fn systemctl(arguments: &[&str]) -> Result<String, CliError> {
-    let words = format!("systemctl {}", arguments.join(" "));
+    let message = format!("systemctl {}", arguments.join(" "));
     let ended = Command::new("systemctl").args(arguments).output();
     let ended =
-        ended.map_err(|error| CliError::cluster(format!("cannot run `{words}`: {error}")))?;
+        ended.map_err(|error| CliError::cluster(format!("cannot run `{message}`: {error}")))?;
     if ended.status.success() {
         return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&ended.stderr);
-    Err(CliError::cluster(format!("`{words}` failed: {}", said.trim()))
-        .hint(format!("check the agent's log with `journalctl -u {UNIT}`")))
+    Err(CliError::cluster(format!("`{message}` failed: {}", said.trim()))
+        .hint(format!("check the agent's log with `journalctl -u {UNIT_NAME}`")))
 }

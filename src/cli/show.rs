@@ -10,7 +10,7 @@ use crate::api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceV
 use crate::model::{Health, Phase, PortMode, PublishedPort, ReplicaId, Stage};
 
 /// Space between two columns.
-const GAP: u16 = 3;
+const COLUMN_GAP: u16 = 3;
 
 /// Actions with their colours, in the order of a summary.
 const ACTIONS: [(&str, Paint); 7] = [
@@ -71,7 +71,7 @@ pub(super) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<
         .collect();
     let shown = width.map_or_else(
         || (0..columns.len()).collect(),
-        |width| choose(columns, &needed, usize::from(width)),
+        |width| fit_columns(columns, &needed, usize::from(width)),
     );
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(shown.iter().map(|index| columns[*index].title));
@@ -81,7 +81,7 @@ pub(super) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<
     };
     table.add_rows(rows.iter().map(|row| shown.iter().map(|index| row[*index].as_str())));
     for (place, column) in table.column_iter_mut().enumerate() {
-        let gap = if place + 1 == shown.len() { 0 } else { GAP };
+        let gap = if place + 1 == shown.len() { 0 } else { COLUMN_GAP };
         column.set_padding((0, gap));
         let needed = u16::try_from(needed[shown[place]]).unwrap_or(u16::MAX);
         column.set_constraint(match columns[shown[place]].wraps {
@@ -93,10 +93,10 @@ pub(super) fn table(columns: &[Column<'_>], rows: &[Vec<String>], width: Option<
 }
 
 /// Returns the indices of the columns that fit.
-fn choose(columns: &[Column<'_>], needed: &[usize], width: usize) -> Vec<usize> {
+fn fit_columns(columns: &[Column<'_>], needed: &[usize], width: usize) -> Vec<usize> {
     let mut shown: Vec<usize> = (0..columns.len()).collect();
     loop {
-        let gaps = usize::from(GAP) * shown.len().saturating_sub(1);
+        let gaps = usize::from(COLUMN_GAP) * shown.len().saturating_sub(1);
         let total = shown.iter().map(|index| needed[*index]).sum::<usize>() + gaps;
         let last = shown.iter().copied().max_by_key(|index| columns[*index].rank);
         match last.filter(|index| columns[*index].rank > 0) {
@@ -110,7 +110,7 @@ fn choose(columns: &[Column<'_>], needed: &[usize], width: usize) -> Vec<usize> 
 pub(super) fn plan(changes: &[Change], width: Option<u16>) -> String {
     let rows = changes.iter().map(|change| {
         vec![
-            word(change).to_owned(),
+            action_label(change).to_owned(),
             change.subject.clone(),
             or_dash(&change.host),
             change.reason.clone(),
@@ -138,7 +138,7 @@ fn paint_action(line: &str) -> String {
     }
 }
 
-fn word(change: &Change) -> &'static str {
+fn action_label(change: &Change) -> &'static str {
     match change.action {
         Action::Create => "create",
         Action::Replace if change.reload => RELOAD,
@@ -153,7 +153,7 @@ fn word(change: &Change) -> &'static str {
 /// Returns a summary such as `3 to create, 1 to remove`. Empty without changes.
 pub(super) fn plan_summary(changes: &[Change]) -> String {
     let parts = ACTIONS.into_iter().filter_map(|(which, _)| {
-        let count = changes.iter().filter(|change| word(change) == which).count();
+        let count = changes.iter().filter(|change| action_label(change) == which).count();
         (count > 0).then(|| format!("{count} to {which}"))
     });
     parts.collect::<Vec<_>>().join(", ")
@@ -166,7 +166,7 @@ pub(super) fn services(services: &[ServiceView], width: Option<u16>) -> String {
             service.service.to_string(),
             ready(service),
             addresses(service.addresses.values()),
-            or_dash(&ways_in(service)),
+            or_dash(&endpoints(service)),
         ]
     });
     let columns = [
@@ -179,7 +179,7 @@ pub(super) fn services(services: &[ServiceView], width: Option<u16>) -> String {
 }
 
 /// Returns the web addresses and published ports of a service.
-fn ways_in(service: &ServiceView) -> String {
+fn endpoints(service: &ServiceView) -> String {
     let ports = ports(&service.ports);
     let ports = (!ports.is_empty()).then_some(ports);
     // Routes with different rules can have the same URL.
@@ -322,7 +322,7 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 
 /// Wraps a text at `width` characters. The first line starts with `first`, and the others with
 /// `next`. Longer words have a line of their own.
-pub(super) fn wrapped(text: &str, first: &str, next: &str, width: usize) -> String {
+pub(super) fn wrap_text(text: &str, first: &str, next: &str, width: usize) -> String {
     let mut lines = String::new();
     let mut line = first.to_owned();
     let mut is_begun = false;
@@ -406,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_short() {
+    fn numbers_are_formatted_compactly() {
         let ages = [5, 60, 3_599, 3_600, 172_799, 172_800].map(age);
         assert_eq!(ages, ["5s", "1m", "59m", "1h", "47h", "2d"]);
         let sizes = [0, 1023, 1024, 1536, 8 << 30, 15_000_000].map(bytes);
@@ -416,16 +416,16 @@ mod tests {
     }
 
     #[test]
-    fn words_go_on_in_the_next_line() {
-        assert_eq!(wrapped("one two three", "a: ", "   ", 10), "a: one two\n   three\n");
+    fn text_wraps_at_word_boundaries() {
+        assert_eq!(wrap_text("one two three", "a: ", "   ", 10), "a: one two\n   three\n");
         assert_eq!(
-            wrapped("internationalisation is long", "", "", 5),
+            wrap_text("internationalisation is long", "", "", 5),
             "internationalisation\nis\nlong\n"
         );
     }
 
     #[test]
-    fn a_plan_is_a_table_whose_actions_have_colours() {
+    fn plan_renders_as_a_table_with_coloured_actions() {
         let change = |action, subject: &str| Change {
             action,
             subject: subject.to_owned(),
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_table_loses_columns_and_then_wraps() {
+    fn narrow_table_drops_columns_then_wraps() {
         let columns = [
             Column::new("NAME"),
             Column::wrapping("STATUS"),
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_say_who_listens() {
+    fn ports_show_which_hosts_listen() {
         let port = |host_ip: Option<&str>, mode| PublishedPort {
             host_ip: host_ip.map(|ip| ip.parse().unwrap()),
             published: 8080,

@@ -4,7 +4,7 @@ use super::show::{self, Column, table};
 use crate::api::{AutoscaleView, SizeDecisionView, SizeView, VerticalView};
 
 /// Formats the limits and the last decisions. Empty if no service is scaled vertically.
-pub(super) fn shown(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
+pub(super) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
     let sized: Vec<_> =
         all.iter().filter_map(|one| Some((&one.service, one.vertical.as_ref()?))).collect();
     if sized.is_empty() {
@@ -13,7 +13,7 @@ pub(super) fn shown(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
     let columns = ["SERVICE", "GIVEN", "AT LEAST", "AT MOST", "WINDOW"].map(Column::new);
     let rows = sized.iter().map(|(service, vertical)| {
         let VerticalView { size, min, max, window_seconds, .. } = vertical;
-        let sizes = [size, min, max].map(|size| words(*size));
+        let sizes = [size, min, max].map(|size| describe(*size));
         [vec![service.to_string()], sizes.to_vec(), vec![format!("{window_seconds} s")]].concat()
     });
     let mut parts = vec![table(&columns, &rows.collect::<Vec<_>>(), width)];
@@ -26,7 +26,13 @@ pub(super) fn shown(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
     ];
     let rows = sized.iter().flat_map(|(service, vertical)| {
         vertical.decisions.iter().map(|SizeDecisionView { at, from, to, reason }| {
-            vec![service.to_string(), show::time(*at), words(*from), words(*to), reason.clone()]
+            vec![
+                service.to_string(),
+                show::time(*at),
+                describe(*from),
+                describe(*to),
+                reason.clone(),
+            ]
         })
     });
     let rows: Vec<_> = rows.collect();
@@ -40,7 +46,7 @@ pub(super) fn shown(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {
 pub(super) fn warnings(one: &AutoscaleView) -> Vec<String> {
     let Some(vertical) = &one.vertical else { return Vec::new() };
     let hold = vertical.hold.iter().map(|reason| {
-        let (service, size) = (&one.service, words(vertical.size));
+        let (service, size) = (&one.service, describe(vertical.size));
         format!("replicas of service `{service}` keep {size}: {reason}")
     });
     let problems = vertical.problems.iter().map(|problem| {
@@ -50,7 +56,7 @@ pub(super) fn warnings(one: &AutoscaleView) -> Vec<String> {
     hold.chain(problems).collect()
 }
 
-fn words(SizeView { cpus, memory }: SizeView) -> String {
+fn describe(SizeView { cpus, memory }: SizeView) -> String {
     let cpus = cpus.map(|cpus| format!("{cpus} CPUs"));
     let all: Vec<String> = cpus.into_iter().chain(memory.map(show::bytes)).collect();
     if all.is_empty() { "no limit".to_owned() } else { all.join(", ") }

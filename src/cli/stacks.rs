@@ -10,12 +10,12 @@ use std::time::{Duration, Instant, SystemTime};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use super::apply::{Wait, refused, say_notes};
-use super::args::{ProjectArgs, ProjectRest};
+use super::apply::{Wait, check_refusals, show_notes};
+use super::args::{CommonProjectArgs, ProjectArgs};
 use super::errors::{CliError, Outcome};
 use super::follow::{Until, follow_current};
-use super::line::Line;
-use super::wanted::{Manner, Selection, Wanted};
+use super::line::ProgressLine;
+use super::wanted::{ApplyOptions, DesiredApp, Selection};
 use super::{Context, args, down, printer, show, start, up};
 use crate::api::PlanPreview;
 use crate::api::client::Client;
@@ -23,7 +23,7 @@ use crate::compose::has_project;
 use crate::model::{AppName, Intent, ServiceName};
 
 /// Interval between checks for changed files with `--watch`.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Make the cluster match a folder of apps
 ///
@@ -64,7 +64,7 @@ impl ApplyArgs {
 /// What happened to an app, in the output of `--json`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum End {
+enum AppOutcome {
     Unchanged,
     Updated,
     Removed,
@@ -72,16 +72,16 @@ enum End {
 }
 
 #[derive(Debug, Serialize)]
-struct Applied {
+struct ApplyOutput {
     app: String,
     /// Before the change with `--dry-run`.
-    end: End,
+    end: AppOutcome,
 }
 
 /// An app of the folder.
 struct Stack {
     folder: PathBuf,
-    wanted: Wanted,
+    wanted: DesiredApp,
     preview: PlanPreview,
     /// Images that are built first.
     missing: Vec<String>,
@@ -98,7 +98,7 @@ pub(super) async fn run(args: ApplyArgs, context: &Context) -> Result<Outcome, C
         CliError::user(format!("cannot read `{}`: {error}", args.folder.display()))
     })?;
     if !args.watch {
-        return once(&args, &folder, context).await;
+        return apply_once(&args, &folder, context).await;
     }
     let mut before = None;
     loop {
@@ -106,18 +106,22 @@ pub(super) async fn run(args: ApplyArgs, context: &Context) -> Result<Outcome, C
         if before.as_ref() != Some(&now) {
             before = Some(now);
             // The next change may fix it.
-            if let Err(error) = once(&args, &folder, context).await {
+            if let Err(error) = apply_once(&args, &folder, context).await {
                 context.printer.error(&error);
             }
             context.printer.say(&format!("watching `{}`; end with Ctrl-C", folder.display()));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn once(args: &ApplyArgs, folder: &Path, context: &Context) -> Result<Outcome, CliError> {
+async fn apply_once(
+    args: &ApplyArgs,
+    folder: &Path,
+    context: &Context,
+) -> Result<Outcome, CliError> {
     let begun = Instant::now();
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let folders = subfolders(folder)?;
     if !args.dry_run {
@@ -129,48 +133,54 @@ async fn once(args: &ApplyArgs, folder: &Path, context: &Context) -> Result<Outc
         match load(&folder, &command, &client, context).await {
             Ok(stack) if names.insert(stack.preview.app.clone()) => stacks.push(stack),
             Ok(stack) => {
-                let words = format!(
+                let message = format!(
                     "`{}`: another folder has app `{}`",
                     folder.display(),
                     stack.preview.app
                 );
-                errors.push(CliError::user(words).hint("set `name` in one of the Compose files"));
+                errors.push(CliError::user(message).hint("set `name` in one of the Compose files"));
             }
             Err(error) => errors.push(error.within(&folder.display().to_string())),
         }
     }
     // The name of an app is unknown if its file has an error, so it would look as if it was gone.
     let gone = match args.prune && errors.is_empty() {
-        true => gone(&names, &command, &client).await?,
+        true => orphaned_apps(&names, &command, &client).await?,
         false => Vec::new(),
     };
     show_plan(&stacks, &gone, context);
     if args.prune && !errors.is_empty() {
         context.printer.warn("no app is removed, because a Compose file has an error");
     }
-    let mut ends: Vec<Applied> = Vec::new();
+    let mut ends: Vec<ApplyOutput> = Vec::new();
     let (changed, unchanged): (Vec<_>, Vec<_>) = stacks.into_iter().partition(Stack::changes);
-    let end = |app: &AppName, end| Applied { app: app.to_string(), end };
-    ends.extend(unchanged.iter().map(|stack| end(&stack.preview.app, End::Unchanged)));
+    let end = |app: &AppName, end| ApplyOutput { app: app.to_string(), end };
+    ends.extend(unchanged.iter().map(|stack| end(&stack.preview.app, AppOutcome::Unchanged)));
     if args.dry_run {
-        ends.extend(changed.iter().map(|stack| end(&stack.preview.app, End::Updated)));
-        ends.extend(gone.iter().map(|app| end(app, End::Removed)));
+        ends.extend(changed.iter().map(|stack| end(&stack.preview.app, AppOutcome::Updated)));
+        ends.extend(gone.iter().map(|app| end(app, AppOutcome::Removed)));
     } else {
-        context.if_interrupted("run the same command again to continue");
+        context.set_interrupt_hint("run the same command again to continue");
         for (app, result) in update(changed, &command, args, context).await {
-            ends.push(end(&app, if result.is_ok() { End::Updated } else { End::Failed }));
+            ends.push(end(
+                &app,
+                if result.is_ok() { AppOutcome::Updated } else { AppOutcome::Failed },
+            ));
             errors.extend(result.err());
         }
         for app in gone {
             let result =
                 down::remove(&app, false, Wait::UpTo(args.timeout), &context.silent()).await;
-            ends.push(end(&app, if result.is_ok() { End::Removed } else { End::Failed }));
+            ends.push(end(
+                &app,
+                if result.is_ok() { AppOutcome::Removed } else { AppOutcome::Failed },
+            ));
             errors.extend(result.err());
         }
         // They come first in `ends`, but are checked last, because they may depend on the others.
-        for (one, result) in ends.iter_mut().zip(confirm(&unchanged, args, context).await) {
+        for (one, result) in ends.iter_mut().zip(await_unchanged(&unchanged, args, context).await) {
             if let Err(error) = result {
-                one.end = End::Failed;
+                one.end = AppOutcome::Failed;
                 errors.push(error);
             }
         }
@@ -180,14 +190,14 @@ async fn once(args: &ApplyArgs, folder: &Path, context: &Context) -> Result<Outc
     }
     let count = |kind| ends.iter().filter(|one| one.end == kind).count();
     let would = if args.dry_run { "would be " } else { "" };
-    let words = format!(
+    let message = format!(
         "{} {would}updated, {} {would}removed, {} unchanged, {} failed",
-        show::count(count(End::Updated), "app"),
-        count(End::Removed),
-        count(End::Unchanged),
+        show::count(count(AppOutcome::Updated), "app"),
+        count(AppOutcome::Removed),
+        count(AppOutcome::Unchanged),
         errors.len(),
     );
-    context.printer.say(&format!("{words}, after {}", show::elapsed(begun.elapsed())));
+    context.printer.say(&format!("{message}, after {}", show::elapsed(begun.elapsed())));
     if errors.is_empty() { Ok(Outcome::Done) } else { Err(CliError::all(errors)) }
 }
 
@@ -221,16 +231,17 @@ async fn load(
     client: &Client,
     context: &Context,
 ) -> Result<Stack, CliError> {
-    let rest = ProjectRest { folder: Some(folder.to_owned()), ..ProjectRest::default() };
+    let rest =
+        CommonProjectArgs { folder: Some(folder.to_owned()), ..CommonProjectArgs::default() };
     let project = ProjectArgs { files: Vec::new(), rest };
-    let mut wanted = Wanted::load(Selection::default(), project, command, context)?;
-    let (preview, missing) = wanted.preview(client, &Manner::default()).await?;
-    refused(&preview)?;
+    let mut wanted = DesiredApp::load(Selection::default(), project, command, context)?;
+    let (preview, missing) = wanted.preview(client, &ApplyOptions::default()).await?;
+    check_refusals(&preview)?;
     Ok(Stack { folder: folder.to_owned(), wanted, preview, missing })
 }
 
 /// Returns the apps that this command has started and whose folder no longer exists.
-async fn gone(
+async fn orphaned_apps(
     names: &BTreeSet<AppName>,
     command: &str,
     client: &Client,
@@ -261,7 +272,7 @@ fn show_plan(stacks: &[Stack], gone: &[AppName], context: &Context) {
         if !stack.preview.changes.is_empty() {
             context.printer.say_lines(&show::plan(&stack.preview.changes, printer::stderr_width()));
         }
-        say_notes(&stack.preview, context);
+        show_notes(&stack.preview, context);
         context.printer.say("");
     }
     for app in gone {
@@ -285,14 +296,14 @@ async fn update(
             group.into_iter().filter_map(|index| stacks[index].take()).collect();
         let running = stream::iter(group).map(async |mut stack| {
             let app = stack.preview.app;
-            let line = Line::new(&context.printer, app.as_str());
-            line.say("updating");
+            let line = ProgressLine::new(&context.printer, app.as_str());
+            line.set_message("updating");
             let silent = context.silent();
             let monitored = std::mem::take(&mut stack.wanted.monitored);
             let until = Some((args.until(&monitored), args.timeout));
             let applied = up::apply_project(stack.wanted, command, until, &silent).await;
             let result = applied.map(drop);
-            line.end(&result);
+            line.finish(&result);
             (app, result)
         });
         results.extend(running.buffer_unordered(args.parallel.into()).collect::<Vec<_>>().await);
@@ -301,7 +312,7 @@ async fn update(
 }
 
 /// Waits until unchanged apps run, which an earlier command may not have achieved. The results are in the same order.
-async fn confirm(
+async fn await_unchanged(
     stacks: &[Stack],
     args: &ApplyArgs,
     context: &Context,

@@ -14,9 +14,9 @@ use crate::api::{InitRequest, Status};
 use crate::config::DEFAULT_DATA_DIR;
 
 /// Maximum time for an agent to start. It inspects Docker and the kernel first.
-const START: Duration = Duration::from_secs(15);
+const START_TIMEOUT: Duration = Duration::from_secs(15);
 /// Polling interval.
-const TRY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts an agent and a cluster of this host unless an agent is running.
 ///
@@ -32,13 +32,13 @@ pub(super) async fn ensure_agent(context: &Context, client: &Client) -> Result<(
     // A remote agent cannot be started from here.
     let Some(socket) = client.socket() else { return Ok(()) };
     if !rustix::process::geteuid().is_root() {
-        let words = format!("no agent answers on `{}`", socket.display());
-        return Err(CliError::user(format!("{words}, and only root can start one"))
+        let message = format!("no agent answers on `{}`", socket.display());
+        return Err(CliError::user(format!("{message}, and only root can start one"))
             .hint("use `sudo muster up`; the agent needs root to set up networks"));
     }
     let log = data_dir().join("agent.log");
     let mut child = spawn(socket, &log)?;
-    context.if_interrupted(format!("an agent was started; its log is `{}`", log.display()));
+    context.set_interrupt_hint(format!("an agent was started; its log is `{}`", log.display()));
     let status = wait_until_up(client, &mut child, &log).await?;
     if let Some(cluster) = &status.removed_from {
         return Err(CliError::user(format!("this host was removed from cluster `{cluster}`"))
@@ -103,21 +103,21 @@ async fn wait_until_up(client: &Client, child: &mut Child, log: &Path) -> Result
             Err(error) => error,
         };
         if let Ok(Some(_)) = child.try_wait() {
-            let words = last_words(log).unwrap_or_else(|| "no message".to_owned());
-            return Err(CliError::cluster(format!("the agent stopped immediately: {words}"))
+            let message = last_error(log).unwrap_or_else(|| "no message".to_owned());
+            return Err(CliError::cluster(format!("the agent stopped immediately: {message}"))
                 .hint(format!("check its log in `{}`", log.display())));
         }
-        if begun.elapsed() >= START {
+        if begun.elapsed() >= START_TIMEOUT {
             let error = CliError::from(error);
             return Err(CliError { kind: Kind::Cluster, ..error }
                 .hint(format!("check its log in `{}`", log.display())));
         }
-        tokio::time::sleep(TRY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns the last error in the log, or the last line if there is no error.
-fn last_words(log: &Path) -> Option<String> {
+fn last_error(log: &Path) -> Option<String> {
     let text = fs::read_to_string(log).ok()?;
     let error = text.lines().rev().find_map(|line| line.strip_prefix("error: "));
     let last = || text.lines().rev().find(|line| !line.trim().is_empty());

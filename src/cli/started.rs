@@ -10,16 +10,16 @@ use crate::api::{AppDetail, ReplicaView};
 use crate::model::{AppName, Health, Phase, ReplicaId};
 
 /// Time without progress after which a command stops waiting for containers that depend on a failing one.
-const CALM: Duration = Duration::from_secs(3);
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The start of an app's containers.
 #[derive(Debug, Default)]
-pub(super) struct Start {
+pub(super) struct StartTracker {
     /// Restarts of each replica before this start.
     restarts: BTreeMap<ReplicaId, u32>,
 }
 
-impl Start {
+impl StartTracker {
     /// Returns the result, or `None` while containers are being started. `unchanged` is the time since the last
     /// progress.
     pub(super) fn result(
@@ -46,8 +46,8 @@ impl Start {
             return Some(Err(failure_of(lost.into_iter(), app)));
         }
         let waits = detail.replicas.iter().any(is_waiting);
-        let moves = current().any(|one| !self.is_failing(one) && is_moving(one));
-        let is_over = waits && !moves && !failing.is_empty() && unchanged >= CALM;
+        let moves = current().any(|one| !self.is_failing(one) && is_progressing(one));
+        let is_over = waits && !moves && !failing.is_empty() && unchanged >= STALL_TIMEOUT;
         is_over.then(|| Err(failure_of(failing.into_iter(), app)))
     }
 
@@ -66,7 +66,7 @@ fn is_waiting(replica: &ReplicaView) -> bool {
 }
 
 /// Returns true if others may start as soon as this replica has made progress.
-fn is_moving(replica: &ReplicaView) -> bool {
+fn is_progressing(replica: &ReplicaView) -> bool {
     match replica.phase {
         Some(Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping) => true,
         Some(Phase::Running) => !replica.ready,
@@ -94,12 +94,12 @@ mod tests {
     }
 
     /// Returns the result: `true` after a success.
-    fn result(start: &mut Start, detail: &AppDetail, unchanged: Duration) -> Option<bool> {
+    fn result(start: &mut StartTracker, detail: &AppDetail, unchanged: Duration) -> Option<bool> {
         start.result(detail, &"shop".into(), unchanged).map(|result| result.is_ok())
     }
 
     #[test]
-    fn a_container_that_waits_for_a_failing_one_is_given_up() {
+    fn start_gives_up_on_a_failing_dependency() {
         let health = |health| ReplicaView { health, ..replica("db", Some(Phase::Running), false) };
         let failed = replica("db", Some(Phase::Failed), false);
         for (db, expected) in [
@@ -110,34 +110,42 @@ mod tests {
             (ReplicaView { exit_code: Some(1), ..failed.clone() }, Some(false)),
         ] {
             let detail = detail(db, waiting());
-            assert_eq!(result(&mut Start::default(), &detail, CALM), expected, "{detail:?}");
-            assert_eq!(result(&mut Start::default(), &detail, Duration::ZERO), None, "{detail:?}");
+            assert_eq!(
+                result(&mut StartTracker::default(), &detail, STALL_TIMEOUT),
+                expected,
+                "{detail:?}"
+            );
+            assert_eq!(
+                result(&mut StartTracker::default(), &detail, Duration::ZERO),
+                None,
+                "{detail:?}"
+            );
         }
         // It may have failed long ago, and is tried again.
         let detail = AppDetail { failed: true, ..detail(failed, waiting()) };
-        assert_eq!(result(&mut Start::default(), &detail, Duration::ZERO), Some(false));
+        assert_eq!(result(&mut StartTracker::default(), &detail, Duration::ZERO), Some(false));
     }
 
     #[test]
-    fn only_restarts_since_the_beginning_count() {
+    fn earlier_restarts_are_ignored() {
         let db = |restarts| ReplicaView {
             restarts,
             health: Health::Starting,
             ..replica("db", Some(Phase::Running), false)
         };
-        let mut start = Start::default();
-        assert_eq!(result(&mut start, &detail(db(2), waiting()), CALM), None);
-        assert_eq!(result(&mut start, &detail(db(0), waiting()), CALM), None);
-        assert_eq!(result(&mut start, &detail(db(1), waiting()), CALM), Some(false));
+        let mut start = StartTracker::default();
+        assert_eq!(result(&mut start, &detail(db(2), waiting()), STALL_TIMEOUT), None);
+        assert_eq!(result(&mut start, &detail(db(0), waiting()), STALL_TIMEOUT), None);
+        assert_eq!(result(&mut start, &detail(db(1), waiting()), STALL_TIMEOUT), Some(false));
     }
 
     #[test]
-    fn containers_that_run_or_have_exited_are_enough() {
+    fn running_or_exited_containers_count_as_started() {
         let exited =
             ReplicaView { exit_code: Some(1), ..replica("web", Some(Phase::Failed), false) };
         let detail = detail(replica("db", Some(Phase::Running), false), exited);
         let started = AppDetail { started: true, failed: true, ..detail.clone() };
-        assert_eq!(result(&mut Start::default(), &started, Duration::ZERO), Some(true));
-        assert_eq!(result(&mut Start::default(), &detail, CALM), None);
+        assert_eq!(result(&mut StartTracker::default(), &started, Duration::ZERO), Some(true));
+        assert_eq!(result(&mut StartTracker::default(), &detail, STALL_TIMEOUT), None);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::drop_in::Dialect;
-use super::elsewhere::Elsewhere;
+use super::elsewhere::RemoteCluster;
 use super::errors::{CliError, Kind};
 use super::printer::{self, Level, Printer};
 use super::show;
@@ -19,7 +19,7 @@ pub struct Context {
     /// Socket of the local agent.
     pub(super) socket: PathBuf,
     /// Remote cluster to use instead.
-    pub(super) elsewhere: Option<Arc<Elsewhere>>,
+    pub(super) elsewhere: Option<Arc<RemoteCluster>>,
     /// Whether to print data as JSON.
     pub(super) json: bool,
     /// Which command-line conventions to follow.
@@ -33,7 +33,7 @@ pub struct Context {
 impl Context {
     pub(super) fn new(
         printer: Printer,
-        (socket, elsewhere): (PathBuf, Option<Arc<Elsewhere>>),
+        (socket, elsewhere): (PathBuf, Option<Arc<RemoteCluster>>),
         json: bool,
         dialect: Dialect,
     ) -> Self {
@@ -55,7 +55,7 @@ impl Context {
     }
 
     /// Returns the remote cluster, or `None` for the local agent.
-    pub(super) fn elsewhere(&self) -> Option<&Elsewhere> {
+    pub(super) fn remote(&self) -> Option<&RemoteCluster> {
         self.elsewhere.as_deref()
     }
 
@@ -83,9 +83,9 @@ impl Context {
     }
 
     /// Sets the hint for an interruption from now on.
-    pub(super) fn if_interrupted(&self, words: impl Into<String>) {
+    pub(super) fn set_interrupt_hint(&self, message: impl Into<String>) {
         *self.if_interrupted.lock().expect("nothing panics while it holds the words") =
-            words.into();
+            message.into();
     }
 
     /// Waits until the user interrupts a command that does not handle this itself.

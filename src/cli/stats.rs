@@ -5,14 +5,14 @@ use std::time::Duration;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
-use super::reopen::{is_away, reopen, say_host, say_silent};
+use super::reopen::{is_retryable, reopen, report_host, warn_unresponsive};
 use super::show::{Column, table};
 use super::{Context, printer, project, show};
 use crate::api::{AppStats, HostNote, ReplicaStats, ServiceStats, SilentHost, one_of};
 use crate::model::AppName;
 
 /// Polling interval. Hosts do not measure more often.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show CPU, memory, network and connections of an app
 ///
@@ -38,11 +38,11 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project.clone()))?;
+    let app = project::app_name(&global.merge(args.project.clone()))?;
     let width = printer::stdout_width();
     let is_table = args.format == Format::Table;
     if args.no_stream || context.json || context.quiet() || width.is_none() || !is_table {
-        once(&app, &args, context).await?;
+        print_once(&app, &args, context).await?;
         return Ok(Outcome::Done);
     }
     // The screen had other content before.
@@ -53,24 +53,24 @@ pub(super) async fn run(
     let mut silent = Vec::new();
     loop {
         let stats = match client.stats(&app).await {
-            Err(error) if is_away(&error) => {
+            Err(error) if is_retryable(&error) => {
                 let open = async || client.stats(&app).await;
                 reopen(&context.printer, error.into(), open).await?
             }
             answer => answer?,
         };
-        let stats = only_wanted(stats, &args.only)?;
+        let stats = retain_services(stats, &args.only)?;
         for note in changes(&silent, &stats.silent).iter().filter(|_| is_heard) {
-            say_host(&context.printer, note);
+            report_host(&context.printer, note);
         }
         silent.clone_from(&stats.silent);
-        let mut text = all(&stats, printer::stdout_width());
+        let mut text = render(&stats, printer::stdout_width());
         for silent in &stats.silent {
-            let words = format!("no response from `{}`: {}", silent.host, silent.reason);
-            text.push_str(&format!("\n\n{}", printer::line(&words)));
+            let message = format!("no response from `{}`: {}", silent.host, silent.reason);
+            text.push_str(&format!("\n\n{}", printer::line(&message)));
         }
         context.printer.raw(&frame(&text))?;
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -90,8 +90,8 @@ fn frame(text: &str) -> String {
     format!("\u{1b}[H{}\n\u{1b}[J", lines.join("\n"))
 }
 
-async fn once(app: &AppName, args: &StatsArgs, context: &Context) -> Result<(), CliError> {
-    let stats = only_wanted(context.client().stats(app).await?, &args.only)?;
+async fn print_once(app: &AppName, args: &StatsArgs, context: &Context) -> Result<(), CliError> {
+    let stats = retain_services(context.client().stats(app).await?, &args.only)?;
     let rows: Vec<format::Row> = stats.replicas.iter().map(fields).collect();
     if context.json {
         context.printer.json(&stats)?;
@@ -100,9 +100,9 @@ async fn once(app: &AppName, args: &StatsArgs, context: &Context) -> Result<(), 
             context.printer.data(&name(one))?;
         }
     } else if !format::print(&args.format, &rows, context)? {
-        context.printer.data(&all(&stats, printer::stdout_width()))?;
+        context.printer.data(&render(&stats, printer::stdout_width()))?;
     }
-    say_silent(&context.printer, &stats.silent);
+    warn_unresponsive(&context.printer, &stats.silent);
     Ok(())
 }
 
@@ -111,11 +111,11 @@ async fn once(app: &AppName, args: &StatsArgs, context: &Context) -> Result<(), 
 /// # Errors
 ///
 /// If the app does not have one of them.
-fn only_wanted(mut stats: AppStats, only: &[String]) -> Result<AppStats, CliError> {
+fn retain_services(mut stats: AppStats, only: &[String]) -> Result<AppStats, CliError> {
     let known: Vec<&str> = stats.services.iter().map(|one| one.service.as_str()).collect();
     if let Some(unknown) = only.iter().find(|name| !known.contains(&name.as_str())) {
-        let words = format!("app `{}` has no service `{unknown}`", stats.app);
-        return Err(CliError::user(words).hint(one_of(unknown, known)));
+        let message = format!("app `{}` has no service `{unknown}`", stats.app);
+        return Err(CliError::user(message).hint(one_of(unknown, known)));
     }
     let is_wanted = |service: &str| only.is_empty() || only.iter().any(|name| name == service);
     stats.services.retain(|one| is_wanted(one.service.as_str()));
@@ -124,7 +124,7 @@ fn only_wanted(mut stats: AppStats, only: &[String]) -> Result<AppStats, CliErro
 }
 
 /// Formats the replicas, followed by the services.
-fn all(stats: &AppStats, width: Option<u16>) -> String {
+fn render(stats: &AppStats, width: Option<u16>) -> String {
     let columns = [
         Column::new("REPLICA"),
         Column::new("HOST"),
@@ -135,7 +135,7 @@ fn all(stats: &AppStats, width: Option<u16>) -> String {
         Column::new("CONNECTIONS").optional(3),
         Column::new("PIDS").optional(1),
     ];
-    let rows: Vec<_> = stats.replicas.iter().map(replica).collect();
+    let rows: Vec<_> = stats.replicas.iter().map(replica_row).collect();
     let replicas = table(&columns, &rows, width);
     let columns = [
         Column::new("SERVICE"),
@@ -146,7 +146,7 @@ fn all(stats: &AppStats, width: Option<u16>) -> String {
         Column::new("CONNECTIONS"),
         Column::new("NET I/O PER SECOND").optional(1),
     ];
-    let rows: Vec<_> = stats.services.iter().map(service).collect();
+    let rows: Vec<_> = stats.services.iter().map(service_row).collect();
     format!("{replicas}\n\n{}", table(&columns, &rows, width))
 }
 
@@ -156,7 +156,7 @@ fn name(one: &ReplicaStats) -> String {
 
 /// Returns the fields that `docker stats` has.
 fn fields(one: &ReplicaStats) -> format::Row {
-    let cells = replica(one);
+    let cells = replica_row(one);
     let cell = |index: usize| serde_json::Value::from(cells[index].as_str());
     format::row([
         ("Name", one.container.clone().into()),
@@ -174,7 +174,7 @@ fn fields(one: &ReplicaStats) -> format::Row {
     ])
 }
 
-fn replica(one: &ReplicaStats) -> Vec<String> {
+fn replica_row(one: &ReplicaStats) -> Vec<String> {
     let usage = one.usage;
     let share = match usage.memory_limit {
         0 => "-".to_owned(),
@@ -192,7 +192,7 @@ fn replica(one: &ReplicaStats) -> Vec<String> {
     ]
 }
 
-fn service(one: &ServiceStats) -> Vec<String> {
+fn service_row(one: &ServiceStats) -> Vec<String> {
     let bytes = |value: f64| show::decimal_bytes(value.max(0.0) as u64);
     vec![
         one.service.to_string(),
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_change_of_a_silent_host_is_said_once() {
+    fn host_reachability_changes_are_reported_once() {
         let silent = |names: &str| -> Vec<SilentHost> {
             let one = |name: &str| SilentHost { host: name.to_owned(), reason: "why".to_owned() };
             names.split_whitespace().map(one).collect()

@@ -51,8 +51,8 @@ impl InputArgs {
     ) -> Result<String, CliError> {
         let max = name.kind.kib_max() * 1024;
         let is_input = self.file.as_os_str() == "-";
-        if is_input && name.kind == StoredKind::Secret && terminal::can_ask() {
-            let secret = terminal::ask(&context.printer, &format!("{name}: "), true).await?;
+        if is_input && name.kind == StoredKind::Secret && terminal::can_prompt() {
+            let secret = terminal::prompt(&context.printer, &format!("{name}: "), true).await?;
             return Ok(BASE64.encode(secret.as_bytes()));
         }
         if is_input && io::stdin().is_terminal() {
@@ -91,11 +91,12 @@ pub(super) async fn create(
     args: CreateArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let CreateArgs { name, input, labels } = args;
     let name = StoredName { kind, name };
     let content = input.read(&name, context).await?;
-    context.if_interrupted(format!("it may have been stored; check with `{} ls`", kind.command()));
+    context
+        .set_interrupt_hint(format!("it may have been stored; check with `{} ls`", kind.command()));
     let labels = args::labels(labels);
     let request = StoreRequest { name: name.clone(), content, labels, replace: false };
     let changed = context.client().store(&request).await?;
@@ -154,7 +155,7 @@ pub(super) async fn rm(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let ls = format!("{} ls", kind.command());
-    context.if_interrupted(format!("some may have been removed; check with `{ls}`"));
+    context.set_interrupt_hint(format!("some may have been removed; check with `{ls}`"));
     let names: Vec<String> = args.names.iter().map(|name| format!("`{name}`")).collect();
     let request = UnstoreRequest { kind, names: args.names };
     let changed = context.client().unstore(&request).await?;
@@ -164,21 +165,21 @@ pub(super) async fn rm(
 
 pub(super) fn finish(
     changed: StoredChanged,
-    words: &str,
+    message: &str,
     context: &Context,
 ) -> Result<Outcome, CliError> {
     if context.json {
         context.printer.json(&changed)?;
     }
-    report(changed, words, context);
+    report(changed, message, context);
     Ok(Outcome::Done)
 }
 
 /// Reports a change to the user.
-pub(super) fn report(changed: StoredChanged, words: &str, context: &Context) {
+pub(super) fn report(changed: StoredChanged, message: &str, context: &Context) {
     let StoredChanged { changed: _, stored, alive } = changed;
     let hosts = show::count(alive as usize, "host");
-    context.printer.say(&format!("{words} on {stored} of {hosts}"));
+    context.printer.say(&format!("{message} on {stored} of {hosts}"));
     if stored < 2.min(alive) {
         context.printer.warn(
             "only this host has stored the change; it is lost if the disk fails before another \

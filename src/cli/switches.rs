@@ -16,7 +16,7 @@ pub(super) fn without_values(parser: &Command, arguments: Vec<OsString>) -> Vec<
         let command = commands[commands.len() - 1];
         let is_option = text.len() > 1 && text.starts_with('-');
         if text == "--"
-            || !is_option && command.find_subcommand(text).is_none() && has_tail(command)
+            || !is_option && command.find_subcommand(text).is_none() && has_trailing_args(command)
         {
             // The rest is for another program.
             plain.push(argument);
@@ -28,9 +28,9 @@ pub(super) fn without_values(parser: &Command, arguments: Vec<OsString>) -> Vec<
             continue;
         }
         let (name, value) = text.split_once('=').map_or((text, None), |(n, v)| (n, Some(v)));
-        let found = commands.iter().rev().find_map(|command| option(command, name));
+        let found = commands.iter().rev().find_map(|command| find_option(command, name));
         let is_switch = found.is_some_and(|one| matches!(one.get_action(), ArgAction::SetTrue));
-        match value.filter(|_| is_switch).map(boolean) {
+        match value.filter(|_| is_switch).map(parse_bool) {
             Some(Some(true)) => plain.push(name.into()),
             Some(Some(false)) => {}
             Some(None) | None => {
@@ -47,12 +47,12 @@ pub(super) fn without_values(parser: &Command, arguments: Vec<OsString>) -> Vec<
 }
 
 /// Returns true if everything after the first positional argument is passed to another program.
-fn has_tail(command: &Command) -> bool {
+fn has_trailing_args(command: &Command) -> bool {
     command.get_arguments().any(Arg::is_trailing_var_arg_set)
 }
 
 /// Returns the option with a name such as `--quiet` or `-q`.
-pub(super) fn option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+pub(super) fn find_option<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
     let mut all = command.get_arguments();
     match name.strip_prefix("--") {
         Some(long) => all.find(|arg| {
@@ -73,7 +73,7 @@ pub(super) fn has_separate_value(option: &Arg) -> bool {
 }
 
 /// Parses a value as Go does.
-fn boolean(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
@@ -87,7 +87,7 @@ mod tests {
     use crate::cli::foreign;
 
     #[test]
-    fn only_switches_of_the_command_lose_their_value() {
+    fn values_are_stripped_only_from_known_flags() {
         let parser = foreign::parser();
         for (given, expected) in [
             ("muster up -d --watch=false --wait=true", "muster up -d --wait"),

@@ -28,7 +28,7 @@ impl RawMode {
     }
 
     /// Turns off the echo.
-    fn hidden() -> Result<Self, CliError> {
+    fn no_echo() -> Result<Self, CliError> {
         Self::change(|mode| mode.local_modes.remove(LocalModes::ECHO))
     }
 
@@ -51,12 +51,12 @@ impl Drop for RawMode {
 }
 
 /// Returns true if both standard input and output are terminals.
-pub(super) fn is_there() -> bool {
+pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
 /// Returns true if the user can be prompted.
-pub(super) fn can_ask() -> bool {
+pub(super) fn can_prompt() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
@@ -65,13 +65,13 @@ pub(super) fn can_ask() -> bool {
 /// # Errors
 ///
 /// When the terminal is closed or cannot turn off the echo.
-pub(super) async fn ask(
+pub(super) async fn prompt(
     printer: &Printer,
     question: &str,
     is_secret: bool,
 ) -> Result<String, CliError> {
     // Also restored on Ctrl-C.
-    let hidden = is_secret.then(RawMode::hidden).transpose()?;
+    let hidden = is_secret.then(RawMode::no_echo).transpose()?;
     printer.ask(question);
     let read = || {
         let mut line = String::new();
@@ -100,11 +100,11 @@ pub(super) async fn confirm(yes: bool, printer: &Printer) -> Result<(), CliError
     if yes {
         return Ok(());
     }
-    if !can_ask() {
+    if !can_prompt() {
         return Err(CliError::user("cannot ask for confirmation without a terminal")
             .hint("use `--yes` to skip the confirmation"));
     }
-    let answer = ask(printer, "continue? [y/N] ", false).await?;
+    let answer = prompt(printer, "continue? [y/N] ", false).await?;
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(CliError::user("nothing was changed")),
@@ -123,7 +123,7 @@ pub(super) fn size() -> Option<TerminalSize> {
 /// # Errors
 ///
 /// If there is none.
-pub(super) fn secret_from_input(what: &str) -> Result<String, CliError> {
+pub(super) fn secret_from_stdin(what: &str) -> Result<String, CliError> {
     /// Maximum length in bytes. Tokens of cloud providers have several KB.
     const SECRET_MAX: u64 = 32 * 1024;
     let mut text = String::new();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::errors::{CliError, Outcome};
-use super::reopen::say_silent;
+use super::reopen::warn_unresponsive;
 use super::show::Column;
 use super::{Context, args, show};
 use crate::api::{RemoveToken, TokenRequest, TokenView};
@@ -75,7 +75,7 @@ async fn list(context: &Context) -> Result<Outcome, CliError> {
     let all = context.client().tokens().await?;
     let columns = ["ID", "FOR", "EXPIRES", "CREATED BY", "HOST"].map(Column::new);
     context.print_list(&all.tokens, |token| &token.id, &columns, row)?;
-    say_silent(&context.printer, &all.silent);
+    warn_unresponsive(&context.printer, &all.silent);
     Ok(Outcome::Done)
 }
 
@@ -94,7 +94,7 @@ async fn remove(token: String, context: &Context) -> Result<Outcome, CliError> {
         Err(TokenError::NotAToken) => token,
         Err(error) => return Err(CliError::user(error.to_string()).hint(error.hint())),
     };
-    context.if_interrupted("it may have been revoked; check with `muster token ls`");
+    context.set_interrupt_hint("it may have been revoked; check with `muster token ls`");
     let removed = context.client().remove_token(&RemoveToken { id }).await?;
     if context.json {
         context.printer.json(&removed)?;

@@ -12,7 +12,7 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use tokio::time::sleep;
 
-use self::state::{Key, Seen, State};
+use self::state::{Key, Snapshot, State};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, printer, project};
@@ -20,9 +20,9 @@ use crate::api::client::ClientError;
 use crate::model::AppName;
 
 /// Polling interval. Hosts do not measure more often.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling interval for keys.
-const KEYS: Duration = Duration::from_millis(40);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Watch services, replicas and hosts on the whole screen
 ///
@@ -48,12 +48,12 @@ pub(super) async fn run(
         return Err(CliError::user("`muster top` needs a terminal")
             .hint("use `muster stats --no-stream` to print the usage once"));
     }
-    let project = global.then(args.project);
+    let project = global.merge(args.project);
     let is_named = project != ProjectArgs::default();
     let app = is_named.then(|| project::app_name(&project)).transpose()?;
     // Errors of the first request are printed before the screen changes.
     let mut state = State::new(printer::stdout_has_colours());
-    state.see(look(app.as_ref(), context).await?);
+    state.update(fetch(app.as_ref(), context).await?);
     let mut terminal = ratatui::try_init()?;
     let ended = watch(&mut terminal, &mut state, app.as_ref(), context).await;
     ratatui::restore();
@@ -69,25 +69,25 @@ async fn watch(
 ) -> io::Result<()> {
     loop {
         let mut next = pin!(async {
-            sleep(LOOK).await;
-            look(app, context).await
+            sleep(POLL_INTERVAL).await;
+            fetch(app, context).await
         });
         loop {
-            terminal.draw(|frame| draw::all(frame, state))?;
+            terminal.draw(|frame| draw::render(frame, state))?;
             // Both are cancel-safe: the next iteration continues the request.
             let seen = tokio::select! {
                 seen = &mut next => Some(seen),
-                () = sleep(KEYS) => None,
+                () = sleep(KEY_POLL_INTERVAL) => None,
             };
             if let Some(seen) = seen {
                 match seen {
-                    Ok(seen) => state.see(seen),
-                    Err(error) => state.trouble(error.to_string()),
+                    Ok(seen) => state.update(seen),
+                    Err(error) => state.set_error(error.to_string()),
                 }
                 break;
             }
             while event::poll(Duration::ZERO)? {
-                if typed(&event::read()?).is_some_and(|key| !state.handle(key)) {
+                if to_key(&event::read()?).is_some_and(|key| !state.handle(key)) {
                     return Ok(());
                 }
             }
@@ -96,7 +96,7 @@ async fn watch(
 }
 
 /// Requests the current data.
-async fn look(app: Option<&AppName>, context: &Context) -> Result<Seen, ClientError> {
+async fn fetch(app: Option<&AppName>, context: &Context) -> Result<Snapshot, ClientError> {
     let client = context.client();
     let (apps, nodes) = tokio::try_join!(client.apps(), client.visible_nodes())?;
     let wanted = apps.into_iter().map(|one| one.app).filter(|one| app.is_none_or(|a| a == one));
@@ -104,11 +104,11 @@ async fn look(app: Option<&AppName>, context: &Context) -> Result<Seen, ClientEr
     // The app was removed in the meantime.
     let is_there = |one: &Result<_, ClientError>| !one.as_ref().is_err_and(|e| e.is_not_found());
     let stats = stats.into_iter().filter(is_there).collect::<Result<Vec<_>, _>>()?;
-    Ok(Seen { stats, nodes })
+    Ok(Snapshot { stats, nodes })
 }
 
 /// Converts a terminal event to a key.
-fn typed(event: &Event) -> Option<Key> {
+fn to_key(event: &Event) -> Option<Key> {
     let Event::Key(KeyEvent { code, modifiers, kind, .. }) = event else { return None };
     if *kind == KeyEventKind::Release {
         return None;

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::agent::{Format, RunArgs};
+use super::agent::{LogFormatArg, RunArgs};
 use super::errors::CliError;
 use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoice};
 
@@ -20,9 +20,9 @@ use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoic
 pub(super) fn unit(program: &Path, agent: &RunArgs, socket: &Path) -> Result<String, CliError> {
     let is_special = |byte: &u8| byte.is_ascii_control() || b"'\"\\".contains(byte);
     if program.as_os_str().as_bytes().iter().any(is_special) {
-        let words = format!("systemd cannot run `{}`", program.display());
+        let message = format!("systemd cannot run `{}`", program.display());
         return Err(CliError::user(format!(
-            "{words}: its path must not contain quotes, backslashes or control characters"
+            "{message}: its path must not contain quotes, backslashes or control characters"
         ))
         .hint("move the program, for example to `/usr/local/bin/muster`"));
     }
@@ -79,14 +79,14 @@ WantedBy=multi-user.target
 /// Returns the command line of the agent without default options.
 fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
     let usual = AgentConfig::default();
-    let mut words = vec![quoted(program.as_os_str(), Place::Program), "agent".to_owned()];
+    let mut words = vec![quote(program.as_os_str(), Position::Program), "agent".to_owned()];
     let mut option = |name: &str, value: &OsStr| {
         if value.as_bytes().starts_with(b"-") {
             // Otherwise the value would be read as an option.
             let both = [name.as_bytes(), b"=", value.as_bytes()].concat();
-            words.push(quoted(OsStr::from_bytes(&both), Place::Argument));
+            words.push(quote(OsStr::from_bytes(&both), Position::Argument));
         } else {
-            words.extend([name.to_owned(), quoted(value, Place::Argument)]);
+            words.extend([name.to_owned(), quote(value, Position::Argument)]);
         }
     };
     if socket != Path::new(DEFAULT_SOCKET) {
@@ -124,8 +124,8 @@ fn command(program: &Path, agent: &RunArgs, socket: &Path) -> String {
         option("--image-rate", OsStr::new(&agent.image_rate.to_string()));
     }
     match agent.log_format {
-        Format::Human => {}
-        Format::Json => option("--log-format", OsStr::new("json")),
+        LogFormatArg::Human => {}
+        LogFormatArg::Json => option("--log-format", OsStr::new("json")),
     }
     if agent.no_port_mapping {
         words.push("--no-port-mapping".to_owned());
@@ -144,20 +144,20 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
 
 /// Position of a word in a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Position {
     /// The program. systemd does not expand variables in it.
     Program,
     Argument,
 }
 
 /// Quotes a text for a unit.
-fn quoted(text: &OsStr, place: Place) -> String {
+fn quote(text: &OsStr, place: Position) -> String {
     let mut word = String::new();
     for part in text.as_bytes().utf8_chunks() {
         for letter in part.valid().chars() {
             match letter {
                 '%' => word.push_str("%%"),
-                '$' if place == Place::Argument => word.push_str("$$"),
+                '$' if place == Position::Argument => word.push_str("$$"),
                 '"' | '\\' => word.extend(['\\', letter]),
                 ' '..='~' => word.push(letter),
                 _ if letter.is_alphanumeric() => word.push(letter),
@@ -190,7 +190,7 @@ mod tests {
     use crate::cli::Cli;
 
     /// What systemd runs, by systemd.syntax(7) and systemd.service(5).
-    fn read_back(unit: &str) -> Vec<OsString> {
+    fn parse_exec_start(unit: &str) -> Vec<OsString> {
         let commands: Vec<&str> =
             unit.lines().filter_map(|line| line.strip_prefix("ExecStart=")).collect();
         let [line] = commands.as_slice() else { panic!("{unit}") };
@@ -243,7 +243,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn systemd_runs_what_was_asked_for(
+        fn unit_command_line_round_trips(
             program in bytes(),
             data in bytes(),
             socket in bytes(),
@@ -271,7 +271,7 @@ mod tests {
                 prop_assert!(program.as_bytes().iter().any(is_special));
                 return Ok(());
             };
-            let read = read_back(&unit);
+            let read = parse_exec_start(&unit);
             prop_assert_eq!(&read[0], &program);
             prop_assert_eq!(format!("{:?}", parsed(&read)), format!("{asked:?}"));
         }
@@ -279,7 +279,7 @@ mod tests {
 
     /// The same by systemd itself, where it can be had.
     #[test]
-    fn systemd_takes_the_unit() {
+    fn systemd_accepts_the_unit() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("muster.service");
         let check = |program: &str, docker: &str| {

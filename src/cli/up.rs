@@ -3,16 +3,16 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use super::apply::{self, Applied, Wait, apply, apply_until};
+use super::apply::{self, ApplyOutput, Wait, apply, apply_until};
 use super::args::{ProjectArgs, Timeout, TimeoutParser};
 use super::build::{self, Mode};
 use super::drop_in::Dialect;
 use super::errors::{CliError, Outcome};
 use super::follow::{Until, earlier_failures};
 use super::foreground::{OutputArgs, Session};
-use super::lifecycle::stopped_by_hand;
-use super::wanted::{Manner, Recreate, Selection, Wanted};
-use super::watch::Watching;
+use super::lifecycle::manually_stopped;
+use super::wanted::{ApplyOptions, DesiredApp, Recreate, Selection};
+use super::watch::WatchConfig;
 use super::{Context, args, exits, folders, one_host, pull, registry, scale, start};
 use crate::api::client::Client;
 use crate::api::{AppDetail, SubmitRequest};
@@ -29,7 +29,7 @@ use crate::model::AppName;
 #[derive(Debug, clap::Args)]
 pub(super) struct UpArgs {
     #[command(flatten)]
-    what: What,
+    what: CommonArgs,
     /// Do not wait until all replicas are running
     #[arg(short, long)]
     detach: bool,
@@ -57,11 +57,11 @@ pub(super) struct UpArgs {
 }
 
 /// Default of `--timeout`.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl UpArgs {
     /// Returns the arguments without any further options.
-    fn new(what: What) -> Self {
+    fn new(what: CommonArgs) -> Self {
         Self {
             what,
             detach: false,
@@ -70,21 +70,21 @@ impl UpArgs {
             dry_run: false,
             no_start: false,
             watch: false,
-            timeout: Timeout { time: TIMEOUT, is_given: false },
+            timeout: Timeout { time: DEFAULT_TIMEOUT, is_given: false },
             output: OutputArgs::default(),
         }
     }
 
     /// Returns true for `--dry-run`.
     #[cfg(test)]
-    pub(super) fn is_dry(&self) -> bool {
+    pub(super) fn is_dry_run(&self) -> bool {
         self.dry_run
     }
 
     /// Returns true if the command prints the output of the containers until they exit.
     fn stays_in_foreground(&self, dialect: Dialect) -> bool {
         let returns = self.detach || self.wait || self.no_start || self.dry_run;
-        !returns && (self.output.is_asked() || dialect == Dialect::Compose)
+        !returns && (self.output.is_requested() || dialect == Dialect::Compose)
     }
 }
 
@@ -95,7 +95,7 @@ impl UpArgs {
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateArgs {
     #[command(flatten)]
-    what: What,
+    what: CommonArgs,
     /// Maximum time to wait
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
     timeout: Duration,
@@ -103,7 +103,7 @@ pub(super) struct CreateArgs {
 
 /// Arguments of both commands.
 #[derive(Debug, Default, clap::Args)]
-struct What {
+struct CommonArgs {
     #[command(flatten)]
     selection: Selection,
     /// Build images even if nothing changed
@@ -125,7 +125,7 @@ struct What {
     #[arg(long, value_name = "POLICY", value_enum)]
     pull: Option<Pull>,
     /// Number of replicas of a service, instead of that in the file
-    #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::target)]
+    #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::parse_target)]
     scale: Vec<(String, u32)>,
     /// Accepted for compatibility; this command never prompts
     #[arg(short = 'y', long)]
@@ -166,7 +166,7 @@ pub(super) async fn start(
     context: &Context,
 ) -> Result<(), CliError> {
     let selection = Selection::new(project, services, false);
-    renew(What { selection, ..What::default() }, context).await
+    up_detached(CommonArgs { selection, ..CommonArgs::default() }, context).await
 }
 
 /// Builds and replaces services whose source has changed, without their dependencies. Does not wait for them.
@@ -182,10 +182,10 @@ pub(super) async fn rebuild(
 ) -> Result<(), CliError> {
     scale.retain(|(service, _)| services.contains(service));
     let selection = Selection::new(project, services, true);
-    renew(What { selection, scale, ..What::default() }, context).await
+    up_detached(CommonArgs { selection, scale, ..CommonArgs::default() }, context).await
 }
 
-async fn renew(what: What, context: &Context) -> Result<(), CliError> {
+async fn up_detached(what: CommonArgs, context: &Context) -> Result<(), CliError> {
     let args = UpArgs { detach: true, ..UpArgs::new(what) };
     bring_up(args, ProjectArgs::default(), context).await.map(|_| ())
 }
@@ -199,7 +199,7 @@ pub(super) async fn run(
         return bring_up(args, global, context).await;
     }
     let (project, services) = args.what.selection.parts(&global);
-    let watching = Watching::load(project, services, args.what.scale.clone(), context)?;
+    let watching = WatchConfig::load(project, services, args.what.scale.clone(), context)?;
     let args = UpArgs { detach: true, ..args };
     let up = async { bring_up(args, global, context).await.map(|_| true) };
     watching.run(up, context).await
@@ -210,10 +210,10 @@ async fn bring_up(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let command = if args.no_start { "create" } else { "up" };
     let in_foreground = args.stays_in_foreground(context.dialect);
-    let What {
+    let CommonArgs {
         selection,
         build,
         no_build,
@@ -225,10 +225,10 @@ async fn bring_up(
         yes: _,
     } = args.what;
     if pull == Some(Pull::Never) {
-        let words = "`--pull never` is not supported";
-        return Err(CliError::user(words).hint("set `pull_policy: never` in the Compose file"));
+        let message = "`--pull never` is not supported";
+        return Err(CliError::user(message).hint("set `pull_policy: never` in the Compose file"));
     }
-    let mut manner = Manner {
+    let mut manner = ApplyOptions {
         scale,
         no_recreate,
         no_start: args.no_start,
@@ -239,9 +239,9 @@ async fn bring_up(
         },
         on_exit: in_foreground.then(|| args.output.on_exit()),
         may_complete: context.dialect == Dialect::Compose,
-        ..Manner::default()
+        ..ApplyOptions::default()
     };
-    let mut wanted = Wanted::load(selection, global, command, context)?;
+    let mut wanted = DesiredApp::load(selection, global, command, context)?;
     let client = context.client();
     if args.dry_run {
         let (preview, _) = wanted.preview(&client, &manner).await?;
@@ -255,13 +255,13 @@ async fn bring_up(
     };
     build::build_images(context, &client, &mut wanted.translation, mode).await?;
     let mut session = None;
-    let before = before(&client, &wanted.translation.revision.app).await?;
+    let before = current_state(&client, &wanted.translation.revision.app).await?;
     // In the foreground, the last command has shown how its containers ended.
     for failure in before.iter().filter(|_| !in_foreground).flat_map(earlier_failures) {
         context.printer.warn(&format!("since the last change, {failure}"));
     }
     if !args.no_start {
-        manner.stopped = before.as_ref().map(stopped_by_hand).unwrap_or_default();
+        manner.stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
     }
     if in_foreground || manner.may_complete && !args.no_start {
         manner.again = before.as_ref().map(exits::completed).unwrap_or_default();
@@ -273,14 +273,14 @@ async fn bring_up(
     }
     let pulls_all = pull == Some(Pull::Always);
     let monitored = std::mem::take(&mut wanted.monitored);
-    let request = planned(wanted, (&manner, pulls_all), command, &client, context).await?;
+    let request = prepare_request(wanted, (&manner, pulls_all), command, &client, context).await?;
     if let Some(session) = session {
-        return session.run(request, args.timeout.given()).await;
+        return session.run(request, args.timeout.explicit()).await;
     }
     // Docker Compose also waits until the containers are running.
     let detach = args.detach && !args.wait && context.dialect == Dialect::Muster;
-    let wait = Wait::asked(detach, args.timeout.time);
-    let wait = if args.wait { wait } else { wait.like(context.dialect) };
+    let wait = Wait::from_flags(detach, args.timeout.time);
+    let wait = if args.wait { wait } else { wait.for_dialect(context.dialect) };
     let app = request.revision.app.clone();
     // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
     let returns_early = args.no_monitor || io::stderr().is_terminal();
@@ -294,13 +294,13 @@ async fn bring_up(
         }
     };
     if detach {
-        context.printer.say(&super::follow::how_to_look(&app));
+        context.printer.say(&super::follow::status_hint(&app));
     }
     apply::finish(&applied, app.as_str(), context)?;
     for warning in applied.app.iter().flat_map(|app| &app.warnings) {
         context.printer.warn(warning);
     }
-    one_host::note(applied.app.as_ref(), &client, context).await?;
+    one_host::report_remote(applied.app.as_ref(), &client, context).await?;
     Ok(Outcome::Done)
 }
 
@@ -310,9 +310,9 @@ async fn bring_up(
 /// # Errors
 ///
 /// If an image cannot be pulled, or the plan has refusals.
-pub(super) async fn planned(
-    wanted: Wanted,
-    (manner, pulls_all): (&Manner, bool),
+pub(super) async fn prepare_request(
+    wanted: DesiredApp,
+    (manner, pulls_all): (&ApplyOptions, bool),
     command: &str,
     client: &Client,
     context: &Context,
@@ -334,22 +334,22 @@ pub(super) async fn planned(
 ///
 /// If a build fails, the change is refused, or the app is not up in time.
 pub(super) async fn apply_project(
-    mut wanted: Wanted,
+    mut wanted: DesiredApp,
     command: &str,
     until: Option<(Until<'_>, Duration)>,
     context: &Context,
-) -> Result<Applied, CliError> {
+) -> Result<ApplyOutput, CliError> {
     let client = context.client();
     build::build_images(context, &client, &mut wanted.translation, Mode::Missing).await?;
-    let before = before(&client, &wanted.translation.revision.app).await?;
-    let stopped = before.as_ref().map(stopped_by_hand).unwrap_or_default();
-    let manner = Manner { stopped, ..Manner::default() };
-    let request = planned(wanted, (&manner, false), command, &client, context).await?;
+    let before = current_state(&client, &wanted.translation.revision.app).await?;
+    let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
+    let manner = ApplyOptions { stopped, ..ApplyOptions::default() };
+    let request = prepare_request(wanted, (&manner, false), command, &client, context).await?;
     apply_until(context, &client, request, until).await
 }
 
 /// Returns the current state of an app, or `None` if it does not exist.
-async fn before(client: &Client, app: &AppName) -> Result<Option<AppDetail>, CliError> {
+async fn current_state(client: &Client, app: &AppName) -> Result<Option<AppDetail>, CliError> {
     match client.app(app).await {
         Ok(detail) => Ok(Some(detail)),
         Err(error) if error.is_not_found() => Ok(None),
@@ -368,10 +368,10 @@ mod tests {
     }
 
     #[test]
-    fn an_explicit_timeout_limits_the_foreground_even_if_it_is_the_default() {
+    fn explicit_default_timeout_applies_in_the_foreground() {
         let timeout = |line: &str| <Up as clap::Parser>::parse_from(line.split(' ')).args.timeout;
-        assert_eq!((timeout("up").time, timeout("up").given()), (TIMEOUT, None));
-        assert_eq!(timeout("up --timeout 10m").given(), Some(TIMEOUT));
-        assert_eq!(timeout("up --wait-timeout 600").given(), Some(TIMEOUT));
+        assert_eq!((timeout("up").time, timeout("up").explicit()), (DEFAULT_TIMEOUT, None));
+        assert_eq!(timeout("up --timeout 10m").explicit(), Some(DEFAULT_TIMEOUT));
+        assert_eq!(timeout("up --wait-timeout 600").explicit(), Some(DEFAULT_TIMEOUT));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::errors::CliError;
-use super::follow::{Until, failure_of, follow_current, how_to_look};
+use super::follow::{Until, failure_of, follow_current, status_hint};
 use super::{Context, args, last_words};
 use crate::api::{AppDetail, ReplicaView};
 use crate::logic::locate::own_data_of;
@@ -37,13 +37,13 @@ impl WaitArgs {
         context: &Context,
     ) -> Result<(), CliError> {
         if self.detach {
-            context.printer.say(&how_to_look(app));
+            context.printer.say(&status_hint(app));
             return Ok(());
         }
-        context.if_interrupted(how_to_look(app));
+        context.set_interrupt_hint(status_hint(app));
         let revision = context.client().revision(app).await?;
         let all = volumes.flat_map(|(volume, host)| users_of(&revision, volume, host)).collect();
-        let users = Users { all, from: from.map(str::to_owned) };
+        let users = VolumeUsers { all, from: from.map(str::to_owned) };
         if users.all.is_empty() {
             return Ok(());
         }
@@ -53,15 +53,15 @@ impl WaitArgs {
 
 /// The replicas that use some volumes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Users {
-    all: BTreeSet<User>,
+pub(super) struct VolumeUsers {
+    all: BTreeSet<VolumeUser>,
     /// The host that they have to leave.
     from: Option<String>,
 }
 
 /// A service that mounts a volume.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct User {
+struct VolumeUser {
     service: ServiceName,
     /// Number of the replica, if the volume belongs to a single one.
     index: Option<u32>,
@@ -70,7 +70,7 @@ struct User {
 }
 
 /// Returns the services that mount a volume, except for those that are stopped or paused.
-fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<User> {
+fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<VolumeUser> {
     let index = own_data_of(revision, volume).map(|own| own.replica.index);
     // A name that depends on the host could be any name.
     let is_it = |name: &String| name == volume || is_of_any_host(name);
@@ -79,15 +79,16 @@ fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<User> {
         let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
         revision.hold(service).is_none() && names.any(|name| is_it(&name))
     });
-    let user = |service: &ServiceName| User { service: service.clone(), index, host: host.into() };
+    let user =
+        |service: &ServiceName| VolumeUser { service: service.clone(), index, host: host.into() };
     mounting.map(|(service, _)| user(service)).collect()
 }
 
-impl Users {
+impl VolumeUsers {
     /// Returns true if a replica uses one of the volumes, or will once it has a new host.
     pub(super) fn includes(&self, replica: &ReplicaView) -> bool {
-        let is_coming = replica.host.is_empty() || replica.current && self.has_to_leave(replica);
-        self.all.iter().any(|User { service, index, host }| {
+        let is_coming = replica.host.is_empty() || replica.current && self.must_move(replica);
+        self.all.iter().any(|VolumeUser { service, index, host }| {
             *service == replica.replica.service
                 && index.is_none_or(|index| index == replica.replica.index)
                 && (*host == replica.host || is_coming)
@@ -97,11 +98,11 @@ impl Users {
     /// Returns the result if waiting is over. `detail` has only the replicas that this [includes](Self::includes).
     pub(super) fn result(&self, detail: &AppDetail, app: &AppName) -> Option<Result<(), CliError>> {
         // The last report of a failed host says nothing about the new one.
-        if detail.replicas.iter().any(|replica| self.has_to_leave(replica)) {
+        if detail.replicas.iter().any(|replica| self.must_move(replica)) {
             return None;
         }
-        if detail.failed && last_words::failed(detail).next().is_some() {
-            return Some(Err(failure_of(last_words::failed(detail), app)));
+        if detail.failed && last_words::failed_replicas(detail).next().is_some() {
+            return Some(Err(failure_of(last_words::failed_replicas(detail), app)));
         }
         let is_up = |one: &ReplicaView| {
             one.ready || one.phase == Some(Phase::Completed) || one.past.stopped_by_hand
@@ -109,7 +110,7 @@ impl Users {
         (detail.replicas.iter().all(is_up) && detail.watched_ms.is_none()).then_some(Ok(()))
     }
 
-    fn has_to_leave(&self, replica: &ReplicaView) -> bool {
+    fn must_move(&self, replica: &ReplicaView) -> bool {
         self.from.as_ref() == Some(&replica.host)
     }
 }
@@ -122,8 +123,8 @@ mod tests {
     /// Checks the result for a volume of `db/1` that moves from `old` to `new`.
     #[track_caller]
     fn check(replicas: &[(&str, u32, &str, Phase)], watched_ms: Option<u64>, is_ok: Option<bool>) {
-        let user = User { service: "db".into(), index: Some(1), host: "new".to_owned() };
-        let users = Users { all: [user].into(), from: Some("old".to_owned()) };
+        let user = VolumeUser { service: "db".into(), index: Some(1), host: "new".to_owned() };
+        let users = VolumeUsers { all: [user].into(), from: Some("old".to_owned()) };
         let all = replicas.iter().map(|&(service, index, host, phase)| ReplicaView {
             host: host.to_owned(),
             phase: Some(phase),
@@ -137,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn the_last_report_of_the_old_host_decides_nothing() {
+    fn stale_report_from_the_old_host_is_ignored() {
         check(&[("db", 1, "old", Phase::Running)], None, None);
         check(&[("db", 1, "old", Phase::Failed)], None, None);
         check(&[("db", 1, "", Phase::Pending)], None, None);
     }
 
     #[test]
-    fn a_replica_has_to_run_and_prove_stable() {
+    fn replica_must_be_running_and_stable() {
         check(&[("db", 1, "new", Phase::Starting)], None, None);
         check(&[("db", 1, "new", Phase::Running)], Some(3_000), None);
         check(&[("db", 1, "new", Phase::Running)], None, Some(true));
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_with_other_data_do_not_count() {
+    fn replicas_with_other_volumes_are_ignored() {
         let running = ("db", 1, "new", Phase::Running);
         check(&[running, ("db", 2, "old", Phase::Pending)], None, Some(true));
         check(&[running, ("web", 1, "new", Phase::Failed)], None, Some(true));

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::errors::{CliError, Complaint, Kind, Outcome};
+use super::errors::{CliError, ErrorMessage, Kind, Outcome};
 use super::{Context, show};
 use crate::kubernetes::{self, Finding};
 
@@ -27,7 +27,7 @@ pub(super) fn run(folder: &Path, context: &Context) -> Result<Outcome, CliError>
     }
     let complaints = findings.iter().map(|Finding { file, object, message }| {
         let object = if object.is_empty() { String::new() } else { format!(" {object}:") };
-        Complaint { message: format!("{file}:{object} {message}"), hint: None }
+        ErrorMessage { message: format!("{file}:{object} {message}"), hint: None }
     });
     Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None })
 }

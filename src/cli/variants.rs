@@ -9,25 +9,27 @@ use crate::compose::{Loaded, Skip};
 
 /// Returns the project without its override files, if that is possible, and the overlays: one with
 /// all files, and one for each disabled profile.
-pub(super) fn of(args: &ProjectArgs, loaded: &Loaded) -> (Option<Loaded>, Vec<(String, Loaded)>) {
+pub(super) fn load(args: &ProjectArgs, loaded: &Loaded) -> (Option<Loaded>, Vec<(String, Loaded)>) {
     let mut variants = Vec::new();
     let mut base = None;
-    let files = if args.files.is_empty() { found(loaded) } else { args.files.clone() };
+    let files = if args.files.is_empty() { default_files(loaded) } else { args.files.clone() };
     if let [first, .., last] = files.as_slice() {
-        let only = with(args, loaded, |args| args.files = vec![first.clone()]);
+        let only = with_project(args, loaded, |args| args.files = vec![first.clone()]);
         base = project::load(&only, &[], None).ok();
         if base.is_some() {
-            variants.push((name(first, last), loaded.clone()));
+            variants.push((overlay_name(first, last), loaded.clone()));
         }
     }
     let base_args = match (&base, files.first()) {
-        (Some(_), Some(first)) => with(args, loaded, |args| args.files = vec![first.clone()]),
+        (Some(_), Some(first)) => {
+            with_project(args, loaded, |args| args.files = vec![first.clone()])
+        }
         (_, _) => args.clone(),
     };
     let of_base = base.as_ref().unwrap_or(loaded);
-    let active = active(loaded);
-    for profile in profiles(of_base) {
-        let args = with(&base_args, loaded, |args| {
+    let active = active_profiles(loaded);
+    for profile in inactive_profiles(of_base) {
+        let args = with_project(&base_args, loaded, |args| {
             args.rest.profiles = active.iter().cloned().chain([profile.clone()]).collect();
         });
         // Skip a profile that contradicts the others, because it could not run with them.
@@ -40,34 +42,38 @@ pub(super) fn of(args: &ProjectArgs, loaded: &Loaded) -> (Option<Loaded>, Vec<(S
 
 /// Returns the project with all profiles. `None` if they contradict each other, or there are none.
 pub(super) fn with_all_profiles(args: &ProjectArgs, loaded: &Loaded) -> Option<Loaded> {
-    if profiles(loaded).is_empty() {
+    if inactive_profiles(loaded).is_empty() {
         return None;
     }
-    let all = with(args, loaded, |args| args.rest.profiles = vec!["*".to_owned()]);
+    let all = with_project(args, loaded, |args| args.rest.profiles = vec!["*".to_owned()]);
     project::load(&all, &[], None).ok()
 }
 
 /// Returns the files without interpolation.
 pub(super) fn uninterpolated(args: &ProjectArgs) -> Option<serde_json::Value> {
-    project::raw(Skip::default(), args).map(|loaded| loaded.value)
+    project::try_load_raw(Skip::default(), args).map(|loaded| loaded.value)
 }
 
 /// Returns the enabled profiles.
-pub(super) fn active(loaded: &Loaded) -> Vec<String> {
+pub(super) fn active_profiles(loaded: &Loaded) -> Vec<String> {
     let services = loaded.project.services.values();
     let all: BTreeSet<&String> = services.flat_map(|service| &service.profiles).collect();
     all.into_iter().cloned().collect()
 }
 
 /// Returns the disabled profiles.
-fn profiles(loaded: &Loaded) -> Vec<String> {
+fn inactive_profiles(loaded: &Loaded) -> Vec<String> {
     let disabled = loaded.project.disabled_services.values();
     let all: BTreeSet<&String> = disabled.flat_map(|service| &service.profiles).collect();
     all.into_iter().cloned().collect()
 }
 
 /// Sets the current name and folder of the project in the arguments.
-fn with(args: &ProjectArgs, loaded: &Loaded, change: impl FnOnce(&mut ProjectArgs)) -> ProjectArgs {
+fn with_project(
+    args: &ProjectArgs,
+    loaded: &Loaded,
+    change: impl FnOnce(&mut ProjectArgs),
+) -> ProjectArgs {
     let mut args = args.clone();
     args.rest.project_name = Some(loaded.project.name.clone());
     args.rest.project_directory = Some(loaded.project.working_dir.clone());
@@ -76,7 +82,7 @@ fn with(args: &ProjectArgs, loaded: &Loaded, change: impl FnOnce(&mut ProjectArg
 }
 
 /// Returns the files that were found by their default names: the first one, and its override file.
-fn found(loaded: &Loaded) -> Vec<PathBuf> {
+fn default_files(loaded: &Loaded) -> Vec<PathBuf> {
     let files = &loaded.project.compose_files;
     let is_override = |path: &&PathBuf| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -87,7 +93,7 @@ fn found(loaded: &Loaded) -> Vec<PathBuf> {
 }
 
 /// Returns `prod` for `compose.prod.yaml`.
-fn name(first: &Path, last: &Path) -> String {
+fn overlay_name(first: &Path, last: &Path) -> String {
     let stem = |path: &Path| path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
     let (first, last) = (stem(first).unwrap_or_default(), stem(last).unwrap_or_default());
     let rest = last.strip_prefix(&format!("{first}.")).or(last.strip_prefix(&format!("{first}-")));
@@ -96,11 +102,11 @@ fn name(first: &Path, last: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::name;
+    use super::overlay_name;
     use std::path::Path;
 
     #[test]
-    fn overlays_are_called_as_their_files() {
+    fn overlays_are_named_after_their_files() {
         let cases = [
             ("compose.yaml", "compose.prod.yaml", "prod"),
             ("docker-compose.yml", "docker-compose.override.yml", "override"),
@@ -108,7 +114,7 @@ mod tests {
             ("compose.yaml", "production.yaml", "production"),
         ];
         for (first, last, expected) in cases {
-            assert_eq!(name(Path::new(first), Path::new(last)), expected);
+            assert_eq!(overlay_name(Path::new(first), Path::new(last)), expected);
         }
     }
 }

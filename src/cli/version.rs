@@ -11,7 +11,7 @@ use crate::api::client::{Client, ClientError};
 use crate::version::Version;
 
 /// Maximum time to wait for the versions of the agents. People run this command when something hangs.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Print the version and commit of this program, and of each agent
 ///
@@ -32,11 +32,11 @@ pub(super) struct VersionArgs {
 struct Versions {
     #[serde(flatten)]
     own: Version,
-    agents: Vec<Agent>,
+    agents: Vec<AgentVersion>,
 }
 
 #[derive(Debug, Serialize)]
-struct Agent {
+struct AgentVersion {
     host: String,
     #[serde(flatten)]
     build: Version,
@@ -59,7 +59,7 @@ pub(super) async fn run(args: VersionArgs, context: &Context) -> Result<Outcome,
         }
         (Dialect::Muster, false, false) => {
             printer.data(&format!("muster {own}"))?;
-            for Agent { host, build } in agents(context).await {
+            for AgentVersion { host, build } in agents(context).await {
                 printer.data(&super::printer::line(&format!("agent on {host}: {build}")))?;
             }
         }
@@ -68,8 +68,8 @@ pub(super) async fn run(args: VersionArgs, context: &Context) -> Result<Outcome,
 }
 
 /// Returns the agents of the cluster, or none if they cannot be listed.
-async fn agents(context: &Context) -> Vec<Agent> {
-    let reason = match tokio::time::timeout(TIMEOUT, list(&context.client())).await {
+async fn agents(context: &Context) -> Vec<AgentVersion> {
+    let reason = match tokio::time::timeout(QUERY_TIMEOUT, list(&context.client())).await {
         Ok(Ok(agents)) => return agents,
         // This is normal on a laptop, and without `sudo`.
         Ok(Err(error @ (ClientError::NoAgent { .. } | ClientError::Denied { .. }))) => {
@@ -77,17 +77,17 @@ async fn agents(context: &Context) -> Vec<Agent> {
             return Vec::new();
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
+        Err(_) => format!("no response within {} s", QUERY_TIMEOUT.as_secs()),
     };
     context.printer.warn(&format!("cannot list the agents: {reason}"));
     Vec::new()
 }
 
-async fn list(client: &Client) -> Result<Vec<Agent>, ClientError> {
+async fn list(client: &Client) -> Result<Vec<AgentVersion>, ClientError> {
     let status = client.status().await?;
     if status.cluster.is_none() {
-        return Ok(vec![Agent { build: status.build(), host: status.name }]);
+        return Ok(vec![AgentVersion { build: status.build(), host: status.name }]);
     }
     let nodes = client.nodes().await?.into_iter();
-    Ok(nodes.map(|node| Agent { build: node.build(), host: node.name }).collect())
+    Ok(nodes.map(|node| AgentVersion { build: node.build(), host: node.name }).collect())
 }

@@ -7,7 +7,7 @@ mod promote;
 use std::time::{Duration, Instant};
 
 use super::errors::{CliError, Outcome};
-use super::reopen::say_silent;
+use super::reopen::warn_unresponsive;
 use super::show::{self, Column};
 use super::{Context, printer, terminal};
 use crate::api::client::Client;
@@ -119,7 +119,7 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
             },
         )?;
     }
-    say_silent(&context.printer, &all.silent);
+    warn_unresponsive(&context.printer, &all.silent);
     Ok(Outcome::Done)
 }
 
@@ -138,25 +138,24 @@ fn state(view: &VolumeView) -> String {
 }
 
 async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let look = RemoveVolumes { dry_run: true, ..request.clone() };
     let plan = client.remove_volumes(&look).await?;
     if let Some(kept) = plan.volumes.iter().find(|one| one.kept.is_some()) {
         let reason = kept.kept.as_deref().unwrap_or_default();
-        let words = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
-        return Err(
-            CliError::user(words).hint("`muster down -v` removes an app together with its volumes")
-        );
+        let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
+        return Err(CliError::user(message)
+            .hint("`muster down -v` removes an app together with its volumes"));
     }
     if plan.volumes.is_empty() {
-        say_silent(&context.printer, &plan.silent);
+        warn_unresponsive(&context.printer, &plan.silent);
         if request.unused {
             context.printer.say("there is nothing to remove");
             return Ok(Outcome::Done);
         }
-        let words = format!("no host has volume `{}`", request.names.join("`, `"));
-        return Err(CliError::user(words).hint("run `muster volume ls` to see all volumes"));
+        let message = format!("no host has volume `{}`", request.names.join("`, `"));
+        return Err(CliError::user(message).hint("run `muster volume ls` to see all volumes"));
     }
     if request.dry_run {
         return finish(&plan, context).map(|()| Outcome::Done);
@@ -166,16 +165,16 @@ async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<
     }
     context.printer.say("their data will be deleted");
     terminal::confirm(yes, &context.printer).await?;
-    context.if_interrupted("some volumes may have been removed; run `muster volume ls`");
+    context.set_interrupt_hint("some volumes may have been removed; run `muster volume ls`");
     let removed = client.remove_volumes(&request).await?;
     finish(&removed, context)?;
     match removed.volumes.iter().find(|one| one.kept.is_some()) {
         None => Ok(Outcome::Done),
         Some(kept) => {
             let reason = kept.kept.as_deref().unwrap_or_default();
-            let words =
+            let message =
                 format!("cannot remove `{}` on host `{}`: {reason}", kept.volume, kept.host);
-            Err(CliError::user(words))
+            Err(CliError::user(message))
         }
     }
 }
@@ -194,6 +193,6 @@ fn finish(removed: &VolumesRemoved, context: &Context) -> Result<(), CliError> {
         gone.clone().try_for_each(|one| context.printer.data(&printer::line(&line(one))))?;
         context.printer.say(&show::count(gone.count(), "volume"));
     }
-    say_silent(&context.printer, &removed.silent);
+    warn_unresponsive(&context.printer, &removed.silent);
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(super) struct VolumesArgs {
 
 /// A volume in the output.
 #[derive(Debug, Clone, serde::Serialize)]
-struct Shown {
+struct VolumeRow {
     name: String,
     /// Key in the Compose file.
     key: String,
@@ -46,7 +46,7 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let client = context.client();
     let revision = client.revision(&app).await?;
     let wanted: Vec<ServiceName> = args.services.iter().map(ServiceName::new).collect();
@@ -70,7 +70,7 @@ pub(super) async fn run(
             }
         }
         let labels = volume.labels.iter().map(|(key, value)| format!("{key}={value}"));
-        let one = Shown {
+        let one = VolumeRow {
             name: String::new(),
             key: key.clone(),
             driver: volume.driver.clone().unwrap_or_else(|| "local".to_owned()),
@@ -79,12 +79,12 @@ pub(super) async fn run(
             labels: labels.collect(),
             services,
         };
-        hosts.into_iter().map(move |(name, hosts)| Shown { name, hosts, ..one.clone() })
+        hosts.into_iter().map(move |(name, hosts)| VolumeRow { name, hosts, ..one.clone() })
     };
-    let is_wanted = |one: &Shown| {
+    let is_wanted = |one: &VolumeRow| {
         wanted.is_empty() || one.services.iter().any(|service| wanted.contains(service))
     };
-    let all: Vec<Shown> = revision.volumes.iter().flat_map(all_of).filter(is_wanted).collect();
+    let all: Vec<VolumeRow> = revision.volumes.iter().flat_map(all_of).filter(is_wanted).collect();
     let rows: Vec<format::Row> = all.iter().map(fields).collect();
     if !context.json && !context.quiet() && format::print(&args.format, &rows, context)? {
         return Ok(Outcome::Done);
@@ -108,7 +108,7 @@ pub(super) async fn run(
     Ok(Outcome::Done)
 }
 
-fn fields(one: &Shown) -> format::Row {
+fn fields(one: &VolumeRow) -> format::Row {
     format::row([
         ("Name", one.name.clone().into()),
         ("Driver", one.driver.clone().into()),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::apply::Wait;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
-use super::follow::{LOOK, PATIENCE, is_passing};
+use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use super::{Context, down, project, ps, show};
 use crate::api::{AppDetail, ReplicaView, ServiceView};
 use crate::model::{AppName, Held, Phase};
@@ -27,17 +27,17 @@ pub(super) struct WaitArgs {
 }
 
 /// Maximum time for removing the app.
-const DOWN: Duration = Duration::from_secs(600);
+const DOWN_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(
     args: WaitArgs,
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
-    let code = ended(&app, &args.services, args.down_project, context).await?;
+    let app = project::app_name(&global.merge(args.project))?;
+    let code = await_exits(&app, &args.services, args.down_project, context).await?;
     if args.down_project {
-        down::remove(&app, false, Wait::UpTo(DOWN), context).await?;
+        down::remove(&app, false, Wait::UpTo(DOWN_TIMEOUT), context).await?;
     }
     Ok(if code == 0 { Outcome::Done } else { Outcome::Exited(code) })
 }
@@ -48,7 +48,7 @@ pub(super) async fn run(
 /// # Errors
 ///
 /// If the app or a service does not exist, or the agent does not respond.
-pub(super) async fn ended(
+pub(super) async fn await_exits(
     app: &AppName,
     services: &[String],
     any: bool,
@@ -62,11 +62,11 @@ pub(super) async fn ended(
         match client.app(app).await {
             Ok(mut detail) => {
                 heard = Instant::now();
-                ps::keep_only(&mut detail, services)?;
+                ps::retain_services(&mut detail, services)?;
                 let before = first.get_or_insert_with(|| detail.clone());
                 for replica in &detail.replicas {
                     let name = show::replica_name(replica);
-                    let Some(code) = end(before, replica) else { continue };
+                    let Some(code) = exit_code_since(before, replica) else { continue };
                     if ends.insert(name.clone(), code).is_none() {
                         match context.printer.data(&format!("`{name}` exited with code {code}")) {
                             // The exit code matters even if nobody reads the output.
@@ -75,20 +75,23 @@ pub(super) async fn ended(
                         }
                     }
                 }
-                if have_all_ended(&detail, &ends) || any && !ends.is_empty() {
+                if have_all_exited(&detail, &ends) || any && !ends.is_empty() {
                     let code = ends.values().copied().find(|code| *code != 0).unwrap_or_default();
                     return Ok(u8::try_from(code).unwrap_or(1));
                 }
             }
-            Err(error) if first.is_some() && is_passing(&error) && heard.elapsed() < PATIENCE => {}
+            Err(error)
+                if first.is_some()
+                    && is_transient(&error)
+                    && heard.elapsed() < RESPONSE_TIMEOUT => {}
             Err(error) => return Err(error.into()),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns true if all replicas are in `ends`. A service that was just deployed has no replicas until it is planned.
-fn have_all_ended(detail: &AppDetail, ends: &BTreeMap<String, i64>) -> bool {
+fn have_all_exited(detail: &AppDetail, ends: &BTreeMap<String, i64>) -> bool {
     let is_planned = |service: &ServiceView| {
         let has_replicas = detail.replicas.iter().any(|one| one.replica.service == service.service);
         has_replicas || service.wanted == 0 || service.held.is_some()
@@ -98,7 +101,7 @@ fn have_all_ended(detail: &AppDetail, ends: &BTreeMap<String, i64>) -> bool {
 }
 
 /// Returns the exit code of a replica that has exited since `before`, or that is not running.
-fn end(before: &AppDetail, now: &ReplicaView) -> Option<i64> {
+fn exit_code_since(before: &AppDetail, now: &ReplicaView) -> Option<i64> {
     let was = before.replicas.iter().find(|one| one.replica == now.replica);
     let restarted = was.is_some_and(|was| now.restarts > was.restarts);
     let has_ended = match now.phase {
@@ -124,39 +127,39 @@ mod tests {
     use crate::api::fake::samples;
 
     #[test]
-    fn a_container_that_restarted_has_the_exit_code_of_its_last_process() {
+    fn restarted_container_reports_its_last_exit_code() {
         let before = samples::detail(vec![samples::replica("web", 1)], Vec::new());
         let mut now = samples::replica("web", 1);
-        assert_eq!(end(&before, &now), None);
+        assert_eq!(exit_code_since(&before, &now), None);
         (now.restarts, now.past.last_exit) = (1, Some(3));
-        assert_eq!(end(&before, &now), Some(3));
+        assert_eq!(exit_code_since(&before, &now), Some(3));
         (now.phase, now.exit_code) = (Some(Phase::Backoff), Some(4));
-        assert_eq!(end(&before, &now), Some(4), "it has exited again");
+        assert_eq!(exit_code_since(&before, &now), Some(4), "it has exited again");
     }
 
     #[test]
-    fn a_crash_with_an_unknown_code_is_not_a_success() {
+    fn crash_with_an_unknown_code_is_a_failure() {
         let before = samples::detail(vec![samples::replica("web", 1)], Vec::new());
         let now = ReplicaView { phase: Some(Phase::Backoff), ..samples::replica("web", 1) };
-        assert_eq!(end(&before, &now), Some(1));
+        assert_eq!(exit_code_since(&before, &now), Some(1));
     }
 
     #[test]
-    fn a_container_that_had_exited_and_is_being_replaced_does_not_count() {
+    fn earlier_exit_of_a_replaced_container_is_ignored() {
         let old = ReplicaView {
             phase: Some(Phase::Completed),
             current: false,
             ..samples::replica("tests", 1)
         };
         let before = samples::detail(vec![old.clone()], Vec::new());
-        assert_eq!(end(&before, &old), None);
-        assert_eq!(end(&before, &ReplicaView { current: true, ..old }), Some(0));
+        assert_eq!(exit_code_since(&before, &old), None);
+        assert_eq!(exit_code_since(&before, &ReplicaView { current: true, ..old }), Some(0));
     }
 
     #[test]
-    fn a_service_that_is_not_planned_yet_has_not_ended() {
+    fn unplanned_service_has_not_exited() {
         let detail = |wanted| samples::detail(Vec::new(), vec![samples::service("tests", wanted)]);
-        assert!(!have_all_ended(&detail(1), &BTreeMap::new()));
-        assert!(have_all_ended(&detail(0), &BTreeMap::new()));
+        assert!(!have_all_exited(&detail(1), &BTreeMap::new()));
+        assert!(have_all_exited(&detail(0), &BTreeMap::new()));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::args::ProjectArgs;
 use super::errors::CliError;
 use super::exits::OnExit;
-use super::project::Translated;
+use super::project::TranslatedProject;
 use super::{Context, build, folders, one_host, project};
 use crate::api::client::Client;
 use crate::api::{PlanPreview, Refusal, edits};
@@ -35,13 +35,13 @@ impl Selection {
 
     /// Returns the project, with the options before the command, and the selected services.
     pub(super) fn parts(&self, global: &ProjectArgs) -> (ProjectArgs, &[String]) {
-        (global.clone().then(self.project.clone()), &self.services)
+        (global.clone().merge(self.project.clone()), &self.services)
     }
 }
 
 /// Command-line options that change how a project is applied.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Manner {
+pub(super) struct ApplyOptions {
     /// Numbers of replicas that override the file.
     pub(super) scale: Vec<(String, u32)>,
     /// Do not change existing services.
@@ -75,9 +75,9 @@ pub(super) enum Recreate {
     All,
 }
 
-impl Manner {
+impl ApplyOptions {
     /// Returns true if the result depends on the current revision.
-    fn compares(&self) -> bool {
+    fn needs_current(&self) -> bool {
         self.no_recreate || self.no_start || self.one_off.is_some()
     }
 
@@ -155,7 +155,7 @@ impl Manner {
 
 /// A translated Compose file, limited to the selected services.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct DesiredApp {
     pub(super) translation: Translation,
     /// See [`crate::api::SubmitRequest::folder`].
     pub(super) folder: String,
@@ -163,11 +163,11 @@ pub(super) struct Wanted {
     pub(super) selected: Vec<String>,
     /// The only host for the app, see [`one_host`].
     pub(super) host: Option<String>,
-    /// See [`Translated::monitored`].
+    /// See [`TranslatedProject::monitored`].
     pub(super) monitored: BTreeSet<ServiceName>,
 }
 
-impl Wanted {
+impl DesiredApp {
     /// Loads and translates the Compose file.
     ///
     /// # Errors
@@ -180,13 +180,13 @@ impl Wanted {
         context: &Context,
     ) -> Result<Self, CliError> {
         let Selection { project, no_deps, services } = selection;
-        let Translated { mut translation, folder, host, monitored } =
-            project::translated(&global.then(project), &services, command, context)?;
+        let TranslatedProject { mut translation, folder, host, monitored } =
+            project::translate_project(&global.merge(project), &services, command, context)?;
         if let Some(host) = &host {
-            one_host::keep_on(host, &mut translation.revision);
+            one_host::pin_to(host, &mut translation.revision);
         }
         if !services.is_empty() {
-            let names = closure(&translation.revision, &services, no_deps)?;
+            let names = dependency_closure(&translation.revision, &services, no_deps)?;
             translation.revision.deployments.retain(|name, _| names.contains(name));
             // Jobs do not change either.
             translation.revision.jobs.clear();
@@ -203,7 +203,7 @@ impl Wanted {
     pub(super) async fn preview(
         &mut self,
         client: &Client,
-        manner: &Manner,
+        manner: &ApplyOptions,
     ) -> Result<(PlanPreview, Vec<String>), CliError> {
         let missing = build::name_images(client, &mut self.translation).await?;
         let revision = self.revision(client, manner).await?;
@@ -224,14 +224,14 @@ impl Wanted {
     pub(super) async fn revision(
         &self,
         client: &Client,
-        manner: &Manner,
+        manner: &ApplyOptions,
     ) -> Result<SealedRevision, CliError> {
         if let Some(host) = &self.host {
             one_host::check(host, client).await?;
         }
         let mut revision = self.translation.revision.clone();
         let is_partial = !self.selected.is_empty();
-        let current = match is_partial || manner.compares() {
+        let current = match is_partial || manner.needs_current() {
             false => None,
             true => match client.revision(&revision.app).await {
                 Ok(current) => Some(current).filter(|current| current.intent == Intent::Run),
@@ -250,14 +250,14 @@ impl Wanted {
             }
         }
         match current.filter(|_| is_partial) {
-            Some(current) => Ok(overlay(project::opened(&current)?, revision).into()),
+            Some(current) => Ok(overlay(project::edit_revision(&current)?, revision).into()),
             None => Ok(revision.into()),
         }
     }
 }
 
 /// Returns the selected services and their dependencies.
-fn closure(
+fn dependency_closure(
     revision: &Revision,
     services: &[String],
     no_deps: bool,

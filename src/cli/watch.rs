@@ -41,7 +41,7 @@ pub(super) struct WatchArgs {
 
 /// What to watch.
 #[derive(Debug)]
-pub(super) struct Watching {
+pub(super) struct WatchConfig {
     app: AppName,
     project: ProjectArgs,
     /// Numbers of replicas that override the file, for rebuilds.
@@ -49,7 +49,7 @@ pub(super) struct Watching {
     rules: Arc<Vec<Rule>>,
 }
 
-impl Watching {
+impl WatchConfig {
     /// Reads the rules of the given services, or of all services if none are given.
     ///
     /// # Errors
@@ -82,7 +82,7 @@ impl Watching {
         if up.await? {
             session.await_update();
         }
-        context.if_interrupted("");
+        context.set_interrupt_hint("");
         match session.run().await {}
     }
 }
@@ -93,8 +93,8 @@ pub(super) async fn run(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     let WatchArgs { project, no_up, services } = args;
-    let project = global.then(project);
-    let watching = Watching::load(project.clone(), &services, Vec::new(), context)?;
+    let project = global.merge(project);
+    let watching = WatchConfig::load(project.clone(), &services, Vec::new(), context)?;
     let app = watching.app.clone();
     let up = async {
         if no_up {

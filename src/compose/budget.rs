@@ -8,7 +8,7 @@ use super::tree::Node;
 /// Maximum size of all files together, in bytes.
 pub(crate) const READ_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Maximum size of all interpolated values together, in bytes.
-pub(crate) const FILLED_BYTES_MAX: usize = 24 * 1024 * 1024;
+pub(crate) const INTERPOLATED_BYTES_MAX: usize = 24 * 1024 * 1024;
 /// Maximum size of all files of variables, in bytes. A file counts for each service that reads it.
 pub(crate) const VARIABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Memory that a variable takes besides its text, in bytes.
@@ -39,7 +39,7 @@ impl Budget {
         self.left.is_some()
     }
 
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.left.is_none()
     }
 }
@@ -59,7 +59,7 @@ impl Default for Budgets {
     fn default() -> Self {
         Self {
             read: Budget::new(READ_BYTES_MAX),
-            filled: Budget::new(FILLED_BYTES_MAX),
+            filled: Budget::new(INTERPOLATED_BYTES_MAX),
             variables: Budget::new(VARIABLE_BYTES_MAX),
             copied: Budget::new(COPIED_NODES_MAX),
             copied_bytes: Budget::new(COPIED_BYTES_MAX),
@@ -70,7 +70,7 @@ impl Default for Budgets {
 
 /// Counts the ports of a document before any range is expanded. Returns false once there are too many.
 pub(crate) fn take_ports(document: &Node, report: &mut Report) -> bool {
-    if report.budgets.ports.is_spent() {
+    if report.budgets.ports.is_exhausted() {
         return false;
     }
     let services = document.get("services").and_then(Node::as_map).into_iter().flatten();
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_project_of_too_many_bytes_is_refused_where_it_names_the_file_that_is_too_much() {
+    fn oversized_project_fails_at_the_file_over_the_limit() {
         const FILE_BYTES: usize = 15 * 1024 * 1024;
         let folder = tempfile::tempdir().unwrap();
         let write =
@@ -111,9 +111,9 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_that_was_passed_stays_spent() {
+    fn exceeded_budget_stays_exhausted() {
         let mut budget = Budget::new(10);
-        assert!(budget.take(4) && budget.take(6) && !budget.is_spent());
-        assert!(!budget.take(1) && !budget.take(0) && budget.is_spent());
+        assert!(budget.take(4) && budget.take(6) && !budget.is_exhausted());
+        assert!(!budget.take(1) && !budget.take(0) && budget.is_exhausted());
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn canonical(
     report: &mut Report,
 ) {
     if take_ports(node, report) {
-        walk(node, shape, path, &mut To { heard: report, unheard: None, raw: false });
+        walk(node, shape, path, &mut ErrorSink { heard: report, unheard: None, raw: false });
     }
 }
 
@@ -35,26 +35,26 @@ pub(crate) fn canonical_raw(node: &mut Node, any_value: bool, report: &mut Repor
         return;
     }
     let unheard = any_value.then(Report::default);
-    let to = &mut To { heard: report, unheard, raw: true };
+    let to = &mut ErrorSink { heard: report, unheard, raw: true };
     walk(node, &super::schema::PROJECT, &mut KeyPath::default(), to);
 }
 
 /// Where to send errors.
-struct To<'r> {
+struct ErrorSink<'r> {
     heard: &'r mut Report,
     /// Receives errors in values if they are to be ignored.
     unheard: Option<Report>,
     raw: bool,
 }
 
-impl To<'_> {
+impl ErrorSink<'_> {
     /// Returns the report for errors in values.
     fn report(&mut self) -> &mut Report {
         self.unheard.as_mut().unwrap_or(self.heard)
     }
 }
 
-fn walk(node: &mut Node, shape: &'static Shape, path: &mut KeyPath, to: &mut To<'_>) {
+fn walk(node: &mut Node, shape: &'static Shape, path: &mut KeyPath, to: &mut ErrorSink<'_>) {
     if node.tag == Tag::Reset {
         // A value that is reset need not be valid.
         return;
@@ -66,8 +66,8 @@ fn walk(node: &mut Node, shape: &'static Shape, path: &mut KeyPath, to: &mut To<
                 walk(node, inner, path, to);
             }
         }
-        Shape::Short(expand, inner) if to.raw => short_raw(node, *expand, inner, path, to),
-        Shape::Short(expand, inner) => short(node, *expand, inner, path, to),
+        Shape::Short(expand, inner) if to.raw => expand_short_raw(node, *expand, inner, path, to),
+        Shape::Short(expand, inner) => expand_short(node, *expand, inner, path, to),
         Shape::Either(one, map) => {
             let inner = if node.as_map().is_some() { map } else { one };
             walk(node, inner, path, to);
@@ -107,12 +107,12 @@ fn walk(node: &mut Node, shape: &'static Shape, path: &mut KeyPath, to: &mut To<
     }
 }
 
-fn short(
+fn expand_short(
     node: &mut Node,
     expand: Expand,
     inner: &'static Shape,
     path: &mut KeyPath,
-    to: &mut To<'_>,
+    to: &mut ErrorSink<'_>,
 ) {
     let may_be_list =
         matches!(expand, Expand::PairsToMap | Expand::ListToKeys | Expand::ListToObjects);
@@ -128,14 +128,14 @@ fn short(
 }
 
 /// Expands a short form that can contain variables.
-fn short_raw(
+fn expand_short_raw(
     node: &mut Node,
     expand: Expand,
     inner: &'static Shape,
     path: &mut KeyPath,
-    to: &mut To<'_>,
+    to: &mut ErrorSink<'_>,
 ) {
-    if raw::is_made_long(expand, path) {
+    if raw::is_expanded(expand, path) {
         if expand == Expand::Ports && node.as_list().is_none() {
             let message = format!("`{}` must be a list, not {}", path.as_str(), node.describe());
             drop(to.heard.error(node.at, message));
@@ -146,7 +146,7 @@ fn short_raw(
             Expand::Ports | Expand::Device => {
                 let mut unheard = Report::default();
                 let long = expand.apply(node.clone(), path, &mut unheard);
-                long.filter(|_| !unheard.failed())
+                long.filter(|_| !unheard.has_errors())
             }
             // These are always parsed, because a merge compares their identity.
             Expand::Volume | Expand::External => expand.apply(node.clone(), path, to.heard),
@@ -170,7 +170,7 @@ fn short_raw(
             walk(node, inner, path, to);
         }
     } else {
-        short(&mut node.clone(), expand, inner, path, to);
+        expand_short(&mut node.clone(), expand, inner, path, to);
     }
     if let Value::List(items) = &mut node.value
         && expand == Expand::PairsToMap
@@ -180,7 +180,7 @@ fn short_raw(
     }
 }
 
-fn choice(node: &Node, choices: &'static [&'static str], path: &KeyPath, to: &mut To<'_>) {
+fn choice(node: &Node, choices: &'static [&'static str], path: &KeyPath, to: &mut ErrorSink<'_>) {
     let Some(text) = node.as_text() else {
         wrong_kind(node, "text", path, to);
         return;
@@ -206,7 +206,12 @@ fn choice(node: &Node, choices: &'static [&'static str], path: &KeyPath, to: &mu
     }
 }
 
-fn canonical_list(node: &mut Node, inner: &'static Shape, path: &mut KeyPath, to: &mut To<'_>) {
+fn canonical_list(
+    node: &mut Node,
+    inner: &'static Shape,
+    path: &mut KeyPath,
+    to: &mut ErrorSink<'_>,
+) {
     let Value::List(items) = &mut node.value else {
         wrong_kind(node, "a list", path, to);
         return;
@@ -222,7 +227,7 @@ fn canonical_map(
     inner: &'static Shape,
     named: bool,
     path: &mut KeyPath,
-    to: &mut To<'_>,
+    to: &mut ErrorSink<'_>,
 ) {
     let Value::Map(map) = &mut node.value else {
         wrong_kind(node, "a mapping", path, to);
@@ -245,7 +250,12 @@ fn is_name(key: &str) -> bool {
     !key.is_empty() && key.bytes().all(good)
 }
 
-fn canonical_object(node: &mut Node, object: &'static Object, path: &mut KeyPath, to: &mut To<'_>) {
+fn canonical_object(
+    node: &mut Node,
+    object: &'static Object,
+    path: &mut KeyPath,
+    to: &mut ErrorSink<'_>,
+) {
     let Value::Map(map) = &mut node.value else {
         wrong_kind(node, "a mapping", path, to);
         return;
@@ -264,7 +274,7 @@ fn canonical_object(node: &mut Node, object: &'static Object, path: &mut KeyPath
     }
 }
 
-fn unknown_key(key: &str, at: Span, object: &Object, path: &KeyPath, to: &mut To<'_>) {
+fn unknown_key(key: &str, at: Span, object: &Object, path: &KeyPath, to: &mut ErrorSink<'_>) {
     let place = match path.as_str() {
         "" => format!("unknown key `{key}` in a {}", object.what),
         path => format!("unknown key `{key}` in `{path}`"),
@@ -284,7 +294,7 @@ fn scalar(
     boolean: bool,
     null: bool,
     path: &KeyPath,
-    to: &mut To<'_>,
+    to: &mut ErrorSink<'_>,
 ) {
     let fits = node.as_scalar().is_some_and(|scalar| match scalar.kind {
         Kind::Null => null,
@@ -296,7 +306,7 @@ fn scalar(
     }
 }
 
-fn wrong_kind(node: &Node, wanted: &str, path: &KeyPath, to: &mut To<'_>) {
+fn wrong_kind(node: &Node, wanted: &str, path: &KeyPath, to: &mut ErrorSink<'_>) {
     let path = path.as_str();
     if path.is_empty() {
         let message = format!("a Compose file must be a mapping, not {}", node.describe());

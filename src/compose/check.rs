@@ -10,11 +10,11 @@ use serde_json::Value as Json;
 
 use super::nearest::nearest;
 use super::project::{MountType, Project, Service};
-use super::read::Places;
+use super::read::SpanIndex;
 use super::source::Report;
 
 /// Reports every inconsistency of the enabled services and the top level.
-pub(crate) fn check(project: &Project, places: &Places, report: &mut Report) {
+pub(crate) fn check(project: &Project, places: &SpanIndex, report: &mut Report) {
     for (name, service) in &project.services {
         let mut checker = Checker { project, name, service, places, report };
         checker.image();
@@ -24,14 +24,14 @@ pub(crate) fn check(project: &Project, places: &Places, report: &mut Report) {
         checker.objects();
         checker.scale();
         checker.limits();
-        checker.rest();
+        checker.other_keys();
     }
     jobs::check(project, places, report);
     cycles::check(project, places, report);
 }
 
 /// Valid pull policies, besides `every_` with a duration such as `12h`.
-pub(crate) const PULL: [&str; 8] =
+pub(crate) const PULL_POLICIES: [&str; 8] =
     ["always", "never", "build", "if_not_present", "missing", "refresh", "daily", "weekly"];
 
 /// Returns true if a text is a valid pull policy.
@@ -41,7 +41,7 @@ pub(crate) fn is_pull_policy(text: &str) -> bool {
         let part = |part: &str| part.len() > 1 && part.ends_with(['w', 'd', 'h', 'm', 's']);
         !time.is_empty() && parts.all(part)
     };
-    PULL.contains(&text) || text.strip_prefix("every_").is_some_and(is_time)
+    PULL_POLICIES.contains(&text) || text.strip_prefix("every_").is_some_and(is_time)
 }
 
 /// Returns true if Docker accepts the text as a container name.
@@ -53,7 +53,7 @@ pub fn is_container_name(name: &str) -> bool {
 }
 
 /// Returns true if a text with variables can still become a container name.
-pub(crate) fn names_container(text: &str) -> bool {
+pub(crate) fn may_be_container_name(text: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric();
     let good = |(one, next): (char, char)| plain(one) && (plain(next) || "_.-".contains(next));
     text.chars().zip(text.chars().skip(1)).any(good)
@@ -63,7 +63,7 @@ struct Checker<'a> {
     project: &'a Project,
     name: &'a str,
     service: &'a Service,
-    places: &'a Places,
+    places: &'a SpanIndex,
     report: &'a mut Report,
 }
 
@@ -315,7 +315,7 @@ impl Checker<'_> {
         }
     }
 
-    fn rest(&mut self) {
+    fn other_keys(&mut self) {
         let service = self.service;
         let known = |first: &String| matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE");
         if let Some(test) = service.healthcheck.as_ref().and_then(|check| check.test.as_ref())

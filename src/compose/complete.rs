@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use super::check::{PULL, is_container_name, is_pull_policy, names_container};
+use super::check::{PULL_POLICIES, is_container_name, is_pull_policy, may_be_container_name};
 use super::nearest::nearest;
 use super::schema::{PROJECT, Shape};
 use super::source::{Report, Span};
@@ -11,7 +11,7 @@ use super::tree::{Entry, KeyPath, Kind, Map, Node};
 
 /// Which checks to run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct CheckOptions {
     /// Whether to check values, and not only what a merge needs.
     pub(crate) values: bool,
     /// Whether paths are made absolute, which needs a path.
@@ -21,7 +21,7 @@ pub(crate) struct Asked {
 }
 
 /// Lists whose items are identified by a key that each item needs: list, key, name of an item.
-const IDENTITIES: [(&str, &str, &str); 4] = [
+const IDENTITY_KEYS: [(&str, &str, &str); 4] = [
     ("devices", "target", "device"),
     ("env_file", "path", "file of variables"),
     ("ports", "target", "port"),
@@ -30,7 +30,7 @@ const IDENTITIES: [(&str, &str, &str); 4] = [
 
 /// Reports everything that is missing or contradictory. Returns false if a required key is missing,
 /// so that the tree cannot be read.
-pub(crate) fn check(tree: &Node, asked: Asked, report: &mut Report) -> bool {
+pub(crate) fn check(tree: &Node, asked: CheckOptions, report: &mut Report) -> bool {
     let errors_before = report.n_errors();
     if asked.values {
         required(tree, &PROJECT, &mut KeyPath::default(), report);
@@ -146,8 +146,8 @@ impl<'a> Object<'a> {
         drop(self.report.error(at, message).hint(hint));
     }
 
-    fn identities(&mut self, asked: Asked) {
-        for (list, key, what) in IDENTITIES {
+    fn identities(&mut self, asked: CheckOptions) {
+        for (list, key, what) in IDENTITY_KEYS {
             // The schema already requires the path of a file.
             if asked.values && list == "env_file" {
                 continue;
@@ -161,7 +161,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    fn binds(&mut self, asked: Asked) {
+    fn binds(&mut self, asked: CheckOptions) {
         for mount in self.items("volumes").iter().filter(|_| asked.paths) {
             let is_bind = mount.get("type").and_then(Node::as_text) == Some("bind");
             if is_bind && mount.get("source").is_none() {
@@ -216,12 +216,13 @@ impl<'a> Object<'a> {
         let (policy, name) = (text("pull_policy"), text("container_name"));
         if let Some((policy, at)) = policy.filter(|(policy, _)| !is_pull_policy(policy)) {
             let error = self.report.error(at, format!("`{policy}` is not a valid pull policy"));
-            if let Some(near) = nearest(policy, PULL.into_iter()) {
+            if let Some(near) = nearest(policy, PULL_POLICIES.into_iter()) {
                 drop(error.hint(format!("did you mean `{near}`?")));
             }
         }
-        let is_name =
-            |text: &str| is_container_name(text) || (text.contains('$') && names_container(text));
+        let is_name = |text: &str| {
+            is_container_name(text) || (text.contains('$') && may_be_container_name(text))
+        };
         if let Some((name, at)) = name.filter(|(name, _)| !is_name(name)) {
             let hint = "use at least two letters, digits, `_`, `.` or `-`, starting with a letter \
                         or digit";
@@ -291,10 +292,10 @@ mod tests {
     use super::*;
     use crate::parse::parse;
 
-    const ALL: Asked = Asked { values: true, paths: true, consistency: true };
+    const ALL: CheckOptions = CheckOptions { values: true, paths: true, consistency: true };
 
     #[track_caller]
-    fn refuses(text: &str, asked: Asked, expected: &[&str]) {
+    fn assert_errors(text: &str, asked: CheckOptions, expected: &[&str]) {
         let mut report = Report::default();
         let (file, text) = report.add_source("f", text.as_bytes().to_vec()).unwrap();
         let tree = parse(file, &text, &mut report).remove(0);
@@ -304,10 +305,10 @@ mod tests {
     }
 
     #[test]
-    fn items_that_nothing_tells_apart_are_refused_even_when_values_do_not_count() {
+    fn items_without_identity_fail_even_without_value_checks() {
         let text = "services: {a: {volumes: [{type: volume}], env_file: [{format: raw}]}}";
-        let asked = Asked { values: false, ..ALL };
-        refuses(
+        let asked = CheckOptions { values: false, ..ALL };
+        assert_errors(
             text,
             asked,
             &["a mount of `a` has no target", "a file of variables of `a` has no path"],
@@ -315,46 +316,46 @@ mod tests {
     }
 
     #[test]
-    fn a_bind_needs_a_source_only_where_paths_are_made_absolute() {
+    fn bind_needs_a_source_only_when_paths_are_resolved() {
         let text = "services: {a: {volumes: [{type: bind, target: /a}]}}";
-        refuses(text, ALL, &["a bind mount needs `source`"]);
-        refuses(text, Asked { paths: false, ..ALL }, &[]);
+        assert_errors(text, ALL, &["a bind mount needs `source`"]);
+        assert_errors(text, CheckOptions { paths: false, ..ALL }, &[]);
     }
 
     #[test]
-    fn a_secret_that_is_only_looked_at_may_have_a_driver_in_place_of_a_source() {
+    fn inspected_secret_may_have_a_driver_instead_of_a_source() {
         let text = "secrets: {s: {driver: a}, t: {external: false}}";
-        refuses(text, Asked { consistency: false, ..ALL }, &[]);
+        assert_errors(text, CheckOptions { consistency: false, ..ALL }, &[]);
         let each = [
             "`secrets.s` needs one of `file`, `environment`",
             "`secrets.t` needs one of `file`, `environment`",
         ];
-        refuses(text, ALL, &each);
+        assert_errors(text, ALL, &each);
     }
 
     #[test]
-    fn what_variables_hide_may_be_a_container_name_but_no_pull_policy() {
+    fn variable_is_valid_as_container_name_but_not_pull_policy() {
         let text = "services: {a: {container_name: \"${NAME}\", pull_policy: \"${X}\"}}";
-        refuses(text, ALL, &["`${X}` is not a valid pull policy"]);
+        assert_errors(text, ALL, &["`${X}` is not a valid pull policy"]);
     }
 
     #[test]
-    fn what_excludes_each_other_is_refused() {
-        refuses(
+    fn mutually_exclusive_keys_are_rejected() {
+        assert_errors(
             "services: {a: {gpus: [{count: 1, device_ids: [x]}]}}",
             ALL,
             &["a device request has both `count` and `device_ids`"],
         );
-        refuses(
+        assert_errors(
             "volumes: {v: {external: true, labels: {}}}",
             ALL,
             &["external volume `v` cannot have `labels`"],
         );
-        refuses(
+        assert_errors(
             "configs: {c: {file: a, content: b}}",
             ALL,
             &["`configs.c` has more than one of `file`, `environment`, `content`"],
         );
-        refuses("jobs: {j: {triggers: {}}}", ALL, &["`jobs.j.triggers` has no trigger"]);
+        assert_errors("jobs: {j: {triggers: {}}}", ALL, &["`jobs.j.triggers` has no trigger"]);
     }
 }

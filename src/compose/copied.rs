@@ -3,9 +3,9 @@
 
 use super::source::{Report, Span};
 
-const MARKS: [&str; 2] = ["```", "~~~"];
+const FENCE_MARKERS: [&str; 2] = ["```", "~~~"];
 /// Maximum number of characters of a fence to show.
-const SHOWN_MAX: usize = 20;
+const EXCERPT_CHARS_MAX: usize = 20;
 
 /// The fence that opens a block, and the one that closes it, if any.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub(crate) fn fence(text: &str) -> Option<Fence<'_>> {
         Line { number, indent: count(line) - count(text), text: text.trim_end() }
     });
     let mut lines = lines.filter(|line| !line.text.is_empty());
-    let mark = |line: &Line<'_>| MARKS.into_iter().find(|mark| line.text.starts_with(mark));
+    let mark = |line: &Line<'_>| FENCE_MARKERS.into_iter().find(|mark| line.text.starts_with(mark));
     let first = lines.next()?;
     let is_open = |line: &Line<'_>| line.indent == 0 && mark(line).is_some();
     let open = if mark(&first).is_some() { first } else { lines.find(is_open)? };
@@ -102,7 +102,7 @@ impl Fence<'_> {
     pub(crate) fn refuse(&self, file: u32, report: &mut Report) {
         let Self { open, close } = self;
         let shown = |line: &Line<'_>| {
-            let text: String = line.text.chars().take(SHOWN_MAX).collect();
+            let text: String = line.text.chars().take(EXCERPT_CHARS_MAX).collect();
             format!("{} ({text})", line.number)
         };
         let hint = match close {

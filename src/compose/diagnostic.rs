@@ -14,7 +14,7 @@ use serde::Serialize;
 const EXCERPT_CHARS_MAX: usize = 2_000;
 
 /// Width without a terminal, in columns.
-const COLUMNS: usize = 140;
+const DEFAULT_COLUMNS: usize = 140;
 /// Minimum width, in columns, that leaves room for a part of the line.
 const COLUMNS_MIN: u16 = 40;
 
@@ -117,7 +117,8 @@ impl Diagnostic {
     /// Renders it for a terminal of this width. Long lines are cut to the marked part.
     pub fn render_within(&self, colour: bool, columns: Option<u16>) -> String {
         let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
-        let columns = columns.map_or(COLUMNS, |columns| usize::from(columns.max(COLUMNS_MIN)));
+        let columns =
+            columns.map_or(DEFAULT_COLUMNS, |columns| usize::from(columns.max(COLUMNS_MIN)));
         let renderer = renderer.term_width(columns);
         let level = match self.severity {
             Severity::Error => Level::ERROR,
@@ -125,12 +126,13 @@ impl Diagnostic {
         };
         let mut group = Group::with_title(level.primary_title(self.message.as_str()));
         if let Some(location) = &self.location {
-            group = with_place(group, location, self.excerpt.as_ref(), AnnotationKind::Primary, "");
+            group =
+                with_location(group, location, self.excerpt.as_ref(), AnnotationKind::Primary, "");
         }
         for related in &self.related {
             let excerpt = Some(&related.excerpt);
             let kind = AnnotationKind::Context;
-            group = with_place(group, &related.location, excerpt, kind, &related.label);
+            group = with_location(group, &related.location, excerpt, kind, &related.label);
         }
         if let Some(hint) = &self.hint {
             group = group.element(Level::HELP.with_name("hint").message(hint.as_str()));
@@ -156,7 +158,7 @@ pub fn render_all_within(diagnostics: &[Diagnostic], colour: bool, columns: Opti
     rendered.collect::<Vec<_>>().join("\n\n")
 }
 
-fn with_place<'a>(
+fn with_location<'a>(
     group: Group<'a>,
     location: &'a Location,
     excerpt: Option<&'a Excerpt>,
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caret_counts_characters_and_survives_a_wrong_length() {
+    fn caret_counts_characters_and_tolerates_a_wrong_length() {
         let mut error = Diagnostic::error("x");
         error.location = Some(at(1, 3));
         error.excerpt = Some(Excerpt { text: "é: ü".into(), length: 900 });
@@ -221,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_long_line_is_named_and_not_shown() {
+    fn very_long_line_shows_only_its_location() {
         let mut error = Diagnostic::error("x");
         error.location = Some(at(1, 2_500));
         error.excerpt = Some(Excerpt { text: "a".repeat(5_000), length: 1 });

@@ -65,7 +65,7 @@ impl DotenvError {
 
 /// A variable that a value uses but that is not set. It was replaced by an empty string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Unset {
+pub(crate) struct UnsetVariable {
     /// Line of the value, from 1.
     pub(crate) line: u32,
     /// The variable.
@@ -82,7 +82,7 @@ pub(crate) fn read(
     text: &str,
     variables: &mut BTreeMap<String, String>,
     lookup: &dyn Fn(&str) -> Option<String>,
-    unset: &mut Vec<Unset>,
+    unset: &mut Vec<UnsetVariable>,
 ) -> Result<(), DotenvError> {
     let mut n_bytes = 0;
     let mut reader = Reader { rest: text, line: 1 };
@@ -201,12 +201,12 @@ impl Reader<'_> {
         &mut self,
         variables: &BTreeMap<String, String>,
         lookup: &dyn Fn(&str) -> Option<String>,
-        unset: &mut Vec<Unset>,
+        unset: &mut Vec<UnsetVariable>,
     ) -> Result<String, DotenvError> {
         let line = self.line;
         let mut expand = |text: &str| {
             let both = |name: &str| lookup(name).or_else(|| variables.get(name).cloned());
-            let mut add = |name: &str| unset.push(Unset { line, name: name.to_owned() });
+            let mut add = |name: &str| unset.push(UnsetVariable { line, name: name.to_owned() });
             interpolate::substitute(text, &both, &mut add)
                 .map_err(|cause| DotenvError::Interpolation { line, cause })
         };
@@ -351,25 +351,28 @@ mod tests {
     }
 
     #[test]
-    fn variables_expand_and_the_outside_wins() {
+    fn variables_expand_and_the_environment_wins() {
         check("A=1\nB=$A-${A}\nC=\"${A}2\"\n", &[("A", "1"), ("B", "1-1"), ("C", "12")]);
         check("OUTER=in\nB=$OUTER\n", &[("OUTER", "in"), ("B", "outside")]);
         check("B=${NO:-def}\nC=${NO}\nD=$$x\n", &[("B", "def"), ("C", ""), ("D", "$x")]);
     }
 
     #[test]
-    fn variables_that_are_not_set_are_told_with_their_line() {
+    fn unset_variables_are_reported_with_their_line() {
         let text = "A=pass$word\nB=\"\n${X}\"\nC='$no' \nD=$$no\nE=${no:-x}\nF=$A$OUTER\n";
         let mut unset = Vec::new();
         let lookup = |name: &str| (name == "OUTER").then(String::new);
         read(text, &mut BTreeMap::new(), &lookup, &mut unset).unwrap();
         let expected = [(1, "word"), (2, "X")];
-        assert_eq!(unset, expected.map(|(line, name)| Unset { line, name: name.to_owned() }));
+        assert_eq!(
+            unset,
+            expected.map(|(line, name)| UnsetVariable { line, name: name.to_owned() })
+        );
     }
 
     #[test]
-    fn mistakes_name_their_line() {
-        for (text, line, words) in [
+    fn errors_report_their_line() {
+        for (text, line, message) in [
             ("A=1\nB C=2\n", 2, "key cannot contain a space"),
             ("A=1\n\nB!=2\n", 3, "unexpected character `!` in variable name `B!=2`"),
             ("A=\"x\ny\n", 1, "unterminated quoted value \"x"),
@@ -378,12 +381,12 @@ mod tests {
         ] {
             let error = run(text).unwrap_err();
             assert_eq!(error.line(), line, "{text}");
-            assert!(error.to_string().contains(words), "{error}");
+            assert!(error.to_string().contains(message), "{error}");
         }
     }
 
     #[test]
-    fn raw_format_takes_the_line_as_it_is() {
+    fn raw_format_reads_lines_verbatim() {
         let mut variables = BTreeMap::new();
         read_raw("A=\"x\" # y\n# no\nB=$A\nOUTER\n", &mut variables, &|_| None).unwrap();
         assert_eq!(variables["A"], "\"x\" # y");

@@ -3,7 +3,7 @@
 
 mod refuse;
 
-use refuse::{distinct, no_fraction, not_text, only_text};
+use refuse::{distinct, reject_fraction, reject_text, require_text};
 
 use super::hints;
 use super::mounts;
@@ -27,14 +27,14 @@ impl Expand {
                     item.at,
                 )
             }),
-            Self::TextToSource => Some(under(node, "source")),
-            Self::TextToPath => Some(under(node, "path")),
-            Self::TextToService => Some(under(node, "service")),
-            Self::TextToCron => Some(under(node, "cron")),
-            Self::Build => Some(under(node, "context")),
+            Self::TextToSource => Some(wrap_in_map(node, "source")),
+            Self::TextToPath => Some(wrap_in_map(node, "path")),
+            Self::TextToService => Some(wrap_in_map(node, "service")),
+            Self::TextToCron => Some(wrap_in_map(node, "cron")),
+            Self::Build => Some(wrap_in_map(node, "context")),
             Self::Device => device(node, path, report),
             Self::Volume => volume(node, path, report),
-            Self::Ports => Some(all_ports(node, path, report)),
+            Self::Ports => Some(expand_ports(node, path, report)),
             Self::Gpus => gpus(node, path, report),
             Self::AllToMinusOne => Some(match node.as_text() {
                 Some(text) if text.eq_ignore_ascii_case("all") => Node::int(-1, node.at),
@@ -47,9 +47,9 @@ impl Expand {
                 }
                 None => node,
             }),
-            Self::OnlyText => only_text(node, path, report),
-            Self::NotText => not_text(node, path, report),
-            Self::NoFraction => no_fraction(node, path, report),
+            Self::OnlyText => require_text(node, path, report),
+            Self::NotText => reject_text(node, path, report),
+            Self::NoFraction => reject_fraction(node, path, report),
             Self::Distinct => distinct(&node, path, report).then_some(node),
             Self::Hosts if !distinct(&node, path, report) => None,
             Self::Ssh if !distinct(&node, path, report) => None,
@@ -80,7 +80,7 @@ fn wrap_scalar(node: Node) -> Node {
     Node { tag, ..list(vec![node], at) }
 }
 
-fn under(node: Node, key: &'static str) -> Node {
+fn wrap_in_map(node: Node, key: &'static str) -> Node {
     if node.as_text().is_none() {
         return node;
     }
@@ -198,7 +198,7 @@ fn volume(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
 }
 
 /// Expands all short ports. A range becomes several ports.
-fn all_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
+fn expand_ports(mut node: Node, path: &KeyPath, report: &mut Report) -> Node {
     let Value::List(items) = &mut node.value else { return node };
     let mut long = Vec::with_capacity(items.len());
     for item in items.drain(..) {

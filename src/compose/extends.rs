@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::budget::COPIED_NODES_MAX;
 use super::files::Input;
 use super::interpolate::Interpolator;
-use super::load::{Loader, Parsed, Scope};
+use super::load::{Loader, ParsedFile, Scope};
 use super::merge::strip;
 use super::nearest::nearest;
 use super::paths::{Base, display_name};
@@ -21,13 +21,13 @@ static SHAPE: Shape = Shape::Object(&SERVICE);
 
 /// A service in a chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Link {
+struct ChainLink {
     file: PathBuf,
     service: String,
 }
 
 /// The file being processed.
-struct Place<'a> {
+struct CurrentFile<'a> {
     file: &'a Path,
     directory: PathBuf,
     services: &'a Map,
@@ -47,10 +47,10 @@ impl Loader<'_> {
         if extending.is_empty() {
             return;
         }
-        let place = Place { file, directory: scope.directory.clone(), services, scope };
+        let place = CurrentFile { file, directory: scope.directory.clone(), services, scope };
         let mut done = Vec::with_capacity(extending.len());
         for name in extending {
-            if let Some(node) = self.extended(&place, name, &mut Vec::new()) {
+            if let Some(node) = self.resolve_service(&place, name, &mut Vec::new()) {
                 done.push((name.clone(), node));
             }
         }
@@ -67,7 +67,12 @@ impl Loader<'_> {
     }
 
     /// Returns a service merged onto the one that it extends, or `None` after an error.
-    fn extended(&mut self, place: &Place<'_>, name: &str, chain: &mut Vec<Link>) -> Option<Node> {
+    fn resolve_service(
+        &mut self,
+        place: &CurrentFile<'_>,
+        name: &str,
+        chain: &mut Vec<ChainLink>,
+    ) -> Option<Node> {
         let node = &place.services.get(name)?.value;
         let at = node.get("extends").map_or(node.at, |extends| extends.at);
         if !self.report.budgets.copied.take(node.n_nodes()) {
@@ -80,11 +85,11 @@ impl Loader<'_> {
             return None;
         }
         let Some(extends) = node.get("extends") else { return Some(node.clone()) };
-        let link = Link { file: place.file.to_path_buf(), service: name.to_owned() };
+        let link = ChainLink { file: place.file.to_path_buf(), service: name.to_owned() };
         let repeated = chain.contains(&link);
         chain.push(link);
         if repeated || chain.len() > CHAIN_MAX {
-            self.refuse_chain(chain, repeated, at);
+            self.reject_chain(chain, repeated, at);
             return None;
         }
         let Some(service) = extends.get("service").and_then(Node::as_text) else {
@@ -95,11 +100,11 @@ impl Loader<'_> {
         let mut base = match extends.get("file").and_then(Node::as_text) {
             None => {
                 let at = extends.get("service").map_or(at, |node| node.at);
-                self.extended_here(place, service, at, chain)?
+                self.resolve_local(place, service, at, chain)?
             }
             Some(file) => {
                 let at = extends.get("file").map_or(at, |node| node.at);
-                self.extended_there(place, file, service, at, chain)?
+                self.resolve_external(place, file, service, at, chain)?
             }
         };
         chain.pop();
@@ -113,12 +118,12 @@ impl Loader<'_> {
         Some(base)
     }
 
-    fn extended_here(
+    fn resolve_local(
         &mut self,
-        place: &Place<'_>,
+        place: &CurrentFile<'_>,
         service: &str,
         at: Span,
-        chain: &mut Vec<Link>,
+        chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
         if !place.services.contains_key(service) {
             let file = display_name(place.file, self.working_directory);
@@ -130,16 +135,16 @@ impl Loader<'_> {
             }
             return None;
         }
-        self.extended(place, service, chain)
+        self.resolve_service(place, service, chain)
     }
 
-    fn extended_there(
+    fn resolve_external(
         &mut self,
-        place: &Place<'_>,
+        place: &CurrentFile<'_>,
         file: &str,
         service: &str,
         at: Span,
-        chain: &mut Vec<Link>,
+        chain: &mut Vec<ChainLink>,
     ) -> Option<Node> {
         let home = place.scope.environment.get("HOME").map(String::as_str);
         let path = Base { directory: &place.directory, home }.path(file);
@@ -153,8 +158,8 @@ impl Loader<'_> {
         };
         // Its paths are already absolute, or relative to the folder of the first file.
         let directory = place.scope.directory.clone();
-        let there = Place { file: &path, directory, services, scope: place.scope };
-        self.extended(&there, service, chain)
+        let there = CurrentFile { file: &path, directory, services, scope: place.scope };
+        self.resolve_service(&there, service, chain)
     }
 
     /// Returns the tree of a file that services extend. Each file is read once.
@@ -165,7 +170,7 @@ impl Loader<'_> {
         }
         let mark = self.report.mark();
         let loaded = self.load_extended(path, scope, at).map(Arc::new);
-        self.report.came_from(mark, at, "extended here");
+        self.report.add_origin(mark, at, "extended here");
         self.extended.insert(key, loaded.clone());
         loaded
     }
@@ -177,11 +182,11 @@ impl Loader<'_> {
             drop(self.report.error(at, message));
             return None;
         }
-        let Parsed { documents, .. } = self.parse(&Input { path: path.to_path_buf(), name })?;
+        let ParsedFile { documents, .. } = self.parse(&Input { path: path.to_path_buf(), name })?;
         let mut interpolator = Interpolator::new(&scope.environment);
         let mut merged: Option<Node> = None;
         for mut document in documents {
-            if !self.lengthen(&mut document, &mut interpolator) {
+            if !self.expand_document(&mut document, &mut interpolator) {
                 return None;
             }
             match &mut merged {
@@ -195,15 +200,15 @@ impl Loader<'_> {
     }
 
     /// Reports each cycle once, whichever of its services comes first.
-    fn refuse_chain(&mut self, chain: &[Link], repeated: bool, at: Span) {
-        let key = |link: &Link| (link.file.clone(), link.service.clone());
+    fn reject_chain(&mut self, chain: &[ChainLink], repeated: bool, at: Span) {
+        let key = |link: &ChainLink| (link.file.clone(), link.service.clone());
         if chain.iter().any(|link| self.circles.contains(&key(link))) {
-            self.report.repeat(at);
+            self.report.count_duplicate(at);
             return;
         }
         self.circles.extend(chain.iter().map(key));
         let is_one_file = chain.windows(2).all(|pair| pair[0].file == pair[1].file);
-        let name = |link: &Link| match is_one_file {
+        let name = |link: &ChainLink| match is_one_file {
             true => format!("`{}`", link.service),
             false => {
                 let file = display_name(&link.file, self.working_directory);

@@ -35,7 +35,7 @@ pub fn variables(value: &Json) -> BTreeMap<String, Variable> {
 fn collect(value: &Json, found: &mut BTreeMap<String, Variable>) {
     match value {
         Json::Null | Json::Bool(_) | Json::Number(_) => {}
-        Json::String(text) => of_text(text, 0, &mut |variable| add(variable, found)),
+        Json::String(text) => scan_text(text, 0, &mut |variable| add(variable, found)),
         Json::Array(items) => items.iter().for_each(|item| collect(item, found)),
         Json::Object(map) => map.values().for_each(|item| collect(item, found)),
     }
@@ -54,7 +54,7 @@ fn add(variable: Variable, found: &mut BTreeMap<String, Variable>) {
     }
 }
 
-fn of_text(text: &str, depth: usize, found: &mut dyn FnMut(Variable)) {
+fn scan_text(text: &str, depth: usize, found: &mut dyn FnMut(Variable)) {
     if depth > NESTING_MAX {
         return;
     }
@@ -64,7 +64,7 @@ fn of_text(text: &str, depth: usize, found: &mut dyn FnMut(Variable)) {
         if let Some(next) = after.strip_prefix('$') {
             rest = next;
         } else if let Some(inner) = after.strip_prefix('{') {
-            rest = of_braces(inner, depth, found);
+            rest = scan_braces(inner, depth, found);
         } else {
             let name = &after[..name_length(after)];
             if !name.is_empty() {
@@ -76,10 +76,10 @@ fn of_text(text: &str, depth: usize, found: &mut dyn FnMut(Variable)) {
 }
 
 /// Parses what follows `${`. Returns the rest of the text.
-fn of_braces<'t>(inner: &'t str, depth: usize, found: &mut dyn FnMut(Variable)) -> &'t str {
+fn scan_braces<'t>(inner: &'t str, depth: usize, found: &mut dyn FnMut(Variable)) -> &'t str {
     let line = inner.split('\n').next().unwrap_or_default();
     let end = closing_brace(line);
-    let Some((end, variable)) = end.and_then(|end| Some((end, braced(&line[..end])?))) else {
+    let Some((end, variable)) = end.and_then(|end| Some((end, parse_braced(&line[..end])?))) else {
         // An invalid template is listed without a name.
         found(Variable::default());
         return inner;
@@ -89,15 +89,15 @@ fn of_braces<'t>(inner: &'t str, depth: usize, found: &mut dyn FnMut(Variable)) 
         true => end,
         false => line.rfind('}').unwrap_or(end),
     };
-    of_text(&line[end + 1..=last], depth + 1, found);
+    scan_text(&line[end + 1..=last], depth + 1, found);
     let nested = [variable.default_value.clone(), variable.presence_value.clone()];
     found(variable);
-    nested.iter().for_each(|text| of_text(text, depth + 1, found));
+    nested.iter().for_each(|text| scan_text(text, depth + 1, found));
     &inner[last + 1..]
 }
 
 /// Parses the text between two braces. Returns `None` if it is not a valid template.
-fn braced(text: &str) -> Option<Variable> {
+fn parse_braced(text: &str) -> Option<Variable> {
     let (name, operator) = text.split_at(name_length(text));
     if name.is_empty() {
         return None;
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_found_with_what_stands_in_for_them() {
+    fn variables_are_extracted_with_their_defaults() {
         check("no", &[]);
         check("$A ${B}x$$C", &[("A", "", "", false), ("B", "", "", false)]);
         check("${A:-b} ${C-d}", &[("A", "b", "", false), ("C", "d", "", false)]);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_uses_one_is_made() {
+    fn repeated_uses_are_merged() {
         check("$A ${A:-one} ${A:-two}", &[("A", "two", "", false)]);
         check("${A:-b}:${C-d}", &[("A", "b", "", false), ("C", "d", "", false)]);
         let texts = Json::from(vec!["$A", "${A:-one}", "${A:-two}", "${A:?}", "${A:+yes}"]);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_has_no_name() {
+    fn non_templates_yield_no_variables() {
         check("${A!} ${}", &[("", "", "", false)]);
         check("${A:}", &[("", "", "", false)]);
         check("${A", &[("", "", "", false)]);

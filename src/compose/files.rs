@@ -38,7 +38,7 @@ pub(crate) struct Input {
 
 /// The files, folder and variables of a project.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct ProjectSources {
     /// In merge order.
     pub(crate) inputs: Vec<Input>,
     /// Project directory, absolute.
@@ -48,7 +48,7 @@ pub(crate) struct Found {
 }
 
 /// Finds the files. Errors go to the report.
-pub(crate) fn find(options: &LoadOptions, report: &mut Report) -> Option<Found> {
+pub(crate) fn find(options: &LoadOptions, report: &mut Report) -> Option<ProjectSources> {
     let working = &options.working_directory;
     let mut environment = options.environment.clone();
     environment.insert("PWD".to_owned(), working.display().to_string());
@@ -95,7 +95,7 @@ pub(crate) fn find(options: &LoadOptions, report: &mut Report) -> Option<Found> 
         Input { name: display_name(&path, working), path }
     });
     let inputs = inputs.collect();
-    Some(Found { inputs, directory, environment })
+    Some(ProjectSources { inputs, directory, environment })
 }
 
 fn from_variable(environment: &BTreeMap<String, String>) -> Vec<PathBuf> {
@@ -184,13 +184,13 @@ pub(crate) fn read_env_files(
 /// Returns the project name: from the options, a variable, the files, or the folder.
 pub(crate) fn project_name(
     options: &LoadOptions,
-    found: &Found,
+    found: &ProjectSources,
     from_files: Option<(String, Span)>,
     report: &mut Report,
 ) -> String {
     let variable = found.environment.get("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
     if let Some(name) = options.project_name.as_ref().or(variable) {
-        if normalised(name) != *name || name.is_empty() {
+        if normalise_name(name) != *name || name.is_empty() {
             let error = Diagnostic::error(format!("`{name}` is not a valid project name"));
             report.push(error.with_hint(
                 "use lower-case letters, digits, `-` and `_`, starting with a letter or digit",
@@ -200,8 +200,8 @@ pub(crate) fn project_name(
     }
     let (name, at) = match from_files {
         Some((name, at)) if options.skip.normalisation => (name, Some(at)),
-        Some((name, at)) => (normalised(&name), Some(at)),
-        None => (normalised(&folder_name(&found.directory)), None),
+        Some((name, at)) => (normalise_name(&name), Some(at)),
+        None => (normalise_name(&folder_name(&found.directory)), None),
     };
     if name.is_empty() {
         let message = "the project has no name";
@@ -222,7 +222,7 @@ fn folder_name(directory: &Path) -> String {
 }
 
 /// Converts to lower case, and removes invalid characters and leading `-` and `_`.
-fn normalised(name: &str) -> String {
+fn normalise_name(name: &str) -> String {
     let lower = name.to_lowercase();
     let good = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '_' | '-');
     let kept: String = lower.chars().filter(good).collect();
@@ -244,7 +244,7 @@ mod tests {
         for (name, expected) in
             [("My.App", "myapp"), ("__a-b_c", "a-b_c"), ("Größe", "gre"), ("...", ""), ("1x", "1x")]
         {
-            assert_eq!(normalised(name), expected, "{name}");
+            assert_eq!(normalise_name(name), expected, "{name}");
         }
     }
 
@@ -258,13 +258,13 @@ mod tests {
         folder
     }
 
-    fn run(options: &LoadOptions) -> (Option<Found>, Vec<Diagnostic>) {
+    fn run(options: &LoadOptions) -> (Option<ProjectSources>, Vec<Diagnostic>) {
         let mut report = Report::default();
         let found = find(options, &mut report);
         (found, report.finish())
     }
 
-    fn names(found: &Found) -> Vec<&str> {
+    fn names(found: &ProjectSources) -> Vec<&str> {
         found.inputs.iter().map(|input| input.name.as_str()).collect()
     }
 
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_of_dotenv_names_the_files_and_the_process_wins() {
+    fn dotenv_selects_files_unless_the_environment_overrides_it() {
         let folder = setup(&[
             (".env", "COMPOSE_FILE=a.yml,b.yml\nCOMPOSE_PATH_SEPARATOR=,\nA=file\nB=file\n"),
             ("a.yml", ""),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_found_says_where_it_looked() {
+    fn not_found_error_names_the_search_path() {
         // Not a temporary folder: a Compose file that somebody left beside it would be found.
         let options =
             LoadOptions { working_directory: "/no such folder".into(), ..LoadOptions::default() };

@@ -13,7 +13,7 @@ use super::project::{format_duration, parse_bytes, parse_duration};
 use super::schema::{Merge, PROJECT};
 use super::source::{Report, Span};
 use super::tree::{KeyPath, Node, Value};
-use super::{LoadOptions, Loaded, dotenv, load_by, mounts, ports, print, read};
+use super::{LoadOptions, Loaded, dotenv, load_with, mounts, ports, print, read};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
@@ -44,7 +44,7 @@ fn loaded(bytes: &[u8]) -> Option<Loaded> {
     };
     let mut loader = Loader::new(&options);
     loader.report.seal();
-    load_by(&options, loader).ok()
+    load_with(&options, loader).ok()
 }
 
 /// A project that loads can be printed and loaded again, with the same result.
@@ -55,7 +55,7 @@ pub fn load_target(bytes: &[u8]) {
         return;
     }
     let model = |one: &Loaded| print::json_model(&one.project).expect("it can be printed");
-    if meant_nothing(&model(&first)) {
+    if has_significant_zero(&model(&first)) {
         return;
     }
     let yaml = print::to_yaml(&first.project).expect("what was loaded can be printed");
@@ -66,7 +66,7 @@ pub fn load_target(bytes: &[u8]) {
 /// Returns true if a zero or empty text has a different meaning than a missing key: `count: 0` of a
 /// device request (a missing one means all), or `dockerfile_inline: ""` (a missing one means
 /// `Dockerfile`). Like Docker Compose, we print neither.
-fn meant_nothing(value: &serde_json::Value) -> bool {
+fn has_significant_zero(value: &serde_json::Value) -> bool {
     use serde_json::Value;
     let lacks = |value: &Value, keys: &[&str]| keys.iter().all(|key| value.get(key).is_none());
     match value {
@@ -75,9 +75,9 @@ fn meant_nothing(value: &serde_json::Value) -> bool {
                 requests.iter().any(|one| lacks(one, &["count", "device_ids", "source"]))
             }
             ("build", Value::Object(_)) => lacks(value, &["dockerfile", "dockerfile_inline"]),
-            _ => meant_nothing(value),
+            _ => has_significant_zero(value),
         }),
-        Value::Array(items) => items.iter().any(meant_nothing),
+        Value::Array(items) => items.iter().any(has_significant_zero),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
     }
 }
@@ -132,7 +132,7 @@ fn long_documents(bytes: &[u8]) -> Vec<Node> {
         canonical(document, &PROJECT, &mut KeyPath::default(), &mut report);
     }
     let mappings = documents.iter().all(|one| one.as_map().is_some());
-    if mappings && !report.failed() { documents } else { Vec::new() }
+    if mappings && !report.has_errors() { documents } else { Vec::new() }
 }
 
 /// Parsed variables can be written with quotes, and parse to the same values.
@@ -163,7 +163,7 @@ pub fn dotenv_target(bytes: &[u8]) {
 }
 
 /// Keys with a short form, and whether it is an item of a list.
-const SHORT: [(&str, &str, bool); 16] = [
+const SHORT_FORMS: [(&str, &str, bool); 16] = [
     ("services", "build", false),
     ("services", "command", false),
     ("services", "depends_on", true),
@@ -195,20 +195,20 @@ pub fn short_target(bytes: &[u8]) {
     if let Some(words) = read::split(text) {
         assert!(words.iter().map(String::len).sum::<usize>() <= text.len(), "{words:?}");
     }
-    for (section, key, in_list) in SHORT {
+    for (section, key, in_list) in SHORT_FORMS {
         let at = Span::default();
         let item = Node::text(text, at);
         let value = if in_list { Node::new(Value::List(vec![item]), at) } else { item };
         let mut node =
             Node::map([(section, Node::map([("a", Node::map([(key, value)], at))], at))], at);
-        let Some(once) = lengthened(&mut node) else { continue };
-        assert_eq!(lengthened(&mut node), Some(once), "{key}: {text}");
+        let Some(once) = long_form(&mut node) else { continue };
+        assert_eq!(long_form(&mut node), Some(once), "{key}: {text}");
     }
 }
 
 /// Returns the long form, or `None` if it is invalid.
-fn lengthened(node: &mut Node) -> Option<serde_json::Value> {
+fn long_form(node: &mut Node) -> Option<serde_json::Value> {
     let mut report = Report::default();
     canonical(node, &PROJECT, &mut KeyPath::default(), &mut report);
-    (!report.failed()).then(|| node.to_json())
+    (!report.has_errors()).then(|| node.to_json())
 }

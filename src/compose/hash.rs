@@ -12,7 +12,7 @@ use super::print::{PrintError, unescaped_json_model};
 use super::project::Project;
 
 /// Keys of a service in hash order. Other keys are not hashed.
-const SERVICE: &[&str] = &[
+const SERVICE_KEYS: &[&str] = &[
     "annotations",
     "attach",
     "develop",
@@ -104,7 +104,7 @@ const SERVICE: &[&str] = &[
 ];
 
 /// Keys of a `pre_start` step in hash order: those of a container, and `per_replica`.
-const STEP: &[&str] = &[
+const STEP_KEYS: &[&str] = &[
     "annotations",
     "blkio_config",
     "cap_add",
@@ -182,7 +182,7 @@ const STEP: &[&str] = &[
 
 /// Keys of nested objects in hash order, by the end of their path. `*` is any item or key. The keys
 /// of all other mappings are sorted.
-const INSIDE: &[(&str, &[&str])] = &[
+const NESTED_KEYS: &[(&str, &[&str])] = &[
     (
         "blkio_config",
         &[
@@ -215,10 +215,10 @@ const INSIDE: &[(&str, &[&str])] = &[
     ("deploy.resources.*", &["cpus", "memory", "pids", "devices", "generic_resources"]),
     ("deploy.resources.*.devices.*", &["capabilities", "driver", "count", "device_ids", "options"]),
     ("deploy.restart_policy", &["condition", "delay", "max_attempts", "window"]),
-    ("deploy.rollback_config", UPDATE),
-    ("deploy.update_config", UPDATE),
+    ("deploy.rollback_config", UPDATE_KEYS),
+    ("deploy.update_config", UPDATE_KEYS),
     ("develop.watch.*", &["path", "action", "target", "exec", "include", "ignore", "initial_sync"]),
-    ("develop.watch.*.exec", HOOK),
+    ("develop.watch.*.exec", HOOK_KEYS),
     ("devices.*", &["source", "target", "permissions"]),
     ("env_file.*", &["path", "required", "format"]),
     ("gpus.*", &["capabilities", "driver", "count", "device_ids", "options"]),
@@ -242,9 +242,9 @@ const INSIDE: &[(&str, &[&str])] = &[
         ],
     ),
     ("ports.*", &["name", "mode", "host_ip", "target", "published", "protocol", "app_protocol"]),
-    ("post_start.*", HOOK),
-    ("pre_start.*", STEP),
-    ("pre_stop.*", HOOK),
+    ("post_start.*", HOOK_KEYS),
+    ("pre_start.*", STEP_KEYS),
+    ("pre_stop.*", HOOK_KEYS),
     ("provider", &["type", "options"]),
     ("secrets.*", &["source", "target", "uid", "gid", "mode"]),
     ("ulimits.*", &["single", "soft", "hard"]),
@@ -266,9 +266,9 @@ const INSIDE: &[(&str, &[&str])] = &[
     ("volumes.*.tmpfs", &["size", "mode"]),
 ];
 
-const UPDATE: &[&str] =
+const UPDATE_KEYS: &[&str] =
     &["parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order"];
-const HOOK: &[&str] = &["command", "user", "privileged", "working_dir", "environment"];
+const HOOK_KEYS: &[&str] = &["command", "user", "privileged", "working_dir", "environment"];
 
 /// Returns the hash of each enabled service, sorted by name.
 ///
@@ -300,16 +300,16 @@ fn write<'v>(value: &'v Json, path: &mut Vec<&'v str>, out: &mut String) {
             Some(whole) if number.is_f64() => out.push_str(&format!("{whole}")),
             Some(_) | None => out.push_str(&number.to_string()),
         },
-        Json::String(text) => write_text(text, out),
+        Json::String(text) => write_string(text, out),
         Json::Array(items) => {
             path.push("*");
-            separated(items.iter(), ['[', ']'], out, |item, out| write(item, path, out));
+            write_separated(items.iter(), ['[', ']'], out, |item, out| write(item, path, out));
             path.pop();
         }
         Json::Object(map) => {
-            let pairs = in_order(map, path);
-            separated(pairs.into_iter(), ['{', '}'], out, |(key, value), out| {
-                write_text(key, out);
+            let pairs = ordered_entries(map, path);
+            write_separated(pairs.into_iter(), ['{', '}'], out, |(key, value), out| {
+                write_string(key, out);
                 out.push(':');
                 path.push(key);
                 write(value, path, out);
@@ -319,7 +319,7 @@ fn write<'v>(value: &'v Json, path: &mut Vec<&'v str>, out: &mut String) {
     }
 }
 
-fn separated<T>(
+fn write_separated<T>(
     items: impl Iterator<Item = T>,
     [open, close]: [char; 2],
     out: &mut String,
@@ -336,10 +336,16 @@ fn separated<T>(
 }
 
 /// Returns the entries of an object in the order of its table, or sorted if it has none.
-fn in_order<'v>(map: &'v JsonMap<String, Json>, path: &[&str]) -> Vec<(&'v String, &'v Json)> {
+fn ordered_entries<'v>(
+    map: &'v JsonMap<String, Json>,
+    path: &[&str],
+) -> Vec<(&'v String, &'v Json)> {
     let table = match path {
-        [] => Some(SERVICE),
-        path => INSIDE.iter().find(|(pattern, _)| fits(pattern, path)).map(|(_, keys)| *keys),
+        [] => Some(SERVICE_KEYS),
+        path => NESTED_KEYS
+            .iter()
+            .find(|(pattern, _)| matches_path(pattern, path))
+            .map(|(_, keys)| *keys),
     };
     match table {
         Some(keys) => keys.iter().filter_map(|key| map.get_key_value(*key)).collect(),
@@ -352,7 +358,7 @@ fn in_order<'v>(map: &'v JsonMap<String, Json>, path: &[&str]) -> Vec<(&'v Strin
 }
 
 /// Returns true if a pattern matches a path in a service or a `pre_start` step.
-fn fits(pattern: &str, path: &[&str]) -> bool {
+fn matches_path(pattern: &str, path: &[&str]) -> bool {
     let path = match path {
         ["pre_start", "*", rest @ ..] if !rest.is_empty() => rest,
         path => path,
@@ -363,7 +369,7 @@ fn fits(pattern: &str, path: &[&str]) -> bool {
 }
 
 /// Writes a string. Escapes characters that are special in HTML, like Go.
-fn write_text(text: &str, out: &mut String) {
+fn write_string(text: &str, out: &mut String) {
     for c in Json::from(text).to_string().chars() {
         match c {
             '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
@@ -385,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_have_an_order_and_some_do_not_count() {
+    fn keys_are_ordered_and_some_are_excluded() {
         let json = r#"{"image":"a","build":{},"scale":3,"command":null,"x-y":1}"#;
         assert_eq!(text(json), r#"{"command":null,"image":"a"}"#);
         let json = r#"{"ports":[{"target":80,"mode":"host"}],"labels":{"b":"1","a":"2"}}"#;
@@ -400,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_and_numbers_are_written_as_go_does() {
+    fn strings_and_numbers_are_encoded_like_go() {
         assert_eq!(
             text(r#"{"cpus":2.0,"cpu_percent":0.5,"image":"<a & \"b\">\n\u0001ü"}"#),
             r#"{"cpu_percent":0.5,"cpus":2,"image":"\u003ca \u0026 \"b\"\u003e\n\u0001ü"}"#
@@ -408,10 +414,11 @@ mod tests {
     }
 
     #[test]
-    fn the_tables_are_of_keys_that_exist() {
+    fn tables_list_only_schema_keys() {
         let known = |key: &&str| super::super::schema::SERVICE.key(key).is_some();
-        assert!(SERVICE.iter().all(known));
-        let absent = super::super::schema::SERVICE.names().filter(|key| !SERVICE.contains(key));
+        assert!(SERVICE_KEYS.iter().all(known));
+        let absent =
+            super::super::schema::SERVICE.names().filter(|key| !SERVICE_KEYS.contains(key));
         assert_eq!(
             absent.collect::<Vec<_>>(),
             ["pull_policy", "build", "depends_on", "profiles", "scale"]

@@ -22,7 +22,7 @@ pub(super) fn unknown_key(key: &str, object: &Object, path: &str) -> String {
     if path.is_empty() {
         return "define services under `services:`; custom keys start with `x-`".to_owned();
     }
-    if let Some(below) = below(key, object) {
+    if let Some(below) = find_nested(key, object) {
         return format!("move this key to {below}");
     }
     let is_in_service = path.strip_prefix("services.").is_some_and(|rest| rest.contains('.'));
@@ -47,7 +47,7 @@ fn is_section(name: &str) -> bool {
 
 /// Returns the path of the nested object that has the key, or two paths. With more candidates there
 /// is no good guess.
-fn below(key: &str, object: &Object) -> Option<String> {
+fn find_nested(key: &str, object: &Object) -> Option<String> {
     let mut level: Vec<(String, &Object)> = vec![(String::new(), object)];
     for _ in 0..DEPTH_MAX {
         let mut next = Vec::new();
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_in_the_wrong_place_is_sent_to_the_right_one() {
+    fn misplaced_key_hint_names_the_right_path() {
         let hint = |key, path| unknown_key(key, &SERVICE, path);
         assert_eq!(hint("replicas", "services.web"), "move this key to `deploy`");
         assert_eq!(hint("retries", "services.web"), "move this key to `healthcheck`");

@@ -27,8 +27,8 @@ impl Loader<'_> {
         let Value::List(items) = included.value.value else { return };
         for item in items {
             let mark = self.report.mark();
-            let tree = self.included(&item, scope);
-            self.report.came_from(mark, item.at, "included here");
+            let tree = self.load_included(&item, scope);
+            self.report.add_origin(mark, item.at, "included here");
             let Some(tree) = tree else { continue };
             let Value::Map(mut sections) = tree.value else { continue };
             let Some(target) = document.as_map_mut() else { return };
@@ -40,7 +40,7 @@ impl Loader<'_> {
         }
     }
 
-    fn included(&mut self, item: &Node, scope: &Scope) -> Option<Node> {
+    fn load_included(&mut self, item: &Node, scope: &Scope) -> Option<Node> {
         let base = scope.base();
         let texts = |key: &str| -> Vec<String> {
             let items = item.get(key).and_then(Node::as_list).unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::budget::FILLED_BYTES_MAX;
+use super::budget::INTERPOLATED_BYTES_MAX;
 use super::source::{Report, Span};
 use super::tree::{Kind, Node, Value};
 
@@ -44,10 +44,10 @@ pub(crate) fn substitute(
     lookup: &dyn Fn(&str) -> Option<String>,
     unset: &mut dyn FnMut(&str),
 ) -> Result<String, InterpolationError> {
-    fill(template, lookup, unset, 0)
+    expand(template, lookup, unset, 0)
 }
 
-fn fill(
+fn expand(
     template: &str,
     lookup: &dyn Fn(&str) -> Option<String>,
     unset: &mut dyn FnMut(&str),
@@ -68,7 +68,7 @@ fn fill(
             let end = closing_brace(inner)
                 .ok_or_else(|| InterpolationError::Invalid(template.to_owned()))?;
             let braced = &inner[..end];
-            out.push_str(&fill_braced(template, braced, lookup, unset, depth)?);
+            out.push_str(&expand_braced(template, braced, lookup, unset, depth)?);
             rest = &inner[end + 1..];
         } else {
             let name = &after[..name_length(after)];
@@ -94,7 +94,7 @@ fn fill(
 }
 
 /// Interpolates the text between braces: a name, optionally with an operator and an argument.
-fn fill_braced(
+fn expand_braced(
     template: &str,
     braced: &str,
     lookup: &dyn Fn(&str) -> Option<String>,
@@ -121,11 +121,11 @@ fn fill_braced(
     let argument = operator.get(1..).unwrap_or_default();
     match (operator.as_bytes().first(), present) {
         (Some(b'-' | b'?'), Some(value)) => Ok(value),
-        (Some(b'-'), None) | (Some(b'+'), Some(_)) => fill(argument, lookup, unset, depth + 1),
+        (Some(b'-'), None) | (Some(b'+'), Some(_)) => expand(argument, lookup, unset, depth + 1),
         (Some(b'+'), None) => Ok(String::new()),
         (Some(b'?'), None) => Err(InterpolationError::Required {
             name: name.to_owned(),
-            reason: fill(argument, lookup, unset, depth + 1)?,
+            reason: expand(argument, lookup, unset, depth + 1)?,
         }),
         _ => Err(invalid()),
     }
@@ -196,7 +196,7 @@ impl<'a> Interpolator<'a> {
 
     /// Interpolates a text. Returns `None` after reporting an error.
     pub(crate) fn text(&mut self, template: &str, at: Span, report: &mut Report) -> Option<String> {
-        if report.budgets.filled.is_spent() {
+        if report.budgets.filled.is_exhausted() {
             return None;
         }
         let mut fresh = Vec::new();
@@ -216,7 +216,7 @@ impl<'a> Interpolator<'a> {
         match result {
             Ok(text) if report.budgets.filled.take(text.len()) => Some(text),
             Ok(_) => {
-                let most = FILLED_BYTES_MAX / 1024 / 1024;
+                let most = INTERPOLATED_BYTES_MAX / 1024 / 1024;
                 let message =
                     format!("the interpolated values of this project are larger than {most} MiB");
                 let hint = "use variables with long values less often";
@@ -224,7 +224,7 @@ impl<'a> Interpolator<'a> {
                 None
             }
             Err(InterpolationError::Required { name, .. }) if self.missing.contains(&name) => {
-                report.repeat(at);
+                report.count_duplicate(at);
                 None
             }
             Err(error) => {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn refused(template: &str, expected: &str) {
+    fn assert_error(template: &str, expected: &str) {
         let error = run(template).0.unwrap_err();
         assert!(error.contains(expected), "{template}: {error}");
     }
@@ -300,8 +300,8 @@ mod tests {
         check("${FOO:+a} ${BAR:+a} ${NO:+a}", "a  ");
         check("${FOO+a} ${BAR+a} ${NO+a}", "a a ");
         check("${FOO:?x} ${FOO?x} ${BAR?x}", "first first ");
-        refused("${BAR:?say why}", "required variable BAR is missing a value: say why");
-        refused("${NO?}", "required variable NO is missing a value");
+        assert_error("${BAR:?say why}", "required variable BAR is missing a value: say why");
+        assert_error("${NO?}", "required variable NO is missing a value");
         check("${NO:-http://x:80/?a=b}", "http://x:80/?a=b");
     }
 
@@ -310,26 +310,26 @@ mod tests {
         check("${NO:-${ALSO:-${FOO}}}", "first");
         check("${NO:-a${FOO}b} c", "afirstb c");
         check("${NO:-{\"a\": 1}} x", "{\"a\": 1} x");
-        refused("${NO:?needs ${FOO}}", "needs first");
-        refused(&format!("{}x{}", "${A:-".repeat(80), "}".repeat(80)), "nested");
+        assert_error("${NO:?needs ${FOO}}", "needs first");
+        assert_error(&format!("{}x{}", "${A:-".repeat(80), "}".repeat(80)), "nested");
     }
 
     #[test]
-    fn what_is_no_template_is_refused() {
+    fn invalid_templates_are_rejected() {
         for template in
             ["${}", "${ FOO}", "${FOO", "${FOO!}", "${5}", "${FOO:}", "${a b}", "${:-x}"]
         {
-            refused(template, "invalid interpolation format");
+            assert_error(template, "invalid interpolation format");
         }
     }
 
     #[test]
-    fn unset_variables_are_named() {
+    fn unset_variables_are_reported() {
         assert_eq!(run("$A ${B} ${C:-x} ${FOO}").1, ["A", "B"]);
     }
 
     #[test]
-    fn a_value_cannot_grow_without_bound() {
+    fn value_size_is_bounded() {
         let big = "x".repeat(10_000);
         let lookup = |_: &str| Some(big.clone());
         let result = substitute(&"$A".repeat(200), &lookup, &mut |_| {});

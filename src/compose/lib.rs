@@ -158,7 +158,7 @@ pub struct Failed {
 /// # Errors
 /// Returns all errors, not only the first.
 pub fn load(options: &LoadOptions) -> Result<Loaded, Failed> {
-    load_by(options, Loader::new(options))
+    load_with(options, Loader::new(options))
 }
 
 /// Why a sealed project cannot read a file.
@@ -172,12 +172,12 @@ pub const SEALED: &str = "only the Compose file itself is available here";
 pub fn load_sealed(options: &LoadOptions) -> Result<Loaded, Failed> {
     let mut loader = Loader::new(options);
     loader.report.seal();
-    load_by(options, loader)
+    load_with(options, loader)
 }
 
-fn load_by(options: &LoadOptions, mut loader: Loader<'_>) -> Result<Loaded, Failed> {
+fn load_with(options: &LoadOptions, mut loader: Loader<'_>) -> Result<Loaded, Failed> {
     let loaded = run(options, &mut loader);
-    match loaded.filter(|_| !loader.report.failed()) {
+    match loaded.filter(|_| !loader.report.has_errors()) {
         Some((project, places)) => {
             let mut locations = places.locations(&loader.report);
             for (path, at) in std::mem::take(&mut loader.consumed) {
@@ -214,14 +214,17 @@ pub fn load_uninterpolated(
     let mut loader = Loader::new(options);
     loader.raw = true;
     loader.check_raw = !any_value;
-    let value = merged(options, &mut loader).map(|merged| {
-        let Merged { name, mut tree, .. } = merged;
+    let value = merge_files(options, &mut loader).map(|merged| {
+        let MergedTree { name, mut tree, .. } = merged;
         merge::strip(&mut tree);
         if !options.skip.normalisation {
             steps::inherit(&mut tree, true, &mut loader.report);
         }
-        let asked =
-            complete::Asked { values: !any_value, paths: !options.skip.paths, consistency: false };
+        let asked = complete::CheckOptions {
+            values: !any_value,
+            paths: !options.skip.paths,
+            consistency: false,
+        };
         complete::check(&tree, asked, &mut loader.report);
         let no_variables = BTreeMap::new();
         normalise::fill_defaults(&mut tree, &no_variables, true);
@@ -234,22 +237,22 @@ pub fn load_uninterpolated(
         }
         value
     });
-    match value.filter(|_| !loader.report.failed()) {
+    match value.filter(|_| !loader.report.has_errors()) {
         Some(value) => Ok(Uninterpolated { value, warnings: loader.report.finish() }),
         None => Err(Failed { diagnostics: loader.report.finish() }),
     }
 }
 
 /// All files merged into one tree, and what `files` found.
-struct Merged {
-    found: files::Found,
+struct MergedTree {
+    found: files::ProjectSources,
     name: String,
     tree: tree::Node,
 }
 
 /// Runs the steps up to the merged tree. Returns `None` or leaves errors in the report if one
 /// fails.
-fn merged(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<Merged> {
+fn merge_files(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<MergedTree> {
     let mut found = files::find(options, &mut loader.report)?;
     let mut parsed = Vec::with_capacity(found.inputs.len());
     for input in &found.inputs {
@@ -268,7 +271,7 @@ fn merged(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<Merged> {
     let mut unheard = source::Report::default();
     let report = if loader.check_raw { &mut loader.report } else { &mut unheard };
     let name = files::project_name(options, &found, named, report);
-    if loader.report.failed() {
+    if loader.report.has_errors() {
         return None;
     }
     found.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
@@ -281,21 +284,21 @@ fn merged(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<Merged> {
     }
     let scope = loader.scope(found.directory.clone(), found.directory.clone(), environment, chain);
     let tree = loader.model(parsed, &scope)?;
-    (!loader.report.failed()).then_some(Merged { found, name, tree })
+    (!loader.report.has_errors()).then_some(MergedTree { found, name, tree })
 }
 
 /// Runs all steps. Returns `None` or leaves errors in the report if one fails.
-fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read::Places)> {
-    let Merged { found, name, mut tree } = merged(options, loader)?;
+fn run(options: &LoadOptions, loader: &mut Loader<'_>) -> Option<(Project, read::SpanIndex)> {
+    let MergedTree { found, name, mut tree } = merge_files(options, loader)?;
     merge::strip(&mut tree);
     if !options.skip.normalisation {
         steps::inherit(&mut tree, false, &mut loader.report);
     }
-    if loader.report.failed() {
+    if loader.report.has_errors() {
         return None;
     }
-    let places = read::Places::of(&tree);
-    let asked = complete::Asked {
+    let places = read::SpanIndex::from_tree(&tree);
+    let asked = complete::CheckOptions {
         values: true,
         paths: !options.skip.paths,
         consistency: !options.skip.consistency,

@@ -14,7 +14,7 @@ use super::normalise;
 use super::parse::parse;
 use super::paths::{Base, relative};
 use super::raw;
-use super::read::{check_values, may_be_project};
+use super::read::{check_service_count, check_values};
 use super::schema::{Merge, PROJECT, Shape};
 use super::source::{Report, Span, read_stream};
 use super::tree::{KeyPath, Node};
@@ -44,7 +44,7 @@ impl Scope {
 
 /// A file after parsing.
 #[derive(Debug)]
-pub(crate) struct Parsed {
+pub(crate) struct ParsedFile {
     /// The file.
     pub(crate) input: Input,
     /// Its documents.
@@ -93,7 +93,7 @@ impl<'o> Loader<'o> {
     }
 
     /// Reads and parses a file. An empty file is an error.
-    pub(crate) fn parse(&mut self, input: &Input) -> Option<Parsed> {
+    pub(crate) fn parse(&mut self, input: &Input) -> Option<ParsedFile> {
         let (file, text) = if input.path.as_os_str() == files::STDIN {
             let bytes = match self.stdin {
                 Some(bytes) => Ok(bytes.to_vec()),
@@ -118,17 +118,17 @@ impl<'o> Loader<'o> {
             let error = self.report.error(at, format!("`{}` is empty", input.name));
             drop(error.hint("start it with `services:`"));
         }
-        Some(Parsed { input: input.clone(), documents })
+        Some(ParsedFile { input: input.clone(), documents })
     }
 
     /// Merges files into one tree in long form with absolute paths. Resolves `extends` and
     /// `include`.
-    pub(crate) fn model(&mut self, parsed: Vec<Parsed>, scope: &Scope) -> Option<Node> {
+    pub(crate) fn model(&mut self, parsed: Vec<ParsedFile>, scope: &Scope) -> Option<Node> {
         let mut merged: Option<Node> = None;
         let mut interpolator = Interpolator::new(&scope.environment);
-        for Parsed { input, documents } in parsed {
+        for ParsedFile { input, documents } in parsed {
             for mut document in documents {
-                if !self.lengthen(&mut document, &mut interpolator) {
+                if !self.expand_document(&mut document, &mut interpolator) {
                     continue;
                 }
                 self.include(&mut document, scope);
@@ -185,13 +185,13 @@ impl<'o> Loader<'o> {
     }
 
     /// Interpolates a document and expands its short forms. Returns false if it has errors.
-    pub(crate) fn lengthen(
+    pub(crate) fn expand_document(
         &mut self,
         document: &mut Node,
         interpolator: &mut Interpolator<'_>,
     ) -> bool {
         let errors_before = self.report.n_errors();
-        if !may_be_project(document, &mut self.report) {
+        if !check_service_count(document, &mut self.report) {
             return false;
         }
         if self.raw {
@@ -207,7 +207,7 @@ impl<'o> Loader<'o> {
         }
         let good = self.report.n_errors() == errors_before;
         // With too many ports, the document is still in its short form.
-        if self.report.budgets.ports.is_spent() {
+        if self.report.budgets.ports.is_exhausted() {
             return false;
         }
         if !good && !self.raw {

@@ -20,9 +20,9 @@ pub(crate) fn merge(base: &mut Node, over: Node, shape: &'static Shape, rule: Me
         return;
     }
     match rule {
-        Merge::Deep | Merge::Replace => deep(base, over, shape),
+        Merge::Deep | Merge::Replace => merge_deep(base, over, shape),
         Merge::Unique(by) => {
-            deep(base, over, shape);
+            merge_deep(base, over, shape);
             if let Value::List(items) = &mut base.value {
                 dedupe(items, by);
             }
@@ -32,18 +32,18 @@ pub(crate) fn merge(base: &mut Node, over: Node, shape: &'static Shape, rule: Me
                 |node: &Node| node.get("driver").and_then(Node::as_text).map(str::to_owned);
             match (driver(base), driver(&over)) {
                 (Some(old), Some(new)) if old != new => *base = over,
-                _ => deep(base, over, shape),
+                _ => merge_deep(base, over, shape),
             }
         }
-        Merge::Pools => pools(base, over),
+        Merge::Pools => merge_pools(base, over),
     }
 }
 
-fn deep(base: &mut Node, over: Node, shape: &'static Shape) {
+fn merge_deep(base: &mut Node, over: Node, shape: &'static Shape) {
     match (&mut base.value, over.value) {
         (Value::Map(map), Value::Map(other)) => {
             for (key, entry) in other {
-                lay(map, key, entry, shape);
+                merge_entry(map, key, entry, shape);
             }
         }
         (Value::List(items), Value::List(more)) => append(items, more),
@@ -58,7 +58,7 @@ fn append(items: &mut Vec<Node>, more: Vec<Node>) {
     items.extend(more.into_iter().filter(|item| seen.insert(said(item))));
 }
 
-fn lay(map: &mut Map, key: String, entry: Entry, shape: &'static Shape) {
+fn merge_entry(map: &mut Map, key: String, entry: Entry, shape: &'static Shape) {
     let (inner, rule) = shape.child(&key);
     match map.entry(key) {
         Slot::Vacant(slot) => {
@@ -73,7 +73,7 @@ fn lay(map: &mut Map, key: String, entry: Entry, shape: &'static Shape) {
 }
 
 /// Merges address pools with the same subnet and appends others.
-fn pools(base: &mut Node, over: Node) {
+fn merge_pools(base: &mut Node, over: Node) {
     let (Value::List(items), Value::List(more)) = (&mut base.value, over.value) else { return };
     let subnet = |node: &Node| node.get("subnet").and_then(Node::as_text).map(str::to_owned);
     let mut places = HashMap::new();
@@ -82,7 +82,7 @@ fn pools(base: &mut Node, over: Node) {
     }
     for pool in more {
         match places.entry(subnet(&pool)) {
-            Found::Occupied(place) => deep(&mut items[*place.get()], pool, &Shape::Any),
+            Found::Occupied(place) => merge_deep(&mut items[*place.get()], pool, &Shape::Any),
             Found::Vacant(place) => {
                 place.insert(items.len());
                 items.push(pool);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_are_replaced_and_commands_whole() {
+    fn scalars_and_commands_are_replaced() {
         check("image: a", "image: b", r#"{"image":"b"}"#);
         check("command: [a, b]", "command: c", r#"{"command":"c"}"#);
         check("entrypoint: a", "entrypoint:", r#"{"entrypoint":null}"#);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_append_and_same_items_replace() {
+    fn lists_append_and_matching_items_replace() {
         check("security_opt: [a]", "security_opt: [b, a]", r#"{"security_opt":["a","b"]}"#);
         check(
             "post_start: [{command: a}]",
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn short_and_long_forms_meet() {
+    fn short_and_long_forms_merge() {
         check("build: .", "build: {args: {A: 1}}", r#"{"build":{"context":".","args":{"A":1}}}"#);
         check(
             "depends_on: [a]",

@@ -182,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_explained() {
-        for (text, words) in [
+    fn invalid_mounts_report_the_reason() {
+        for (text, message) in [
             ("", "empty"),
             ("aa::b", "between colons"),
             (":/b", "between colons"),
             ("aa:bb:cc:dd", "too many"),
         ] {
-            assert!(parse(text).unwrap_err().contains(words), "{text}");
+            assert!(parse(text).unwrap_err().contains(message), "{text}");
         }
     }
 }

@@ -35,7 +35,7 @@ mod tests {
     use crate::schema::SERVICE;
 
     #[test]
-    fn nearest_names_are_near() {
+    fn only_close_names_are_suggested() {
         let near = |name| nearest(name, SERVICE.names());
         assert_eq!(near("imgae"), Some("image"));
         assert_eq!(near("port"), Some("ports"));

@@ -30,14 +30,14 @@ pub(crate) fn fill_defaults(tree: &mut Node, variables: &Variables, raw: bool) {
 }
 
 /// Requests all devices, unless the request names some.
-pub(crate) fn count_all(request: &mut Map, raw: bool) {
+pub(crate) fn default_device_count(request: &mut Map, raw: bool) {
     if !request.contains_key("device_ids") {
         fill(request, "count", |at| if raw { Node::text("all", at) } else { Node::int(-1, at) });
     }
 }
 
 /// Adds the default path of a secret.
-pub(crate) fn place_secret(secret: &mut Map) {
+pub(crate) fn default_secret_target(secret: &mut Map) {
     let source = secret.get("source").and_then(|entry| entry.value.as_text());
     if let Some(target) = source.map(secret_target) {
         fill(secret, "target", |at| Node::text(target, at));
@@ -66,7 +66,7 @@ pub(crate) fn normalise(tree: &mut Node, project: &str, variables: &Variables) {
         }
     }
     for section in ["networks", "volumes", "configs", "secrets"] {
-        name_all(tree, section, project);
+        assign_names(tree, section, project);
     }
 }
 
@@ -81,7 +81,7 @@ fn fill_container(container: &mut Map, raw: bool) {
     for file in items(container, "env_file") {
         fill(file, "required", |at| Node::bool(true, at));
     }
-    items(container, "secrets").for_each(place_secret);
+    items(container, "secrets").for_each(default_secret_target);
     for port in items(container, "ports") {
         fill(port, "protocol", |at| Node::text("tcp", at));
         fill(port, "mode", |at| Node::text("ingress", at));
@@ -91,10 +91,11 @@ fn fill_container(container: &mut Map, raw: bool) {
             fill(bind, "create_host_path", |at| Node::bool(true, at));
         }
     }
-    items(container, "gpus").for_each(|request| count_all(request, raw));
-    let reserved = ["deploy", "resources", "reservations"].into_iter().try_fold(container, below);
+    items(container, "gpus").for_each(|request| default_device_count(request, raw));
+    let reserved =
+        ["deploy", "resources", "reservations"].into_iter().try_fold(container, child_map);
     for request in reserved.into_iter().flat_map(|reserved| items(reserved, "devices")) {
-        count_all(request, raw);
+        default_device_count(request, raw);
     }
 }
 
@@ -103,7 +104,7 @@ fn join_default_network(container: &mut Map) -> bool {
     if container.contains_key("provider") || container.contains_key("network_mode") {
         return false;
     }
-    let at = place(container);
+    let at = first_key_span(container);
     let entry = container
         .entry("networks".to_owned())
         .or_insert_with(|| Entry { key: at, value: Node::map([], at) });
@@ -118,7 +119,7 @@ fn join_default_network(container: &mut Map) -> bool {
     for step in items(container, "pre_start").filter(|_| joined) {
         if !step.contains_key("network_mode") {
             fill(step, "networks", |at| Node::map([], at));
-            if let Some(networks) = below(step, "networks") {
+            if let Some(networks) = child_map(step, "networks") {
                 fill_at(networks, "default", at, Node::null);
             }
         }
@@ -132,7 +133,7 @@ fn normalise_container(container: &mut Map, variables: &Variables) {
     {
         entry.value = Node::text("missing", entry.value.at);
     }
-    if let Some(build) = below(container, "build") {
+    if let Some(build) = child_map(container, "build") {
         if !build.contains_key("dockerfile") && !build.contains_key("dockerfile_inline") {
             fill(build, "dockerfile", |at| Node::text("Dockerfile", at));
         }
@@ -228,7 +229,7 @@ fn imply_dependencies(container: &mut Map) {
         return;
     }
     fill(container, "depends_on", |at| Node::map([], at));
-    let Some(depends_on) = below(container, "depends_on") else { return };
+    let Some(depends_on) = child_map(container, "depends_on") else { return };
     for (target, restart) in implied {
         fill(depends_on, &target, |at| {
             let condition = Node::text("service_started", at);
@@ -238,8 +239,8 @@ fn imply_dependencies(container: &mut Map) {
     }
 }
 
-fn name_all(tree: &mut Node, section: &str, project: &str) {
-    let Some(resources) = tree.as_map_mut().and_then(|top| below(top, section)) else { return };
+fn assign_names(tree: &mut Node, section: &str, project: &str) {
+    let Some(resources) = tree.as_map_mut().and_then(|top| child_map(top, section)) else { return };
     for (key, entry) in resources {
         let external = super::complete::is_external(&entry.value);
         if entry.value.is_null() {
@@ -258,7 +259,7 @@ fn maps<'t>(tree: &'t mut Node, section: &str) -> impl Iterator<Item = &'t mut M
 }
 
 fn entries<'t>(map: &'t mut Map, key: &str) -> impl Iterator<Item = &'t mut Map> {
-    let entries = below(map, key).into_iter().flat_map(Map::values_mut);
+    let entries = child_map(map, key).into_iter().flat_map(Map::values_mut);
     entries.filter_map(|entry| entry.value.as_map_mut())
 }
 
@@ -270,17 +271,17 @@ fn items<'t>(map: &'t mut Map, key: &str) -> impl Iterator<Item = &'t mut Map> {
     items.filter_map(Node::as_map_mut)
 }
 
-fn below<'t>(map: &'t mut Map, key: &str) -> Option<&'t mut Map> {
+fn child_map<'t>(map: &'t mut Map, key: &str) -> Option<&'t mut Map> {
     map.get_mut(key)?.value.as_map_mut()
 }
 
 /// Returns the location for added keys: that of the first key in the mapping.
-fn place(map: &Map) -> Span {
+fn first_key_span(map: &Map) -> Span {
     map.values().next().map(|entry| entry.key).unwrap_or_default()
 }
 
 fn fill(map: &mut Map, key: &str, value: impl FnOnce(Span) -> Node) {
-    let at = place(map);
+    let at = first_key_span(map);
     fill_at(map, key, at, value);
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn parse(file: u32, text: &str, report: &mut Report) -> Vec<Node> {
     for event in Parser::new_from_str_with_options(text, options) {
         match event {
             Ok((event, span)) => {
-                if builder.take(event, span).is_break() {
+                if builder.on_event(event, span).is_break() {
                     break;
                 }
             }
@@ -58,7 +58,7 @@ type Flow = std::ops::ControlFlow<()>;
 
 /// A complete node that an alias can refer to.
 #[derive(Debug)]
-struct Anchored {
+struct AnchoredNode {
     node: Node,
     n_nodes: usize,
     height: usize,
@@ -66,7 +66,7 @@ struct Anchored {
 
 /// A collection that is still being parsed.
 #[derive(Debug)]
-struct Open {
+struct OpenCollection {
     at: Span,
     tag: Tag,
     anchor: usize,
@@ -87,8 +87,8 @@ struct Builder<'r> {
     file: u32,
     report: &'r mut Report,
     documents: Vec<Node>,
-    open: Vec<Open>,
-    anchors: HashMap<usize, Anchored>,
+    open: Vec<OpenCollection>,
+    anchors: HashMap<usize, AnchoredNode>,
     n_written: usize,
     n_expanded: usize,
     n_anchored: usize,
@@ -108,7 +108,7 @@ impl<'r> Builder<'r> {
         }
     }
 
-    fn take(&mut self, event: Event<'_>, span: granit_parser::Span) -> Flow {
+    fn on_event(&mut self, event: Event<'_>, span: granit_parser::Span) -> Flow {
         let at = self.span(&span);
         match event {
             Event::Scalar(text, style, anchor, tag) => {
@@ -123,7 +123,7 @@ impl<'r> Builder<'r> {
                 };
                 let value = Value::Scalar(Scalar { text: text.into_owned(), kind });
                 let node = Node { value, at, tag };
-                self.put(Anchored { node, n_nodes: 1, height: 0 }, anchor)
+                self.add_node(AnchoredNode { node, n_nodes: 1, height: 0 }, anchor)
             }
             Event::SequenceStart(_, anchor, tag) => {
                 self.begin(at, merge_tag(tag.as_deref()), anchor, Items::List(Vec::new()))
@@ -139,8 +139,8 @@ impl<'r> Builder<'r> {
                 drop(error.hint(format!("define the anchor `&{name}` before it")));
                 // A mapping, because `<<` would report any other value.
                 let node = Node::map([], at);
-                let nothing = Anchored { node, n_nodes: 1, height: 0 };
-                self.put(nothing, 0)
+                let nothing = AnchoredNode { node, n_nodes: 1, height: 0 };
+                self.add_node(nothing, 0)
             }
             // The remaining events carry no data. The enum is non-exhaustive.
             _ => Flow::Continue(()),
@@ -149,7 +149,7 @@ impl<'r> Builder<'r> {
 
     fn begin(&mut self, at: Span, tag: Tag, anchor: usize, items: Items) -> Flow {
         self.n_written += 1;
-        self.open.push(Open { at, tag, anchor, items, n_nodes: 1, height: 0 });
+        self.open.push(OpenCollection { at, tag, anchor, items, n_nodes: 1, height: 0 });
         if self.open.len() > DEPTH_MAX {
             return self.too_deep(at);
         }
@@ -169,7 +169,7 @@ impl<'r> Builder<'r> {
         };
         let node = Node { value, at: open.at, tag: open.tag };
         let (n_nodes, height) = (open.n_nodes, open.height);
-        self.put(Anchored { node, n_nodes, height }, open.anchor)
+        self.add_node(AnchoredNode { node, n_nodes, height }, open.anchor)
     }
 
     fn alias(&mut self, id: usize, at: Span) -> Flow {
@@ -190,14 +190,17 @@ impl<'r> Builder<'r> {
         if !self.report.may_copy(target.node.n_bytes(), at) {
             return Flow::Break(());
         }
-        let copy =
-            Anchored { node: target.node.clone(), n_nodes: target.n_nodes, height: target.height };
-        self.put(copy, 0)
+        let copy = AnchoredNode {
+            node: target.node.clone(),
+            n_nodes: target.n_nodes,
+            height: target.height,
+        };
+        self.add_node(copy, 0)
     }
 
     /// Adds a complete node to its mapping or list, or as a document.
-    fn put(&mut self, done: Anchored, anchor: usize) -> Flow {
-        let Anchored { node, n_nodes, height } = done;
+    fn add_node(&mut self, done: AnchoredNode, anchor: usize) -> Flow {
+        let AnchoredNode { node, n_nodes, height } = done;
         if self.n_written > NODES_MAX {
             let message = format!("more than {NODES_MAX} values in one file");
             drop(
@@ -216,7 +219,7 @@ impl<'r> Builder<'r> {
                 return Flow::Break(());
             }
             let node = node.clone();
-            self.anchors.insert(anchor, Anchored { node, n_nodes, height });
+            self.anchors.insert(anchor, AnchoredNode { node, n_nodes, height });
         }
         let Some(parent) = self.open.last_mut() else {
             if !node.is_null() {
@@ -280,7 +283,7 @@ impl<'r> Builder<'r> {
             length: 1,
         };
         let (message, hint) = explain(error.kind());
-        if message == Some(TAB) {
+        if message == Some(TAB_MESSAGE) {
             at = self.report.first_tab(at);
         }
         let message = match (message, error.kind()) {
@@ -378,7 +381,7 @@ fn merge_keys(map: &mut Map, at: Span, merged: Node, report: &mut Report) {
 }
 
 /// Message for a tab in the indentation.
-const TAB: &str = "YAML cannot be indented with tabs";
+const TAB_MESSAGE: &str = "YAML cannot be indented with tabs";
 
 /// Returns a message and a hint for common syntax errors.
 fn explain(kind: &ErrorKind) -> (Option<&'static str>, Option<&'static str>) {
@@ -387,7 +390,7 @@ fn explain(kind: &ErrorKind) -> (Option<&'static str>, Option<&'static str>) {
         | ErrorKind::TabInIndentation
         | ErrorKind::TabNotAllowed
         | ErrorKind::TabAtBlockScalarStart
-        | ErrorKind::TabInPlainScalar => (Some(TAB), Some("use spaces")),
+        | ErrorKind::TabInPlainScalar => (Some(TAB_MESSAGE), Some("use spaces")),
         ErrorKind::RecursionLimitExceeded => (Some("nested more than 64 levels deep"), None),
         ErrorKind::UnclosedQuotedScalar => {
             (Some("this string has no closing quote"), Some("add the closing quote"))
@@ -446,7 +449,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn refused(text: &str, expected: &[&str]) {
+    fn assert_error(text: &str, expected: &[&str]) {
         let (_, errors) = load(text);
         let all = errors.join("\n");
         for part in expected {
@@ -464,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn anchors_expand_and_merge_keys_yield_to_written_ones() {
+    fn anchors_expand_and_explicit_keys_override_merge_keys() {
         check("a: &x {k: 1, l: 2}\nb: *x\n", r#"{"a":{"k":1,"l":2},"b":{"k":1,"l":2}}"#);
         check(
             "a: &x {k: 1, l: 2}\nb: {<<: *x, k: 3}\n",
@@ -478,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn several_documents_and_empty_ones() {
+    fn multiple_and_empty_documents() {
         check("a: 1\n---\n---\nb: 2\n", r#"{"a":1} {"b":2}"#);
         check("", "");
         check("# nothing\n", "");
@@ -490,29 +493,29 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_place() {
-        refused(
+    fn errors_report_their_location() {
+        assert_error(
             "a: 1\nb: 2\na: 3\n",
             &["key `a` is already defined at line 1", "f:3:1", "first defined here"],
         );
-        refused(
+        assert_error(
             "a: &x {k: 1}\nb:\n  <<: *x\n  <<: *x\n",
             &["key `<<` is already defined at line 3"],
         );
-        refused("a: *nope\n", &["alias `*nope` has no anchor", "f:1:4"]);
-        refused("a: &a [1, *a]\n", &["refers to a block that contains it"]);
-        refused("a:\n\tb: 1\n", &["YAML cannot be indented with tabs", "use spaces"]);
-        refused("80: x\n", &["key `80` is not text", "put it in quotes"]);
-        refused("a: 'x\n", &["this string has no closing quote"]);
-        refused("a: [1, 2\n", &["never closed"]);
-        refused("[1, 2]: x\n", &["a key cannot be a list"]);
-        refused("a: b: c\n", &["a mapping cannot start here"]);
-        refused("a: @x\n", &["quotes"]);
-        refused("a:\n  <<: 5\n", &["`<<` needs a mapping"]);
+        assert_error("a: *nope\n", &["alias `*nope` has no anchor", "f:1:4"]);
+        assert_error("a: &a [1, *a]\n", &["refers to a block that contains it"]);
+        assert_error("a:\n\tb: 1\n", &["YAML cannot be indented with tabs", "use spaces"]);
+        assert_error("80: x\n", &["key `80` is not text", "put it in quotes"]);
+        assert_error("a: 'x\n", &["this string has no closing quote"]);
+        assert_error("a: [1, 2\n", &["never closed"]);
+        assert_error("[1, 2]: x\n", &["a key cannot be a list"]);
+        assert_error("a: b: c\n", &["a mapping cannot start here"]);
+        assert_error("a: @x\n", &["quotes"]);
+        assert_error("a:\n  <<: 5\n", &["`<<` needs a mapping"]);
     }
 
     #[test]
-    fn text_that_was_copied_with_its_markdown_fence_gets_one_error() {
+    fn pasted_markdown_fence_yields_one_error() {
         for (text, place, hint) in [
             ("```yaml\na: 1\n```\n", "f:1:1", "lines 1 (```yaml) and 3 (```)"),
             ("~~~\na: 1\nb: 2\n~~~", "f:1:1", "lines 1 (~~~) and 4 (~~~)"),
@@ -527,11 +530,11 @@ mod tests {
         }
         check("a: |\n  ```\n  x\n  ```\n", r#"{"a":"```\nx\n```\n"}"#);
         // The fence belongs to the text of a value: something else is wrong.
-        refused("a: |\n  ```\nb: [\n", &["never closed"]);
+        assert_error("a: |\n  ```\nb: [\n", &["never closed"]);
     }
 
     #[test]
-    fn what_only_looks_like_a_space_is_named_once() {
+    fn lookalike_space_is_reported_once() {
         for (text, place) in [
             ("a:\n\u{a0}\u{a0}b:\n\u{a0}\u{a0}\u{a0}\u{a0}c: 1\n", "f:2:1"),
             ("a:\u{a0}\n  b: 1\n", "f:1:3"),
@@ -548,17 +551,17 @@ mod tests {
     }
 
     #[test]
-    fn row_40_bombs_are_refused() {
+    fn row_40_yaml_bombs_are_rejected() {
         let mut laughs = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
         for level in 1..12 {
             let previous = format!("*a{}", level - 1);
             let row = vec![previous; 10].join(", ");
             laughs.push_str(&format!("a{level}: &a{level} [{row}]\n"));
         }
-        refused(&laughs, &["aliases expand this file"]);
-        refused(&"[".repeat(100_000), &["nested more than 64 levels"]);
+        assert_error(&laughs, &["aliases expand this file"]);
+        assert_error(&"[".repeat(100_000), &["nested more than 64 levels"]);
         let nested: String = (0..200).map(|depth| format!("{}a:\n", " ".repeat(depth))).collect();
-        refused(&nested, &["nested more than 64 levels"]);
+        assert_error(&nested, &["nested more than 64 levels"]);
     }
 
     #[test]

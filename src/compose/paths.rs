@@ -100,9 +100,10 @@ impl Base<'_> {
 
     /// Resolves a build context, unless it is a URL or another service.
     fn context(&self, node: &mut Node) {
-        const REMOTE: [&str; 4] = ["service:", "github.com/", "git@", "docker-image:"];
+        const REMOTE_PREFIXES: [&str; 4] = ["service:", "github.com/", "git@", "docker-image:"];
         let Some(text) = node.as_text() else { return };
-        let remote = text.contains("://") || REMOTE.iter().any(|prefix| text.starts_with(prefix));
+        let remote =
+            text.contains("://") || REMOTE_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
         if !remote {
             self.text(node);
         }
@@ -162,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ways_between_folders() {
+    fn relative_paths_between_folders() {
         for (from, to, expected) in [
             ("/p", "/p", "."),
             ("/p", "/p/q/r", "q/r"),

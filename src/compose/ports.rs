@@ -121,8 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_explained() {
-        for (text, words) in [
+    fn invalid_ports_report_the_reason() {
+        for (text, message) in [
             ("", "missing"),
             ("80:", "missing"),
             ("x:80", "`x` is not a port"),
@@ -135,7 +135,7 @@ mod tests {
             ("+80", "not a port"),
         ] {
             let reason = parse(text).unwrap_err();
-            assert!(reason.contains(words), "{text}: {reason}");
+            assert!(reason.contains(message), "{text}: {reason}");
         }
     }
 }

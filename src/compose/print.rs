@@ -49,8 +49,8 @@ pub fn text_to_yaml(text: &str) -> Result<String, PrintError> {
 /// Returns a message if it is not valid YAML.
 pub fn yaml_documents(text: &str) -> Result<Vec<Json>, String> {
     serde_yaml::from_multiple(text).map_err(|error| {
-        let words = error.to_string();
-        format!("it is not valid YAML: {}", words.lines().next().unwrap_or_default())
+        let message = error.to_string();
+        format!("it is not valid YAML: {}", message.lines().next().unwrap_or_default())
     })
 }
 
@@ -70,11 +70,11 @@ pub fn to_yaml(project: &Project) -> Result<String, PrintError> {
             rename_devices(container, str::to_ascii_lowercase);
             for step in items(container.get_mut("pre_start")) {
                 drop_unset(step);
-                spread_zero_limits(step);
+                expand_zero_limits(step);
             }
-            spread_zero_limits(container);
+            expand_zero_limits(container);
             if let Some(build) = container.get_mut("build").and_then(Json::as_object_mut) {
-                spread_zero_limits(build);
+                expand_zero_limits(build);
             }
         }
     }
@@ -143,7 +143,7 @@ pub fn names(project: &Project, section: &str) -> Result<Vec<String>, PrintError
 /// Returns the model before dollars are escaped.
 fn model(project: &Project) -> Result<Json, PrintError> {
     let mut value = serde_json::to_value(project).map_err(PrintError::Json)?;
-    let used = Used::by(project);
+    let used = UsedNames::from_project(project);
     for (section, names) in used.sections() {
         let Some(Json::Object(map)) = value.get_mut(section) else { continue };
         map.retain(|key, _| names.contains(key.as_str()));
@@ -173,7 +173,7 @@ fn model(project: &Project) -> Result<Json, PrintError> {
 /// Names of top-level objects that are in use. Others are not printed, because nothing would create
 /// them.
 #[derive(Debug, Default)]
-struct Used<'p> {
+struct UsedNames<'p> {
     networks: HashSet<&'p str>,
     volumes: HashSet<&'p str>,
     configs: HashSet<&'p str>,
@@ -181,8 +181,8 @@ struct Used<'p> {
     models: HashSet<&'p str>,
 }
 
-impl<'p> Used<'p> {
-    fn by(project: &'p Project) -> Self {
+impl<'p> UsedNames<'p> {
+    fn from_project(project: &'p Project) -> Self {
         let mut used = Self::default();
         for service in project.services.values() {
             used.networks.extend(service.networks.keys().map(String::as_str));
@@ -195,14 +195,14 @@ impl<'p> Used<'p> {
             let models = service.other.get("models").and_then(Json::as_object);
             used.models.extend(models.into_iter().flat_map(|map| map.keys()).map(String::as_str));
             let steps = service.other.get("pre_start").and_then(Json::as_array);
-            steps.into_iter().flatten().for_each(|step| used.by_value(step));
+            steps.into_iter().flatten().for_each(|step| used.add_step(step));
         }
         // Docker Compose also leaves out objects that only jobs use.
         used
     }
 
     /// Adds what a `pre_start` step uses. Steps are plain values.
-    fn by_value(&mut self, container: &'p Json) {
+    fn add_step(&mut self, container: &'p Json) {
         let keys = |key: &str| container.get(key).and_then(Json::as_object).into_iter().flatten();
         let sources = |key: &str| {
             let list = container.get(key).and_then(Json::as_array).into_iter().flatten();
@@ -325,14 +325,14 @@ fn json_watch(service: &mut JsonMap<String, Json>) {
 /// Applies the JSON form of a container, in which keys of devices are capitalised.
 fn json_container(container: &mut JsonMap<String, Json>) {
     rename_devices(container, capitalised);
-    zero_limits(container);
+    drop_zero_limits(container);
     if let Some(build) = container.get_mut("build").and_then(Json::as_object_mut) {
-        zero_limits(build);
+        drop_zero_limits(build);
     }
 }
 
 /// Docker Compose prints a limit of zero as a range, but only in YAML.
-fn spread_zero_limits(object: &mut JsonMap<String, Json>) {
+fn expand_zero_limits(object: &mut JsonMap<String, Json>) {
     let limits = object.get_mut("ulimits").and_then(Json::as_object_mut);
     for (_, limit) in limits.into_iter().flatten().filter(|(_, limit)| **limit == json!(0)) {
         *limit = json!({"soft": 0, "hard": 0});
@@ -340,7 +340,7 @@ fn spread_zero_limits(object: &mut JsonMap<String, Json>) {
 }
 
 /// Docker Compose omits limits of zero, but only in JSON.
-fn zero_limits(object: &mut JsonMap<String, Json>) {
+fn drop_zero_limits(object: &mut JsonMap<String, Json>) {
     for (_, limit) in object.get_mut("ulimits").and_then(Json::as_object_mut).into_iter().flatten()
     {
         if *limit == json!(0) {

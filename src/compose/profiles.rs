@@ -52,7 +52,7 @@ pub fn select(project: &mut Project, names: &[String]) -> Result<(), NoService> 
             continue;
         }
         let Some(service) = project.services.get(&name) else {
-            let hint = how_to_find(&name, project);
+            let hint = not_found_hint(&name, project);
             return Err(NoService { name, hint });
         };
         let needed = service.depends_on.iter().filter(|(target, dependency)| {
@@ -72,7 +72,7 @@ pub fn select(project: &mut Project, names: &[String]) -> Result<(), NoService> 
     Ok(())
 }
 
-fn how_to_find(name: &str, project: &Project) -> String {
+fn not_found_hint(name: &str, project: &Project) -> String {
     if let Some(hidden) = project.disabled_services.get(name) {
         return format!("enable its profile with `--profile {}`", hidden.profiles.join("` or `"));
     }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_selected_with_what_it_needs() {
+    fn select_includes_dependencies() {
         let mut project = project();
         select(&mut project, &["web".to_owned()]).unwrap();
         assert_eq!(project.services.keys().collect::<Vec<_>>(), ["web", "db"]);
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_is_not_there_is_named_and_nothing_changes() {
+    fn selecting_an_unknown_service_fails_without_changes() {
         let mut project = project();
         let error = select(&mut project, &["wbe".to_owned()]).unwrap_err();
         assert_eq!((&*error.name, &*error.hint), ("wbe", "did you mean `web`?"));

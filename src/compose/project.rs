@@ -124,11 +124,11 @@ impl Project {
     /// `volumes_from`, read-only for `ro`. Its own mounts take precedence at the same target. A
     /// tmpfs is not shared.
     pub fn mounts_of(&self, service: &Service) -> Vec<VolumeMount> {
-        self.mounts_but(service, &mut BTreeSet::new())
+        self.mounts_excluding(service, &mut BTreeSet::new())
     }
 
     /// Does the same, but skips services in `seen`.
-    fn mounts_but<'a>(
+    fn mounts_excluding<'a>(
         &'a self,
         service: &'a Service,
         seen: &mut BTreeSet<&'a str>,
@@ -140,7 +140,7 @@ impl Project {
             if !seen.insert(name) {
                 continue;
             }
-            let theirs = self.mounts_but(other, seen);
+            let theirs = self.mounts_excluding(other, seen);
             for mut mount in theirs {
                 let is_there = mounts.iter().any(|before| before.target == mount.target);
                 if mount.kind != MountType::Tmpfs && !is_there {

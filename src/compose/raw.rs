@@ -8,7 +8,7 @@ use super::tree::{Entry, KeyPath, Kind, Node, Tag, Value};
 use super::unique::{UniqueBy, dedupe};
 
 /// Returns true if a short form is expanded without interpolation.
-pub(crate) fn is_made_long(expand: Expand, path: &KeyPath) -> bool {
+pub(crate) fn is_expanded(expand: Expand, path: &KeyPath) -> bool {
     match expand {
         Expand::PairsToMap => path.as_str().ends_with(".additional_contexts"),
         Expand::TextToList => {
@@ -164,25 +164,25 @@ mod tests {
     }
 
     #[track_caller]
-    fn merges(base: &str, over: &str, key: &str, expected: &Json) {
+    fn assert_merge(base: &str, over: &str, key: &str, expected: &Json) {
         let service = |keys: &str| format!("services: {{a: {{image: a, {keys}}}}}");
         let value = load(&service(base), &service(over), false).unwrap();
         assert_eq!(value.pointer(&format!("/services/a/{key}")), Some(expected), "{base} + {over}");
     }
 
     #[test]
-    fn pairs_and_texts_of_two_files_become_one_list() {
-        merges("labels: {a: 1, b: 2}", "labels: {a: !reset null}", "labels", &json!(["b=2"]));
-        merges("dns_search: x", "dns_search: [y, x]", "dns_search", &json!(["x", "y"]));
-        merges("environment: [A=1, A=2]", "user: u", "environment", &json!(["A=2"]));
+    fn pairs_and_strings_from_two_files_merge_into_one_list() {
+        assert_merge("labels: {a: 1, b: 2}", "labels: {a: !reset null}", "labels", &json!(["b=2"]));
+        assert_merge("dns_search: x", "dns_search: [y, x]", "dns_search", &json!(["x", "y"]));
+        assert_merge("environment: [A=1, A=2]", "user: u", "environment", &json!(["A=2"]));
         let (base, over) =
             ("{context: ., additional_contexts: [x=a]}", "{additional_contexts: {y: b}}");
         let [base, over] = [base, over].map(|build| format!("build: {build}"));
-        merges(&base, &over, "build/additional_contexts", &json!({"x": "a", "y": "b"}));
+        assert_merge(&base, &over, "build/additional_contexts", &json!({"x": "a", "y": "b"}));
     }
 
     #[test]
-    fn jobs_are_filled_in_as_services_are() {
+    fn jobs_get_the_same_defaults_as_services() {
         let job = "{triggers: {manual: true}, build: {context: ., sbom: true}, env_file: [e]}";
         let text = format!("services: {{a: {{image: a}}}}\njobs: {{j: {job}}}");
         let job = load(&text, "{name: x}", false).unwrap()["jobs"]["j"].clone();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_is_a_text_and_no_word_of_a_list() {
+    fn variable_in_a_typed_field_needs_any_value() {
         for keys in [
             "pull_policy: \"${X}\"",
             "networks: {n: {gw_priority: \"${X}\"}}",
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_nothing_to_look_at_is_refused_whatever_the_values_are() {
+    fn structural_errors_fail_even_with_any_value() {
         for (text, expected) in [
             ("services: {a: text}", "`services.a` must be a mapping, not text"),
             ("services: {a: {image: 1, ports: [{published: 1}]}}", "a port of `a` has no target"),

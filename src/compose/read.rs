@@ -13,15 +13,15 @@ use super::source::{Report, Span};
 use super::tree::{KeyPath, Node};
 
 pub(crate) use command::split;
-pub(crate) use places::Places;
+pub(crate) use places::SpanIndex;
 
 /// Maximum number of services in a project.
 const SERVICES_MAX: usize = 10_000;
 
 /// Reads the model. Invalid parts have default values, and the report has the errors.
-pub(crate) fn read(tree: Node, places: &Places, report: &mut Report) -> Project {
+pub(crate) fn read(tree: Node, places: &SpanIndex, report: &mut Report) -> Project {
     let mut project = Project::default();
-    if !may_be_project(&tree, report) {
+    if !check_service_count(&tree, report) {
         return project;
     }
     let errors_before = report.n_errors();
@@ -51,7 +51,7 @@ pub(crate) fn read(tree: Node, places: &Places, report: &mut Report) -> Project 
 }
 
 /// Rejects a project with too many services before the expensive checks.
-pub(crate) fn may_be_project(tree: &Node, report: &mut Report) -> bool {
+pub(crate) fn check_service_count(tree: &Node, report: &mut Report) -> bool {
     let services = tree.as_map().and_then(|map| map.get("services"));
     let n_services = services.and_then(|entry| entry.value.as_map()).map_or(0, |map| map.len());
     if let Some(entry) = services.filter(|_| n_services > SERVICES_MAX) {
@@ -77,7 +77,7 @@ fn take(sections: &mut JsonMap<String, Json>, key: &str) -> JsonMap<String, Json
 }
 
 struct Reader<'a> {
-    places: &'a Places,
+    places: &'a SpanIndex,
     report: &'a mut Report,
 }
 

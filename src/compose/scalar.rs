@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_numbers_follow_their_prefix() {
+    fn integer_prefix_selects_the_radix() {
         check("0", Kind::Int(0));
         check("0644", Kind::Int(420));
         check("0o644", Kind::Int(420));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_and_text_are_told_apart() {
+    fn floats_are_distinguished_from_strings() {
         check("1.50", Kind::Float(1.5));
         check("1e3", Kind::Float(1000.0));
         check(".5", Kind::Float(0.5));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_dates() {
+    fn dates_are_recognised() {
         for text in ["2001-01-01", "2001-1-1", "2001-12-14t21:59:43.10-05:00", "2024-02-29 1:2:3"] {
             check(text, Kind::Date);
         }
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_print_as_the_reference_reads_them() {
+    fn dates_format_like_compose_go() {
         for (text, expected) in [
             ("2001-01-01", ["2001-01-01 00:00:00 +0000 UTC", "2001-01-01T00:00:00Z"]),
             ("2001-1-1", ["2001-01-01 00:00:00 +0000 UTC", "2001-01-01T00:00:00Z"]),

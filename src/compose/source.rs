@@ -14,9 +14,9 @@ use super::diagnostic::{Diagnostic, Excerpt, Location, Related, Severity};
 /// Maximum size of a file in bytes.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// A NUL within this many bytes at the start means that a file is binary.
-const BINARY_BYTES: usize = 8 * 1024;
+const BINARY_SNIFF_BYTES: usize = 8 * 1024;
 /// An unpaired surrogate. Replaces an odd byte at the end of UTF-16, which is invalid as well.
-const HALF: u16 = 0xD800;
+const LONE_SURROGATE: u16 = 0xD800;
 /// Maximum number of messages to keep. Further ones are counted.
 const DIAGNOSTICS_MAX: usize = 100;
 
@@ -99,7 +99,7 @@ impl Report {
 
     /// Accounts for text that is about to be copied. Returns false after reporting an error if that is too much.
     pub(crate) fn may_copy(&mut self, n_bytes: usize, at: Span) -> bool {
-        if self.budgets.copied_bytes.is_spent() {
+        if self.budgets.copied_bytes.is_exhausted() {
             return false;
         }
         let fits = self.budgets.copied_bytes.take(n_bytes);
@@ -152,7 +152,7 @@ impl Report {
     }
 
     /// Starts an error at a location.
-    pub(crate) fn error(&mut self, at: Span, message: impl Into<String>) -> Pending<'_> {
+    pub(crate) fn error(&mut self, at: Span, message: impl Into<String>) -> DiagnosticBuilder<'_> {
         self.pending(at, Diagnostic::error(message))
     }
 
@@ -167,14 +167,14 @@ impl Report {
         column(at.line).or_else(|| column(at.line.saturating_add(1))).unwrap_or(at)
     }
 
-    /// Returns the number of messages so far, for [`Report::came_from`].
+    /// Returns the number of messages so far, for [`Report::add_origin`].
     pub(crate) fn mark(&self) -> usize {
         self.diagnostics.len()
     }
 
     /// Adds a related location to all errors since the mark that are in another file. Errors
     /// without a location get this one.
-    pub(crate) fn came_from(&mut self, mark: usize, at: Span, label: &str) {
+    pub(crate) fn add_origin(&mut self, mark: usize, at: Span, label: &str) {
         let Some((location, excerpt)) = self.location(at).zip(self.excerpt(at)) else { return };
         for diagnostic in self.diagnostics.iter_mut().skip(mark) {
             if diagnostic.location.is_none() {
@@ -193,7 +193,7 @@ impl Report {
     }
 
     /// Counts an error that was already reported at another location.
-    pub(crate) fn repeat(&mut self, at: Span) {
+    pub(crate) fn count_duplicate(&mut self, at: Span) {
         self.places.insert((at.file, at.line, at.column));
         self.n_errors += 1;
     }
@@ -213,24 +213,28 @@ impl Report {
     }
 
     /// Starts a warning at a location.
-    pub(crate) fn warning(&mut self, at: Span, message: impl Into<String>) -> Pending<'_> {
+    pub(crate) fn warning(
+        &mut self,
+        at: Span,
+        message: impl Into<String>,
+    ) -> DiagnosticBuilder<'_> {
         self.pending(at, Diagnostic::warning(message))
     }
 
-    fn pending(&mut self, at: Span, mut diagnostic: Diagnostic) -> Pending<'_> {
+    fn pending(&mut self, at: Span, mut diagnostic: Diagnostic) -> DiagnosticBuilder<'_> {
         let value = (at.file, at.line, at.column);
         if diagnostic.severity == Severity::Error && at.line > 0 && !self.places.insert(value) {
             // Later errors at the same location are usually consequences of the first.
             self.n_errors += 1;
-            return Pending { report: self, diagnostic: None };
+            return DiagnosticBuilder { report: self, diagnostic: None };
         }
         if self.is_full() {
             self.push(diagnostic);
-            return Pending { report: self, diagnostic: None };
+            return DiagnosticBuilder { report: self, diagnostic: None };
         }
         diagnostic.location = self.location(at);
         diagnostic.excerpt = self.excerpt(at);
-        Pending { report: self, diagnostic: Some(diagnostic) }
+        DiagnosticBuilder { report: self, diagnostic: Some(diagnostic) }
     }
 
     /// Adds a complete message.
@@ -252,7 +256,7 @@ impl Report {
     }
 
     /// Returns true if there are errors.
-    pub(crate) fn failed(&self) -> bool {
+    pub(crate) fn has_errors(&self) -> bool {
         self.n_errors > 0
     }
 
@@ -283,12 +287,12 @@ impl Report {
 
 /// A message that is being built. It is added to the report when dropped.
 #[derive(Debug)]
-pub(crate) struct Pending<'a> {
+pub(crate) struct DiagnosticBuilder<'a> {
     report: &'a mut Report,
     diagnostic: Option<Diagnostic>,
 }
 
-impl Pending<'_> {
+impl DiagnosticBuilder<'_> {
     /// Adds what to do about it.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         if let Some(diagnostic) = &mut self.diagnostic {
@@ -307,7 +311,7 @@ impl Pending<'_> {
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for DiagnosticBuilder<'_> {
     fn drop(&mut self) {
         if let Some(diagnostic) = self.diagnostic.take() {
             self.report.push(diagnostic);
@@ -365,7 +369,7 @@ fn decode(name: &Arc<str>, bytes: Vec<u8>) -> Result<String, Box<Diagnostic>> {
             });
         }
     };
-    let units = bytes.chunks(2).map(|pair| <[u8; 2]>::try_from(pair).map_or(HALF, unit));
+    let units = bytes.chunks(2).map(|pair| <[u8; 2]>::try_from(pair).map_or(LONE_SURROGATE, unit));
     let mut text = String::with_capacity(bytes.len() / 2);
     for character in char::decode_utf16(units) {
         let Ok(character) = character else {
@@ -384,7 +388,7 @@ fn not_utf8(name: &Arc<str>, bytes: &[u8], valid: usize) -> Diagnostic {
     let before = good.rsplit('\n').next().unwrap_or_default();
     let column = before.chars().count() + 1;
     let byte = bytes[valid];
-    if bytes.iter().take(BINARY_BYTES).any(|byte| *byte == 0) {
+    if bytes.iter().take(BINARY_SNIFF_BYTES).any(|byte| *byte == 0) {
         let error = Diagnostic::error(format!("`{name}` is not a text file"));
         return error.with_hint("use a YAML file that is saved as UTF-8");
     }
@@ -415,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_not_text_are_refused_with_their_place() {
+    fn non_text_bytes_are_rejected_with_their_location() {
         refused(b"a: b\nc: \xff", "byte 0xff at line 2");
         refused(b"a: b\nc: \xff", "f.yaml:2:4");
         refused(b"\xff\xfea\0\n\0b", "`f.yaml` is not valid UTF-16 at line 2");
@@ -424,18 +428,18 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_is_read_when_a_byte_order_mark_says_so() {
-        let words = "\u{feff}t: Café 🦀\r\n";
-        let little = words.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big = words.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        for bytes in [little, big, words.as_bytes().to_vec()] {
+    fn utf_16_is_detected_by_its_bom() {
+        let message = "\u{feff}t: Café 🦀\r\n";
+        let little = message.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big = message.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [little, big, message.as_bytes().to_vec()] {
             let (_, text) = Report::default().add_source("f", bytes).unwrap();
             assert_eq!(&*text, "t: Café 🦀\r\n");
         }
     }
 
     #[test]
-    fn byte_order_mark_is_dropped_and_lines_lose_their_carriage_return() {
+    fn bom_and_carriage_returns_are_stripped() {
         let mut report = Report::default();
         let (file, text) =
             report.add_source("f", b"\xef\xbb\xbfa: 1\r\nb: 2\r\n".to_vec()).unwrap();
@@ -446,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_errors_is_counted_and_not_kept() {
+    fn excess_errors_are_counted_but_not_stored() {
         let mut report = Report::default();
         for _ in 0..250 {
             report.push(Diagnostic::error("again"));

@@ -2,7 +2,7 @@
 
 use super::budget::COPIED_NODES_MAX;
 use super::merge::merge;
-use super::normalise::{count_all, place_secret};
+use super::normalise::{default_device_count, default_secret_target};
 use super::raw::join_pairs;
 use super::schema::{Merge, PRE_START, Shape};
 use super::source::Report;
@@ -56,12 +56,12 @@ pub(crate) fn inherit(tree: &mut Node, raw: bool, report: &mut Report) {
 fn fill_defaults(service: &mut Map, raw: bool) {
     for request in items(service, "gpus") {
         if let Some(request) = request.as_map_mut() {
-            count_all(request, raw);
+            default_device_count(request, raw);
         }
     }
     for secret in items(service, "secrets") {
         if let Some(secret) = secret.as_map_mut() {
-            place_secret(secret);
+            default_secret_target(secret);
         }
     }
 }

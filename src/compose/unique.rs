@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn later_items_take_the_place_of_earlier_ones() {
+    fn later_items_replace_earlier_ones_in_place() {
         let at = Span::default();
         let mut items: Vec<Node> =
             ["A=1", "B=2", "A=3"].iter().map(|text| Node::text(*text, at)).collect();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_the_same_when_address_ports_and_protocol_are() {
+    fn port_identity_is_address_ports_and_protocol() {
         let mut items = vec![
             port("80", 80, None),
             port("80", 80, Some(("protocol", "tcp"))),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn items_without_identity_all_stay() {
+    fn items_without_identity_are_kept() {
         let at = Span::default();
         let mut items = vec![Node::new(Value::List(Vec::new()), at); 2];
         dedupe(&mut items, UniqueBy::Target);

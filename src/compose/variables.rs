@@ -9,17 +9,17 @@ use serde_json::Value as Json;
 
 use super::budget::{VARIABLE_BYTES_MAX, VARIABLE_OVERHEAD};
 use super::copied::fence;
-use super::dotenv::{self, DotenvError, Unset};
+use super::dotenv::{self, DotenvError, UnsetVariable};
 use super::paths::display_name;
 use super::project::{EnvFile, Project, Service};
-use super::read::Places;
+use super::read::SpanIndex;
 use super::source::{Report, Span};
 
 /// Reads the files of all enabled services. Skips `env_file` unless `env_files` is set.
 pub(crate) fn resolve(
     project: &mut Project,
     working: &Path,
-    places: &Places,
+    places: &SpanIndex,
     env_files: bool,
     report: &mut Report,
 ) {
@@ -37,7 +37,7 @@ struct Reader<'a> {
     /// Files read so far. Services often share them.
     texts: HashMap<String, Option<(u32, Arc<str>)>>,
     working: &'a Path,
-    places: &'a Places,
+    places: &'a SpanIndex,
     report: &'a mut Report,
 }
 
@@ -103,13 +103,13 @@ impl Reader<'_> {
             None => {
                 let mark = self.report.mark();
                 let text = self.report.read_source(path, &shown);
-                self.report.came_from(mark, at, "named here");
+                self.report.add_origin(mark, at, "named here");
                 self.texts.insert(file.path.clone(), text.clone());
                 text
             }
         };
         let Some((source, text)) = text else { return };
-        if self.report.budgets.variables.is_spent() {
+        if self.report.budgets.variables.is_exhausted() {
             return;
         }
         let known: usize = variables.values().map(String::len).sum();
@@ -137,11 +137,11 @@ impl Reader<'_> {
         match is_raw {
             true => {
                 let result = dotenv::read_raw(&text, variables, lookup);
-                tell(source, &text, result, &[], self.report);
+                report_result(source, &text, result, &[], self.report);
             }
             false => read_text(source, &text, variables, lookup, self.report),
         }
-        self.report.came_from(mark, at, "named here");
+        self.report.add_origin(mark, at, "named here");
     }
 }
 
@@ -155,14 +155,14 @@ pub(crate) fn read_text(
 ) {
     let mut unset = Vec::new();
     let result = dotenv::read(text, variables, lookup, &mut unset);
-    tell(source, text, result, &unset, report);
+    report_result(source, text, result, &unset, report);
 }
 
-fn tell(
+fn report_result(
     source: u32,
     text: &str,
     result: Result<(), DotenvError>,
-    unset: &[Unset],
+    unset: &[UnsetVariable],
     report: &mut Report,
 ) {
     let at = |line| Span { file: source, line, column: 1, length: u32::MAX };
@@ -171,7 +171,7 @@ fn tell(
         (Err(error), None) => drop(report.error(at(error.line()), error.to_string())),
         (Ok(()), _) => {}
     }
-    for Unset { line, name } in unset {
+    for UnsetVariable { line, name } in unset {
         report.unset_variable(at(*line), name);
     }
 }

@@ -7,7 +7,7 @@ use serde_yaml::{DoubleQuoted, SerializerOptions};
 
 /// Writes a value as a document.
 pub(crate) fn document(value: &Json) -> Result<String, serde_yaml::ser::Error> {
-    serde_yaml::to_string(&Exact(value))
+    serde_yaml::to_string(&Lossless(value))
 }
 
 /// Writes a text as a scalar in one line.
@@ -19,20 +19,20 @@ pub(crate) fn scalar(text: &str) -> Result<String, serde_yaml::ser::Error> {
 }
 
 /// A value whose texts are quoted if a block scalar would change them.
-struct Exact<'a>(&'a Json);
+struct Lossless<'a>(&'a Json);
 
-impl Serialize for Exact<'_> {
+impl Serialize for Lossless<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
             Json::String(text) if !is_block(text) => DoubleQuoted(text).serialize(serializer),
             Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {
                 self.0.serialize(serializer)
             }
-            Json::Array(items) => serializer.collect_seq(items.iter().map(Exact)),
+            Json::Array(items) => serializer.collect_seq(items.iter().map(Lossless)),
             Json::Object(map) => {
                 let mut object = serializer.serialize_map(Some(map.len()))?;
                 for (key, value) in map {
-                    object.serialize_entry(key, &Exact(value))?;
+                    object.serialize_entry(key, &Lossless(value))?;
                 }
                 object.end()
             }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     /// Every place that a text can have in a document.
-    fn places(text: &str) -> Json {
+    fn positions(text: &str) -> Json {
         json!({
             "value": text,
             "list": [text, [text, {"deep": text}], {"first": text, "second": [text]}],
@@ -73,7 +73,7 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str) {
-        let value = places(text);
+        let value = positions(text);
         assert_eq!(read(&document(&value).unwrap()), value);
         let scalar = scalar(text).unwrap();
         assert!(!scalar.contains('\n'), "{scalar}");
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn awkward_texts_arrive() {
+    fn tricky_strings_round_trip() {
         for text in [
             "",
             " ",
@@ -125,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_stay_readable() {
+    fn multiline_strings_stay_readable() {
         assert_eq!(document(&json!({"a": "b\n  c\n"})).unwrap(), "a: |\n  b\n    c\n");
         assert_eq!(document(&json!({"a": "\tb\nc"})).unwrap(), "a: \"\\tb\\nc\"\n");
     }
 
     proptest! {
         #[test]
-        fn every_text_arrives(
+        fn arbitrary_strings_round_trip(
             text in "[ \t\n\r:#'\"\\\\|>{},&*!%@`~=<.0-9a-fxonesy_+?\\[\\]\u{85}\u{2028}é-]{0,12}",
             any in any::<String>(),
             long in "([a-c:#] {0,3}){60,90}",

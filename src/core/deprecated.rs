@@ -14,6 +14,14 @@ use crate::model::{AppName, HostId, Record, Scaling, ServiceName, Sizing};
 
 pub(crate) mod model {
     #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::model::{
+        DataOrigin as Begins, InvalidPieceKey as NoPieceKey, ManualReplicas as AskedReplicas,
+        MoveBackoff as Setback, PreStopHooks as Farewell, ProbeAction as Ask, RunAction as RunWish,
+        SkipReason as WhyLeftOut, SkippedRun as LeftOut,
+    };
+
+    #[doc(hidden)]
     #[deprecated = "use `Record`"]
     pub type Row = crate::model::Record;
 
@@ -48,6 +56,10 @@ pub(crate) mod addresses {
 
 pub(crate) mod logic_core {
     #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::core::StandbyEvent as StandbyNews;
+
+    #[doc(hidden)]
     #[deprecated = "use `model::normal_reference`"]
     pub fn normal_reference(reference: &str) -> String {
         crate::model::normal_reference(reference)
@@ -55,6 +67,10 @@ pub(crate) mod logic_core {
 }
 
 pub(crate) mod logic {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::MemberUpdate as MemberNews;
+
     #[doc(hidden)]
     #[deprecated = "use `logic::host_autoscaler`"]
     pub mod fleet {
@@ -116,4 +132,114 @@ impl<'a> ClusterView<'a> {
         (self.scalings, self.sizes) = (Some(scalings), Some(sizes));
         self
     }
+}
+
+pub(crate) mod autoscale {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::autoscale::{describe_reading as words, describe_target as target_words};
+}
+
+pub(crate) mod backup {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::backup::{BootstrapState as Founding, ExcludedData as Left};
+}
+
+pub(crate) mod busy {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::busy::LoadAverage as Busy;
+}
+
+pub(crate) mod chunks {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::chunks::{ChunkCache as Cutter, ChunkedRevision as Cut};
+}
+
+pub(crate) mod cron {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::cron::MISFIRE_THRESHOLD as LATE;
+}
+
+pub(crate) mod drain {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::drain::{DrainOutcome as Fate, drain_outcomes as leavers};
+}
+
+pub(crate) mod health {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::health::{ProbeResult as Answer, ProbeTarget as Followed};
+}
+
+pub(crate) mod host {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::host::KnownApp as Known;
+}
+
+pub(crate) mod host_autoscaler {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::host_autoscaler::{
+        FleetAction as Follow, HostAutoscaler as Keeper, ProviderRequest as Ask,
+    };
+}
+
+pub(crate) mod locate {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::locate::{LocateError as Unplaced, LocateInput as Question};
+}
+
+pub(crate) mod operation {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::operation::StandbyPromotion as Continue;
+}
+
+pub(crate) mod restart {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::restart::{
+        STABLE_PERIOD as STEADY, backoff as pause, stable_period as watch,
+    };
+}
+
+pub(crate) mod room {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::room::DiskPressure as Room;
+}
+
+pub(crate) mod standby {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::standby::TAKEOVER_DELAY as TAKE_OVER;
+}
+
+pub(crate) mod usage {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::usage::{
+        AddressKind as Way, AddressOwners as Whose, ServiceEntrypoint as Door,
+    };
+}
+
+pub(crate) mod volume_backup_restore {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::volume_backup::restore::{
+        RestoreError as NoRestore, SnapshotSelector as Wish,
+    };
+}
+
+pub(crate) mod volume_backup_together {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logic::volume_backup::together::Barriers as Meetings;
 }

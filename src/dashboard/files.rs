@@ -12,12 +12,12 @@ use sha2::{Digest, Sha256};
 
 use super::assets::FILES;
 
-struct Prepared {
+struct Asset {
     tag: String,
     compressed: Vec<u8>,
 }
 
-static PREPARED: [OnceLock<Prepared>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
+static ASSETS: [OnceLock<Asset>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
 
 /// Returns a file by its name.
 pub(super) fn respond(name: &str, request: &HeaderMap) -> Response {
@@ -25,7 +25,7 @@ pub(super) fn respond(name: &str, request: &HeaderMap) -> Response {
         return StatusCode::NOT_FOUND.into_response();
     };
     let content = FILES[index].1;
-    let Prepared { tag, compressed } = PREPARED[index].get_or_init(|| prepare(content));
+    let Asset { tag, compressed } = ASSETS[index].get_or_init(|| prepare(content));
     let has = |name, part: &str| {
         let value = request.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         value.is_some_and(|value| value.contains(part))
@@ -46,12 +46,12 @@ pub(super) fn respond(name: &str, request: &HeaderMap) -> Response {
     }
 }
 
-fn prepare(content: &[u8]) -> Prepared {
+fn prepare(content: &[u8]) -> Asset {
     let mut compressed = Vec::new();
     let mut encoder = GzEncoder::new(content, Compression::default());
     encoder.read_to_end(&mut compressed).expect("reading from memory does not fail");
     let hash = data_encoding::HEXLOWER.encode(&Sha256::digest(content)[..8]);
-    Prepared { tag: format!("W/\"{hash}\""), compressed }
+    Asset { tag: format!("W/\"{hash}\""), compressed }
 }
 
 fn media_type(name: &str) -> &'static str {

@@ -11,11 +11,12 @@ use super::secret;
 use super::session::{Sessions, invalid_link};
 use crate::api::client::Client;
 use crate::api::{ApiError, SignedIn};
+pub use crate::deprecated::local::*;
 
 /// Lifetime of the link.
-pub const LINK_LIFE: Duration = Duration::from_secs(15 * 60);
+pub const LINK_TTL: Duration = Duration::from_secs(15 * 60);
 /// Lifetime of the session.
-pub const SESSION_LIFE: Duration = Duration::from_secs(12 * 3600);
+pub const SESSION_TTL: Duration = Duration::from_secs(12 * 3600);
 
 /// A link that becomes a session.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ impl LocalSession {
     /// Returns a session that acts through `client`, and the code of its link.
     pub fn new(client: Client) -> (Self, String) {
         let code = secret::create();
-        let ends = Instant::now() + LINK_LIFE;
+        let ends = Instant::now() + LINK_TTL;
         let state = State { is_signed_in: false, hash: secret::hash(&code), ends };
         (Self { client, state: Mutex::new(state) }, code)
     }
@@ -59,9 +60,9 @@ impl Sessions for LocalSession {
     async fn sign_in(&self, code: &str, _: SocketAddr) -> Result<SignedIn, ApiError> {
         let mut state = self.unlock(code, false).ok_or_else(invalid_link)?;
         let token = secret::create();
-        let ends = Instant::now() + SESSION_LIFE;
+        let ends = Instant::now() + SESSION_TTL;
         *state = State { is_signed_in: true, hash: secret::hash(&token), ends };
-        let expires = jiff::Timestamp::now().as_second().unsigned_abs() + SESSION_LIFE.as_secs();
+        let expires = jiff::Timestamp::now().as_second().unsigned_abs() + SESSION_TTL.as_secs();
         Ok(SignedIn { token, expires })
     }
 

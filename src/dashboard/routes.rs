@@ -27,7 +27,7 @@ use crate::api::{ApiError, SignIn, forbidden};
 const SIGN_IN_MAX: usize = 1024;
 
 /// Headers of every response. The terminal sets styles of its own.
-const PROTECTION: [(HeaderName, &str); 4] = [
+const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
@@ -64,13 +64,13 @@ pub(super) fn router(sessions: Arc<dyn Sessions>, stop: CancellationToken) -> Ro
     api.route_layer(middleware::from_fn(check_origin))
         .route("/", get(async |headers: HeaderMap| files::respond("index.html", &headers)))
         .route("/assets/{*name}", get(file))
-        .layer(middleware::map_response(protect))
+        .layer(middleware::map_response(add_security_headers))
         .with_state(Shared { sessions, stop })
 }
 
-async fn protect(mut response: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    for (name, value) in PROTECTION {
+    for (name, value) in SECURITY_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));

@@ -27,20 +27,20 @@ use crate::model::KeyPair;
 use crate::supervisor::Supervisor;
 
 /// Maximum number of connections. A browser opens up to six.
-const CONNECTIONS: usize = 512;
+const CONNECTIONS_MAX: usize = 512;
 /// Maximum number of connections from one address, so that one client cannot lock out the others.
-const CONNECTIONS_OF_ONE: usize = 128;
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
 /// Timeout for the TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the headers of a request, which also closes idle connections. With HTTP/2, the interval of pings.
-const READ: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, which would fail again immediately if there are no free file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Name of HTTP/2 in the handshake. It loads the page over one connection, and allows more than six open log streams.
-const HTTP_2: &[u8] = b"h2";
+const ALPN_H2: &[u8] = b"h2";
 /// Maximum number of concurrent requests on an HTTP/2 connection.
-const STREAMS: u32 = 100;
+const STREAMS_MAX: u32 = 100;
 
 /// The certificate of a server.
 #[derive(Debug, Clone)]
@@ -58,7 +58,7 @@ impl Tls {
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?.with_no_client_auth();
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        config.alpn_protocols = vec![HTTP_2.to_vec(), b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![ALPN_H2.to_vec(), b"http/1.1".to_vec()];
         Ok(Self(Arc::new(config)))
     }
 }
@@ -73,18 +73,24 @@ pub fn serve(
     let router = router(sessions, supervisor.stop_token());
     let tasks = supervisor.clone();
     supervisor.spawn_until_stop("dashboard", async move {
-        let mut limits = Limits::default();
+        let mut limits = ConnectionLimiter::default();
         loop {
             match listener.accept().await {
                 Ok((stream, address)) => {
                     let Some(browser) = limits.admit(address) else { continue };
                     let tls = tls.as_ref().map(|tls| tls.borrow().clone());
-                    let answer = answer(stream, tls, router.clone(), browser, Tasks(tasks.clone()));
+                    let answer = serve_connection(
+                        stream,
+                        tls,
+                        router.clone(),
+                        browser,
+                        TaskExecutor(tasks.clone()),
+                    );
                     tasks.spawn_until_stop("browser", answer);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -92,24 +98,24 @@ pub fn serve(
 }
 
 /// Counts open connections.
-struct Limits {
+struct ConnectionLimiter {
     all: Arc<Semaphore>,
     by_address: HashMap<IpAddr, Arc<Semaphore>>,
 }
 
-impl Default for Limits {
+impl Default for ConnectionLimiter {
     fn default() -> Self {
-        Self { all: Arc::new(Semaphore::new(CONNECTIONS)), by_address: HashMap::new() }
+        Self { all: Arc::new(Semaphore::new(CONNECTIONS_MAX)), by_address: HashMap::new() }
     }
 }
 
-impl Limits {
+impl ConnectionLimiter {
     /// Returns `None` if there are too many connections.
     fn admit(&mut self, address: SocketAddr) -> Option<Browser> {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        self.by_address.retain(|_, own| own.available_permits() < CONNECTIONS_OF_ONE);
+        self.by_address.retain(|_, own| own.available_permits() < CONNECTIONS_PER_ADDRESS_MAX);
         let own = self.by_address.entry(address.ip());
-        let own = own.or_insert_with(|| Arc::new(Semaphore::new(CONNECTIONS_OF_ONE)));
+        let own = own.or_insert_with(|| Arc::new(Semaphore::new(CONNECTIONS_PER_ADDRESS_MAX)));
         let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_owned().ok();
         Some(Browser { address, _permits: Arc::new([take(own)?, take(&self.all)?]) })
     }
@@ -117,29 +123,30 @@ impl Limits {
 
 /// Runs the requests of HTTP/2 connections.
 #[derive(Clone)]
-struct Tasks(Supervisor);
+struct TaskExecutor(Supervisor);
 
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Tasks {
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for TaskExecutor {
     fn execute(&self, request: F) {
         self.0.spawn_until_stop("browser request", request);
     }
 }
 
-async fn answer(
+async fn serve_connection(
     stream: TcpStream,
     tls: Option<Tls>,
     router: Router,
     browser: Browser,
-    tasks: Tasks,
+    tasks: TaskExecutor,
 ) {
     // Without it, responses are only slower.
     let _ = stream.set_nodelay(true);
     let (is_http_2, stream): (bool, Box<dyn Duplex>) = match tls {
         None => (false, Box::new(stream)),
         Some(Tls(config)) => {
-            let accepted = timeout(HANDSHAKE, TlsAcceptor::from(config).accept(stream)).await;
+            let accepted =
+                timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await;
             let Ok(Ok(stream)) = accepted else { return };
-            (stream.get_ref().1.alpn_protocol() == Some(HTTP_2), Box::new(stream))
+            (stream.get_ref().1.alpn_protocol() == Some(ALPN_H2), Box::new(stream))
         }
     };
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
@@ -150,11 +157,11 @@ async fn answer(
     let (stream, timer) = (TokioIo::new(stream), TokioTimer::new());
     let ended = if is_http_2 {
         let mut builder = http2::Builder::new(tasks);
-        builder.timer(timer).max_concurrent_streams(STREAMS).keep_alive_interval(READ);
+        builder.timer(timer).max_concurrent_streams(STREAMS_MAX).keep_alive_interval(READ_TIMEOUT);
         builder.serve_connection(stream, service).await
     } else {
         let mut builder = http1::Builder::new();
-        builder.timer(timer).header_read_timeout(READ);
+        builder.timer(timer).header_read_timeout(READ_TIMEOUT);
         builder.serve_connection(stream, service).with_upgrades().await
     };
     if let Err(error) = ended {
@@ -168,10 +175,10 @@ mod tests {
 
     #[test]
     fn one_address_cannot_take_all_connections() {
-        let mut limits = Limits::default();
+        let mut limits = ConnectionLimiter::default();
         let mut admit = |n: u8| limits.admit(SocketAddr::from(([192, 0, 2, n], 1)));
         let mut open: Vec<Browser> = std::iter::from_fn(|| admit(1)).collect();
-        assert_eq!(open.len(), CONNECTIONS_OF_ONE);
+        assert_eq!(open.len(), CONNECTIONS_PER_ADDRESS_MAX);
         assert!(admit(2).is_some());
         open.pop();
         assert!(admit(1).is_some());

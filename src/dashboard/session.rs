@@ -10,7 +10,7 @@ use crate::api::client::{Client, ClientError};
 use crate::api::{ApiError, SignedIn, forbidden};
 
 /// Interval at which open streams and shells check their session.
-const RECHECK: Duration = Duration::from_secs(2);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The sessions of a server. `from` is the address of the browser.
 #[async_trait]
@@ -36,7 +36,7 @@ pub(super) fn no_session() -> ApiError {
 /// Completes when a session has ended, or can no longer be checked.
 pub(super) async fn ended(sessions: Arc<dyn Sessions>, token: String, from: SocketAddr) {
     loop {
-        tokio::time::sleep(RECHECK).await;
+        tokio::time::sleep(RECHECK_INTERVAL).await;
         if !matches!(sessions.client(&token, from).await, Ok(Some(_))) {
             return;
         }

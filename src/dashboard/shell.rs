@@ -18,7 +18,7 @@ use crate::api::{ApiError, ExecRequest, Frame, Frames};
 /// Maximum size of a message in bytes.
 pub(super) const MESSAGE_MAX: usize = 2 * FRAME_MAX;
 /// Timeout for the first message.
-const HELLO: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first message. It carries the token, because browsers cannot set headers for a WebSocket.
 #[derive(Deserialize)]
@@ -47,7 +47,7 @@ async fn start(
     sessions: Arc<dyn Sessions>,
     from: SocketAddr,
 ) -> Result<Frames, ApiError> {
-    let Ok(Some(Ok(Message::Text(hello)))) = timeout(HELLO, messages.next()).await else {
+    let Ok(Some(Ok(Message::Text(hello)))) = timeout(HELLO_TIMEOUT, messages.next()).await else {
         return Err(ApiError::user("the first message must be the request, as text"));
     };
     let Hello { token, request } = serde_json::from_str(hello.as_str())

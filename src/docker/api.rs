@@ -46,13 +46,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::containers::Seen;
-use self::hijack::Held;
+use self::containers::InspectCache;
+use self::hijack::PendingAttaches;
 use self::secrets::SecretFolder;
-use self::session::Link;
-use self::stops::Stops;
+use self::session::Daemon;
+use self::stops::StopRequests;
 use super::{
-    BoxStream, BuildEvent, BuildImage, Console, ConsoleOf, CreateContainer, CreateNetwork,
+    BoxStream, BuildEvent, BuildImage, Console, ConsoleTarget, CreateContainer, CreateNetwork,
     CreateVolume, Engine, EngineError, EngineInfo, Exec, ExecEnd, ImageExport, ImageInfo,
     ImageOutline, Labelled, LogChunk, LogOptions, Program, RegistryImage, VolumeInfo,
 };
@@ -64,13 +64,13 @@ use muster_core::model::{
 /// A Docker daemon behind a Unix socket.
 #[derive(Debug, Clone)]
 pub struct DockerApi {
-    link: Arc<Link>,
+    link: Arc<Daemon>,
     /// Root folder of the daemon's mount namespace.
     root: PathBuf,
-    seen: Arc<Seen>,
-    held: Arc<Held>,
+    seen: Arc<InspectCache>,
+    held: Arc<PendingAttaches>,
     secrets: Arc<SecretFolder>,
-    stops: Arc<Stops>,
+    stops: Arc<StopRequests>,
 }
 
 impl DockerApi {
@@ -96,7 +96,7 @@ impl DockerApi {
             });
         }
         Ok(Self {
-            link: Arc::new(Link::new(path)),
+            link: Arc::new(Daemon::new(path)),
             root: root.to_owned(),
             seen: Arc::default(),
             held: Arc::default(),
@@ -145,7 +145,7 @@ impl Engine for DockerApi {
         for container in &mut containers {
             container.files = self.secrets.spec_of(container);
             container.was_stopped = container.state.exit_code().is_some()
-                && self.stops.is_asked_since(&container.id, container.started);
+                && self.stops.requested_since(&container.id, container.started);
         }
         Ok(containers)
     }
@@ -274,7 +274,7 @@ impl Engine for DockerApi {
 
     async fn run(&self, container: &CreateContainer) -> Result<String, EngineError> {
         let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = beside::connected(&self.link, container).await?;
+        let container = beside::with_docker_names(&self.link, container).await?;
         containers::run(&self.link, own, &container, true).await
     }
 
@@ -331,11 +331,15 @@ impl Engine for DockerApi {
         Ok(consoles::attach(&self.link, &self.held, id))
     }
 
-    async fn resize_terminal(&self, of: &ConsoleOf, size: TerminalSize) -> Result<(), EngineError> {
+    async fn resize_terminal(
+        &self,
+        of: &ConsoleTarget,
+        size: TerminalSize,
+    ) -> Result<(), EngineError> {
         consoles::resize(&self.link, of, size).await
     }
 
-    async fn hang_up(&self, of: &ConsoleOf) -> Result<(), EngineError> {
+    async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError> {
         consoles::hang_up(&self.link, of).await
     }
 

@@ -37,12 +37,12 @@ pub struct BuildImage {
     pub shm_size: Option<i32>,
     /// Options that only BuildKit supports.
     #[serde(flatten)]
-    pub kit: KitOptions,
+    pub kit: BuildKitOptions,
 }
 
 /// Options that the classic builder does not support.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct KitOptions {
+pub struct BuildKitOptions {
     /// Address of the context, such as a Git repository. `None` if the context is sent as tar.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<String>,
@@ -81,7 +81,7 @@ pub struct KitOptions {
     pub ssh: BTreeSet<String>,
 }
 
-impl KitOptions {
+impl BuildKitOptions {
     /// Returns the first Compose key under `build` that cannot be left out: without it, the build would fail or the
     /// image would be wrong.
     pub fn indispensable(&self) -> Option<&'static str> {
@@ -120,14 +120,14 @@ pub enum BuildEvent {
     /// Progress of BuildKit, which [`crate::steps::Steps`] decodes.
     Progress(Bytes),
     /// The build requests data from the machine that started it.
-    Ask(BuildAsk),
+    Ask(BuildInputRequest),
 }
 
 /// A request for data from the machine that started the build.
 #[derive(Debug)]
-pub struct BuildAsk {
+pub struct BuildInputRequest {
     /// The requested data.
-    pub wanted: Wanted,
+    pub wanted: BuildInput,
     /// Data for an SSH agent on the machine that answers.
     pub input: mpsc::Receiver<Bytes>,
     /// The answer. If it is dropped without [`Answer::End`], the request fails.
@@ -137,7 +137,7 @@ pub struct BuildAsk {
 /// Data that a build can request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wanted {
+pub enum BuildInput {
     /// The build context as a tar stream. Only agents request it, from clients.
     BuildContext,
     /// The content of the secret with this id.
@@ -172,7 +172,7 @@ impl fmt::Debug for Answer {
     }
 }
 
-impl fmt::Display for Wanted {
+impl fmt::Display for BuildInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BuildContext => f.write_str("the build context"),

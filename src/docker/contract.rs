@@ -24,12 +24,13 @@ use tokio::time::{Instant, sleep};
 
 use super::fake::{Behaviour, FakeExec, FakeExit, FakeImage};
 use super::{CreateContainer, CreateNetwork, Engine, EngineError, LogOptions};
+pub use crate::deprecated::contract::*;
 use muster_core::model::{Container, ContainerSpec, Generation, NetworkSpec, ReplicaId};
 
 /// Timeout. A real daemon on a busy machine takes seconds to start a container.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling interval.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Settings for the checks.
 #[derive(Debug, Clone)]
@@ -55,15 +56,15 @@ pub enum Programs {
 
 /// Why a check failed.
 #[derive(Debug)]
-pub struct Broken(String);
+pub struct CheckFailure(String);
 
-impl fmt::Display for Broken {
+impl fmt::Display for CheckFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl From<EngineError> for Broken {
+impl From<EngineError> for CheckFailure {
     fn from(error: EngineError) -> Self {
         let detail = match &error {
             EngineError::Unreachable { detail, .. } | EngineError::NoImage { detail, .. } => {
@@ -84,7 +85,7 @@ pub struct Outcome {
     /// Description of the requirement.
     pub name: &'static str,
     /// Whether it is met.
-    pub result: Result<(), Broken>,
+    pub result: Result<(), CheckFailure>,
     /// Duration of the check.
     pub took: Duration,
 }
@@ -114,9 +115,9 @@ pub async fn run_builds(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
 }
 
 /// Runs a check and measures its duration. Boxed, because a future with all checks would overflow the stack.
-fn outcome<'c>(
+fn run_check<'c>(
     name: &'static str,
-    check: impl Future<Output = Result<(), Broken>> + 'c,
+    check: impl Future<Output = Result<(), CheckFailure>> + 'c,
 ) -> Pin<Box<dyn Future<Output = Outcome> + 'c>> {
     Box::pin(async move {
         let began = Instant::now();
@@ -126,23 +127,23 @@ fn outcome<'c>(
 }
 
 /// Runs `sleep` as process 1, which only SIGKILL stops.
-const FOREVER: [&str; 2] = ["sleep", "3600"];
+const SLEEP_FOREVER: [&str; 2] = ["sleep", "3600"];
 /// Exits with 0 on SIGTERM.
-const POLITE: [&str; 3] =
+const EXIT_ON_SIGTERM: [&str; 3] =
     ["sh", "-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done"];
 /// Writes to both outputs and fails.
 const FAILING: [&str; 3] = ["sh", "-c", "echo out; echo err >&2; exit 3"];
 /// Exits after half a second.
-const BRIEF: [&str; 2] = ["sleep", "0.5"];
+const SHORT_LIVED: [&str; 2] = ["sleep", "0.5"];
 /// Prints the size of its terminal once a line is entered.
-const SIZE: [&str; 3] = ["sh", "-c", "read line; exec stty size"];
+const PRINT_TTY_SIZE: [&str; 3] = ["sh", "-c", "read line; exec stty size"];
 /// Writes first, then returns its input.
-const TALKING: [&str; 3] = ["sh", "-c", "echo first; cat; exit 4"];
+const ECHO_INPUT: [&str; 3] = ["sh", "-c", "echo first; cat; exit 4"];
 /// Exits with 7 on a hangup of its terminal.
-const HANGING: [&str; 3] =
+const EXIT_ON_SIGHUP: [&str; 3] =
     ["sh", "-c", "trap 'exit 7' HUP; echo ready; while :; do sleep 0.1; done"];
 /// A program that does not exist.
-const NO_PROGRAM: [&str; 1] = ["nosuch"];
+const MISSING_PROGRAM: [&str; 1] = ["nosuch"];
 
 /// Returns an image for a fake engine whose commands behave like the real ones.
 pub fn scripted_image() -> FakeImage {
@@ -168,13 +169,13 @@ pub fn scripted_image() -> FakeImage {
     };
     let mut image = FakeImage::new(Behaviour::default());
     image.commands = vec![
-        (words(&FOREVER), forever),
-        (words(&POLITE), polite),
-        (words(&FAILING), failing),
-        (words(&BRIEF), brief),
-        (words(&NO_PROGRAM), no_program),
-        (words(&TALKING), says("first\n", 4)),
-        (words(&HANGING), says("ready\n", 7)),
+        (to_args(&SLEEP_FOREVER), forever),
+        (to_args(&EXIT_ON_SIGTERM), polite),
+        (to_args(&FAILING), failing),
+        (to_args(&SHORT_LIVED), brief),
+        (to_args(&MISSING_PROGRAM), no_program),
+        (to_args(&ECHO_INPUT), says("first\n", 4)),
+        (to_args(&EXIT_ON_SIGHUP), says("ready\n", 7)),
     ];
     let exec = |output: &str, errors: &str, code| FakeExec {
         code,
@@ -183,13 +184,16 @@ pub fn scripted_image() -> FakeImage {
         ..FakeExec::default()
     };
     image.execs = vec![
-        (words(&FAILING), exec("out\n", "err\n", 3)),
-        (words(&NO_PROGRAM), exec("", "exec: \"nosuch\": executable file not found in $PATH", 127)),
+        (to_args(&FAILING), exec("out\n", "err\n", 3)),
+        (
+            to_args(&MISSING_PROGRAM),
+            exec("", "exec: \"nosuch\": executable file not found in $PATH", 127),
+        ),
     ];
     image
 }
 
-fn words(command: &[&str]) -> Vec<String> {
+fn to_args(command: &[&str]) -> Vec<String> {
     command.iter().map(|word| (*word).to_owned()).collect()
 }
 
@@ -210,7 +214,7 @@ impl Base {
             cluster: "contract".to_owned(),
             spec: ContainerSpec {
                 image: self.image.clone(),
-                command: Some(words(command)),
+                command: Some(to_args(command)),
                 ..ContainerSpec::default()
             },
             volumes: BTreeMap::new(),
@@ -224,10 +228,10 @@ impl Base {
     }
 
     /// Returns a network with the `index`-th /28 of the pool.
-    fn network(&self, key: &str, index: u32) -> Result<CreateNetwork, Broken> {
+    fn network(&self, key: &str, index: u32) -> Result<CreateNetwork, CheckFailure> {
         let start = u32::from(self.pool.network()) + index * 16;
-        let subnet =
-            Ipv4Net::new(Ipv4Addr::from(start), 28).map_err(|error| Broken(error.to_string()))?;
+        let subnet = Ipv4Net::new(Ipv4Addr::from(start), 28)
+            .map_err(|error| CheckFailure(error.to_string()))?;
         Ok(CreateNetwork {
             app: self.prefix.clone(),
             key: key.to_owned(),
@@ -240,36 +244,36 @@ impl Base {
 }
 
 /// Returns an error with `reason` unless `holds` is true.
-fn ensure(holds: bool, reason: impl FnOnce() -> String) -> Result<(), Broken> {
-    if holds { Ok(()) } else { Err(Broken(reason())) }
+fn ensure(holds: bool, reason: impl FnOnce() -> String) -> Result<(), CheckFailure> {
+    if holds { Ok(()) } else { Err(CheckFailure(reason())) }
 }
 
 /// Returns the listed container, if it exists.
-async fn find(engine: &impl Engine, id: &str) -> Result<Option<Container>, Broken> {
+async fn find(engine: &impl Engine, id: &str) -> Result<Option<Container>, CheckFailure> {
     Ok(engine.containers().await?.into_iter().find(|container| container.id == id))
 }
 
 /// Waits until the listed container satisfies a condition.
-async fn until(
+async fn wait_until(
     engine: &impl Engine,
     id: &str,
     wanted: impl Fn(&Container) -> bool,
-) -> Result<Container, Broken> {
-    let deadline = Instant::now() + PATIENCE;
+) -> Result<Container, CheckFailure> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let found = find(engine, id).await?;
         match found {
             Some(container) if wanted(&container) => return Ok(container),
             found if Instant::now() > deadline => {
-                return Err(Broken(format!("waited {PATIENCE:?}, last seen: {found:?}")));
+                return Err(CheckFailure(format!("waited {WAIT_TIMEOUT:?}, last seen: {found:?}")));
             }
-            Some(_) | None => sleep(LOOK_PAUSE).await,
+            Some(_) | None => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 /// Returns its complete output: standard output, standard error.
-async fn output(engine: &impl Engine, id: &str) -> Result<(String, String), Broken> {
+async fn output(engine: &impl Engine, id: &str) -> Result<(String, String), CheckFailure> {
     let mut chunks = engine.logs(id, LogOptions::default());
     let mut texts = (String::new(), String::new());
     while let Some(chunk) = chunks.next().await {

@@ -26,3 +26,28 @@ impl FakeHost {
         Ok(self.registry_image(reference)?.platforms)
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed"]
+pub use crate::{
+    ATTACH_TIMEOUT as ATTACH_MAX, BuildInput as Wanted, BuildInputRequest as BuildAsk,
+    BuildKitOptions as KitOptions, ConsoleTarget as ConsoleOf, ExecOutput as Said,
+};
+
+pub(crate) mod contract {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::contract::CheckFailure as Broken;
+}
+
+pub(crate) mod label {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::label::PRE_STOP as FAREWELL;
+}
+
+pub(crate) mod logins {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::logins::StoredLogin as Found;
+}

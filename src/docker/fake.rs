@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::host::refused;
 use super::stream::generate;
 use super::{
-    BoxStream, BuildEvent, BuildImage, Console, ConsoleOf, CreateContainer, CreateNetwork,
+    BoxStream, BuildEvent, BuildImage, Console, ConsoleTarget, CreateContainer, CreateNetwork,
     CreateVolume, Engine, EngineError, EngineInfo, Exec, ExecEnd, ImageExport, ImageInfo,
     ImageOutline, Labelled, Layer, LogChunk, LogOptions, Offers, Program, RegistryImage,
     VolumeInfo,
@@ -280,10 +280,10 @@ impl Engine for FakeEngine {
             let result = scripted.unwrap_or_else(|| Ok(FakeImage::new(Behaviour::default())));
             let told = engine.with(|host| {
                 host.info()?;
-                let image = result.map_err(|words| refused(&action, 200, &words))?;
+                let image = result.map_err(|message| refused(&action, 200, &message))?;
                 host.add_image(&build.reference, image);
-                let words = format!("built {} from {n_bytes} bytes\n", build.reference);
-                Ok(BuildEvent::Output(words))
+                let message = format!("built {} from {n_bytes} bytes\n", build.reference);
+                Ok(BuildEvent::Output(message))
             });
             // Nobody is waiting for the output, but the build completes anyway.
             drop(sender.send(told).await);
@@ -348,20 +348,24 @@ impl Engine for FakeEngine {
     }
 
     async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
-        self.launch_alone(id, hook)
+        self.launch_detached(id, hook)
     }
 
     async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError> {
         self.attach_once(id)
     }
 
-    async fn resize_terminal(&self, of: &ConsoleOf, size: TerminalSize) -> Result<(), EngineError> {
-        self.note_size(of, size);
+    async fn resize_terminal(
+        &self,
+        of: &ConsoleTarget,
+        size: TerminalSize,
+    ) -> Result<(), EngineError> {
+        self.record_size(of, size);
         Ok(())
     }
 
-    async fn hang_up(&self, of: &ConsoleOf) -> Result<(), EngineError> {
-        self.note_hang_up(of).await;
+    async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError> {
+        self.record_hang_up(of).await;
         Ok(())
     }
 

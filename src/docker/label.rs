@@ -1,5 +1,7 @@
 //! Labels that identify muster's containers, networks and volumes.
 
+pub use crate::deprecated::label::*;
+
 /// App name.
 pub const APP: &str = "muster.app";
 /// Service name.
@@ -21,4 +23,4 @@ pub const CLUSTER: &str = "muster.cluster";
 /// Position of an init container among those of its replica.
 pub const STEP: &str = "muster.step";
 /// Hooks to run before the container is stopped.
-pub const FAREWELL: &str = "muster.pre_stop";
+pub const PRE_STOP: &str = "muster.pre_stop";

@@ -41,6 +41,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::Stream;
 
+pub use crate::deprecated::*;
 use muster_core::model::{
     Container, ContainerSpec, DeviceRequest, FileSpec, Generation, Hook, HostDevice, LocalImage,
     LocalVolume, NewFiles, PathStat, RegistryLogin, ReplicaId, Resize, Subnets, TerminalSize,
@@ -289,12 +290,12 @@ pub trait Engine: ComposeEngine + Send + Sync + 'static {
     /// Sets the size of a terminal.
     fn resize_terminal(
         &self,
-        of: &ConsoleOf,
+        of: &ConsoleTarget,
         size: TerminalSize,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Sends SIGHUP to a program whose terminal was closed, if its process can be reached. Succeeds if it has exited.
-    fn hang_up(&self, of: &ConsoleOf) -> impl Future<Output = Result<(), EngineError>> + Send;
+    fn hang_up(&self, of: &ConsoleTarget) -> impl Future<Output = Result<(), EngineError>> + Send;
 
     /// Returns information about a path in a container, running or not, or `None` if it does not exist. Follows
     /// symbolic links in parent folders, and a final one if the path ends in `/`.

@@ -11,12 +11,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+pub use crate::deprecated::logins::*;
 use muster_core::model::{DOCKER_HUB, RegistryLogin, registry_of_address};
 
 /// Address of Docker Hub in `config.json`.
 pub(crate) const HUB_ADDRESS: &str = "https://index.docker.io/v1/";
 /// Time limit for a credential helper, which may ask a cloud provider for a token.
-const HELPER_LIMIT: Duration = Duration::from_secs(10);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Helpers that keep passwords. Others issue tokens that expire.
 const KEYCHAINS: [&str; 5] = ["desktop", "osxkeychain", "pass", "secretservice", "wincred"];
 /// User name that a helper returns with an identity token.
@@ -43,14 +44,14 @@ struct Entry {
 /// Output of a credential helper.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Helped {
+struct HelperOutput {
     username: String,
     secret: String,
 }
 
 /// A login from `docker login`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct StoredLogin {
     /// The login.
     pub login: RegistryLogin,
     /// Whether it may expire soon, because a credential helper issued it.
@@ -62,17 +63,17 @@ pub struct Found {
 /// # Errors
 ///
 /// If Docker's configuration is invalid or a credential helper fails.
-pub async fn find(registry: &str) -> Result<Option<Found>, String> {
+pub async fn find(registry: &str) -> Result<Option<StoredLogin>, String> {
     let Some(text) = config().await else { return Ok(None) };
-    match look(&text, registry)? {
-        Place::Here(login) => Ok(Some(Found { login, expires: false })),
-        Place::Helper(helper) => ask(&helper, registry).await,
-        Place::Nowhere => Ok(None),
+    match lookup(&text, registry)? {
+        LoginSource::Here(login) => Ok(Some(StoredLogin { login, expires: false })),
+        LoginSource::Helper(helper) => run_helper(&helper, registry).await,
+        LoginSource::Nowhere => Ok(None),
     }
 }
 
 /// Returns all logins in Docker's configuration on this machine, except for those of credential helpers.
-pub(crate) async fn plain() -> Vec<RegistryLogin> {
+pub(crate) async fn inline_logins() -> Vec<RegistryLogin> {
     let text = config().await.unwrap_or_default();
     let config: ConfigFile = serde_json::from_str(&text).unwrap_or_default();
     let logins = config.auths.iter().map(|(address, entry)| decode(address, entry));
@@ -88,7 +89,7 @@ async fn config() -> Option<String> {
 
 /// Where a login is.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum LoginSource {
     Here(RegistryLogin),
     /// The credential helper with this name has it.
     Helper(String),
@@ -96,20 +97,20 @@ pub(crate) enum Place {
 }
 
 /// Finds the login for a registry in the content of a `config.json`.
-pub(crate) fn look(text: &str, registry: &str) -> Result<Place, String> {
+pub(crate) fn lookup(text: &str, registry: &str) -> Result<LoginSource, String> {
     let config: ConfigFile = serde_json::from_str(text)
         .map_err(|error| format!("cannot parse Docker's config.json: {error}"))?;
     let is_it = |address: &&String| registry_of_address(address) == registry;
     if let Some(helper) = config.helpers.iter().find(|(address, _)| is_it(address)) {
-        return Ok(Place::Helper(helper.1.clone()));
+        return Ok(LoginSource::Helper(helper.1.clone()));
     }
     let entries = config.auths.iter().filter(|(address, _)| is_it(address));
     for (address, entry) in entries {
         if let Some(login) = decode(address, entry)? {
-            return Ok(Place::Here(login));
+            return Ok(LoginSource::Here(login));
         }
     }
-    Ok(config.store.map_or(Place::Nowhere, Place::Helper))
+    Ok(config.store.map_or(LoginSource::Nowhere, LoginSource::Helper))
 }
 
 /// Returns `None` for an empty entry, which means that a credential helper has the login.
@@ -132,7 +133,7 @@ fn decode(address: &str, entry: &Entry) -> Result<Option<RegistryLogin>, String>
 }
 
 /// Asks a credential helper.
-async fn ask(helper: &str, registry: &str) -> Result<Option<Found>, String> {
+async fn run_helper(helper: &str, registry: &str) -> Result<Option<StoredLogin>, String> {
     let program = format!("docker-credential-{helper}");
     let address = if registry == DOCKER_HUB { HUB_ADDRESS } else { registry };
     let failed = |error: std::io::Error| format!("cannot run `{program}`: {error}");
@@ -150,9 +151,9 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<Found>, String> {
         drop(input);
         child.wait_with_output().await
     };
-    let answer = timeout(HELPER_LIMIT, answer)
-        .await
-        .map_err(|_| format!("`{program}` did not respond within {} s", HELPER_LIMIT.as_secs()))?;
+    let answer = timeout(HELPER_TIMEOUT, answer).await.map_err(|_| {
+        format!("`{program}` did not respond within {} s", HELPER_TIMEOUT.as_secs())
+    })?;
     let output = answer.map_err(failed)?;
     let said = String::from_utf8_lossy(&output.stdout);
     if !output.status.success() {
@@ -161,7 +162,7 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<Found>, String> {
         let error = format!("`{program}` failed: {}", said.trim());
         return if is_unknown { Ok(None) } else { Err(error) };
     }
-    let helped: Helped = serde_json::from_str(&said)
+    let helped: HelperOutput = serde_json::from_str(&said)
         .map_err(|error| format!("cannot parse the output of `{program}`: {error}"))?;
     let is_token = helped.username == TOKEN_USER;
     let login = RegistryLogin {
@@ -170,5 +171,5 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<Found>, String> {
         password: if is_token { String::new() } else { helped.secret.clone() },
         identity_token: is_token.then_some(helped.secret),
     };
-    Ok(Some(Found { login, expires: !KEYCHAINS.contains(&helper) }))
+    Ok(Some(StoredLogin { login, expires: !KEYCHAINS.contains(&helper) }))
 }

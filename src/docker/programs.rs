@@ -11,7 +11,7 @@ use super::{BoxStream, EngineError};
 use muster_core::model::{Hook, TerminalSize};
 
 /// How long the streams of an interactive container are kept until a user attaches.
-pub const ATTACH_MAX: Duration = Duration::from_secs(60);
+pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum size of the stored output of a command in bytes. The end is kept, as it usually contains the error.
 pub const OUTPUT_MAX: usize = 1024;
@@ -46,7 +46,7 @@ pub struct Program {
 
 /// The process behind a console.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConsoleOf {
+pub enum ConsoleTarget {
     /// An additional command.
     Command {
         /// The container's id.
@@ -62,13 +62,13 @@ pub enum ConsoleOf {
 /// [`super::Engine::hang_up`].
 pub struct Console {
     /// The process they belong to.
-    pub of: ConsoleOf,
+    pub of: ConsoleTarget,
     /// Whether it has a terminal, which combines both outputs.
     pub terminal: bool,
     /// Standard input. Shutting it down signals the end of input.
     pub input: Pin<Box<dyn AsyncWrite + Send>>,
     /// Output, followed by the exit code or an error as last item.
-    pub output: BoxStream<Result<Said, EngineError>>,
+    pub output: BoxStream<Result<ExecOutput, EngineError>>,
 }
 
 impl fmt::Debug for Console {
@@ -79,7 +79,7 @@ impl fmt::Debug for Console {
 
 /// Output or exit code of a program.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Said {
+pub enum ExecOutput {
     /// Data from standard output or the terminal.
     Output(Bytes),
     /// Data from standard error.

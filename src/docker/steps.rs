@@ -6,7 +6,7 @@ use std::time::Duration;
 use prost::Message;
 
 /// Number of output lines to keep for each step. If it fails, they usually contain the reason.
-const KEPT_LINES: usize = 20;
+const TAIL_LINES: usize = 20;
 /// Maximum length of a line in bytes. Programs can write without line breaks.
 const LINE_MAX: usize = 16 * 1024;
 
@@ -265,7 +265,7 @@ impl Steps {
                 continue;
             }
             step.output.push_back(line.clone());
-            if step.output.len() > KEPT_LINES {
+            if step.output.len() > TAIL_LINES {
                 step.output.pop_front();
             }
             changes.push(Change::Printed(index, line));
@@ -290,7 +290,7 @@ impl Steps {
                     }
                 }
             }
-            Change::Warned(words) => format!("warning: {words}"),
+            Change::Warned(message) => format!("warning: {message}"),
         })
     }
 }
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn output_comes_in_lines_before_the_end() {
+    fn output_is_split_into_lines_before_the_step_ends() {
         let start = vertex("a", at(1, 0), None);
         let failed =
             Vertex { error: "exit code: 7\nmore".to_owned(), ..vertex("a", at(1, 0), at(1, 0)) };
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_of_the_failed_step_are_kept() {
+    fn failed_step_keeps_its_last_lines() {
         let mut steps = Steps::default();
         let text: String = (0..100).map(|n| format!("line {n}\n")).collect();
         let cancelled = Vertex { error: "cancelled".to_owned(), ..vertex("b", at(1, 0), at(1, 0)) };
@@ -370,7 +370,7 @@ mod tests {
         };
         steps.read(&report.encode_to_vec());
         let output = &steps.failed().unwrap().output;
-        assert_eq!((output.len(), output.back().unwrap().as_str()), (KEPT_LINES, "line 99"));
+        assert_eq!((output.len(), output.back().unwrap().as_str()), (TAIL_LINES, "line 99"));
         assert_eq!(steps.read(b"rubbish"), []);
     }
 }

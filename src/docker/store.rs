@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::archive::write;
-use self::classic::Classic;
-use self::content::Content;
-use self::tar_split::Split;
+use self::classic::ClassicStore;
+use self::content::ContentStore;
+use self::tar_split::SplitLayer;
 use muster_core::model::sha256_hex;
 
 /// An image as a list of layers.
@@ -43,7 +43,7 @@ pub struct Layer {
 
 /// Details of an image, as the engine reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct ImageDetails {
     pub(crate) id: String,
     /// Digests of the uncompressed layers.
     pub(crate) diff_ids: Vec<String>,
@@ -80,9 +80,9 @@ impl Blob {
 
 /// Location of a layer's data.
 #[derive(Debug)]
-enum Data {
+enum LayerData {
     File(PathBuf),
-    Split(Split),
+    Split(SplitLayer),
 }
 
 /// An image in a store.
@@ -92,7 +92,7 @@ pub(crate) struct StoredImage {
     manifest: Blob,
     /// The index that contains the manifest, if the image has one.
     index: Option<Blob>,
-    layers: Vec<(Layer, Data)>,
+    layers: Vec<(Layer, LayerData)>,
 }
 
 impl StoredImage {
@@ -105,28 +105,33 @@ impl StoredImage {
 #[derive(Debug, Clone)]
 pub(crate) enum Store {
     /// Docker's own, with the storage driver `overlay2`.
-    Classic(Classic),
+    Classic(ClassicStore),
     /// That of containerd.
-    Containerd(Content),
+    Containerd(ContentStore),
 }
 
 impl Store {
     /// Returns the store of a daemon. `None` if the storage driver is not supported.
     ///
     /// `root` is the root folder of the daemon's mount namespace, and `folder` its data folder.
-    pub(crate) fn of(root: &Path, folder: &str, driver: &str, is_containerd: bool) -> Option<Self> {
+    pub(crate) fn detect(
+        root: &Path,
+        folder: &str,
+        driver: &str,
+        is_containerd: bool,
+    ) -> Option<Self> {
         let below = |path: &str| root.join(path.trim_start_matches('/'));
         if is_containerd {
-            return Some(Self::Containerd(Content::new(
+            return Some(Self::Containerd(ContentStore::new(
                 &below(folder),
                 &below("/var/lib/containerd"),
             )));
         }
-        (driver == "overlay2").then(|| Self::Classic(Classic::new(&below(folder))))
+        (driver == "overlay2").then(|| Self::Classic(ClassicStore::new(&below(folder))))
     }
 
     /// Opens an image.
-    pub(crate) fn open(&self, image: &Known) -> io::Result<StoredImage> {
+    pub(crate) fn open(&self, image: &ImageDetails) -> io::Result<StoredImage> {
         match self {
             Self::Classic(store) => store.open(image),
             Self::Containerd(store) => store.open(image),
@@ -158,6 +163,6 @@ fn hex(digest: &str) -> io::Result<&str> {
     hex.ok_or_else(|| invalid(&format!("`{digest}` is not a SHA-256 digest")))
 }
 
-fn invalid(words: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, words)
+fn invalid(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

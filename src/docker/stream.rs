@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::BoxStream;
 
 /// One item is buffered while the next is produced. A larger buffer would only hide a slow reader.
-const ITEMS_WAITING_MAX: usize = 1;
+const BUFFERED_ITEMS_MAX: usize = 1;
 
 /// Returns a stream of the items received by a channel.
 pub fn stream_of<T: Send + 'static>(inbox: mpsc::Receiver<T>) -> BoxStream<T> {
@@ -22,7 +22,7 @@ where
     T: Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (sender, mut receiver) = mpsc::channel(ITEMS_WAITING_MAX);
+    let (sender, mut receiver) = mpsc::channel(BUFFERED_ITEMS_MAX);
     let mut running = Some(Box::pin(body(sender)));
     Box::pin(stream::poll_fn(move |context| {
         if let Some(future) = &mut running

@@ -21,7 +21,7 @@ pub fn judge_versions(nodes: &[Node]) -> Finding {
 }
 
 /// Reports the version of the command line, with a warning if there are agents and none of them has it.
-pub fn judge_client(own: &Version, agents: &[Version]) -> Finding {
+pub fn check_client(own: &Version, agents: &[Version]) -> Finding {
     let found = format!("this command line is muster {own}");
     if agents.is_empty() || agents.iter().any(|agent| !agent.differs_from(own)) {
         return Finding::ok("client", found);
@@ -49,7 +49,7 @@ pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
 }
 
 /// Reports sites that are withheld because they have run behind another reverse proxy.
-pub fn judge_withheld(all: &WebAddressesView) -> Vec<Finding> {
+pub fn check_withheld(all: &WebAddressesView) -> Vec<Finding> {
     let reasons: BTreeSet<&String> = all.sites.iter().filter_map(|s| s.withheld.as_ref()).collect();
     let finding = |reason: &String| {
         Finding::warning("web addresses", reason.clone(), "run `muster ingress ls` for the list")

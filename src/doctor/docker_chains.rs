@@ -10,7 +10,7 @@ use crate::telemetry::chain;
 const CHECK: &str = "docker rules";
 
 /// Returns `None` if Docker does not manage the firewall of this machine.
-pub(super) async fn examine() -> Option<Finding> {
+pub(super) async fn check() -> Option<Finding> {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let arguments = read(&format!("/proc/{}/cmdline", read("/run/docker.pid").trim()));
     let config: serde_json::Value =

@@ -36,19 +36,19 @@ pub(crate) struct Port {
 
 impl Port {
     /// Returns the ports of an agent. Nothing listens on the TCP port: a refused connection shows that the host is on.
-    pub(crate) fn of_agent(number: u16) -> [Self; 2] {
+    pub(crate) fn for_agent(number: u16) -> [Self; 2] {
         let effect = "other hosts cannot connect to this one";
         let udp = Self { number, protocol: Protocol::Udp, effect };
         let effect = "other hosts cannot tell whether this one is on, which `failover: auto` needs";
         [udp, Self { number, protocol: Protocol::Tcp, effect }]
     }
 
-    pub(crate) fn of_ingress() -> [Self; 2] {
+    pub(crate) fn for_ingress() -> [Self; 2] {
         let effect = "clients cannot reach web addresses on this host";
         WEB_PORTS.map(|number| Self { number, protocol: Protocol::Tcp, effect })
     }
 
-    pub(crate) fn of_dashboard(number: u16) -> Self {
+    pub(crate) fn for_dashboard(number: u16) -> Self {
         let effect = "browsers cannot reach the dashboard on this host";
         Self { number, protocol: Protocol::Tcp, effect }
     }
@@ -63,7 +63,7 @@ impl Port {
             protocol,
             mode: PortMode::Host,
         };
-        protocol == Protocol::Tcp && !network::ports_of_others(&[port].into()).is_empty()
+        protocol == Protocol::Tcp && !network::conflicting_ports(&[port].into()).is_empty()
     }
 
     /// Joins ports for a message.
@@ -109,7 +109,7 @@ impl Firewall {
     }
 
     /// Reports a firewall whose rules are not in the kernel, as after `systemctl restart nftables`.
-    pub(super) fn examine_loaded(self) -> Option<Finding> {
+    pub(super) fn check_loaded(self) -> Option<Finding> {
         let (chain, command) = match self {
             Self::Ufw => ("ufw-user-input", "ufw --force enable"),
             Self::Firewalld => ("INPUT_direct", "firewall-cmd --reload"),
@@ -122,7 +122,7 @@ impl Firewall {
     }
 
     /// Checks whether it allows the ports.
-    pub(super) fn examine(self, check: &str, ports: &[Port]) -> Vec<Finding> {
+    pub(super) fn check(self, check: &str, ports: &[Port]) -> Vec<Finding> {
         let closed = match self.closed(ports) {
             Ok(closed) => closed,
             Err(error) => {
@@ -174,7 +174,7 @@ impl Firewall {
 }
 
 /// Checks whether firewalld forwards container traffic from other hosts with the direct overlay.
-pub(super) fn examine_pool(pool: Ipv4Net) -> Option<Finding> {
+pub(super) fn check_pool(pool: Ipv4Net) -> Option<Finding> {
     let has = |arguments: &[&str], word: &str| {
         firewall_cmd(arguments).is_ok_and(|list| list.split_whitespace().any(|one| one == word))
     };

@@ -12,7 +12,7 @@ use crate::swarm::write_private;
 /// Where changed settings are stored for the next boot.
 const FILE: &str = "/etc/sysctl.d/90-muster.conf";
 /// Warning threshold, in percent of a limit.
-const SCARCE: u64 = 75;
+const WARN_PERCENT: u64 = 75;
 
 /// A limit and its use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +30,17 @@ pub(super) struct Limit {
 impl Limit {
     /// Returns a new limit of at least twice the usage, if usage has reached the threshold.
     fn raised(&self) -> Option<u64> {
-        (self.used * 100 >= self.max.saturating_mul(SCARCE))
+        (self.used * 100 >= self.max.saturating_mul(WARN_PERCENT))
             .then(|| (self.used * 2).next_power_of_two())
     }
 
-    pub(super) fn judge(&self) -> Finding {
+    pub(super) fn check(&self) -> Finding {
         let Self { check, setting, what, used, max } = *self;
         let Some(raised) = self.raised() else {
-            return Finding::ok(check, format!("less than {SCARCE} % of the {what} are in use"));
+            return Finding::ok(
+                check,
+                format!("less than {WARN_PERCENT} % of the {what} are in use"),
+            );
         };
         let found = format!("{used} of {max} {what} are in use");
         let remedy = format!("run `muster doctor --fix`, or `sysctl -w {setting}={raised}`");
@@ -61,7 +64,7 @@ pub(super) fn setting(name: &str) -> Option<String> {
 /// Returns the limits that this kernel has.
 pub(super) fn limits() -> Vec<Limit> {
     let number = |name| setting(name)?.parse::<u64>().ok();
-    let (instances, watches) = inotify_use();
+    let (instances, watches) = inotify_usage();
     let connections = number("net.netfilter.nf_conntrack_count").unwrap_or_default();
     let all = [
         ("inotify", "fs.inotify.max_user_instances", "inotify instances", instances),
@@ -75,7 +78,7 @@ pub(super) fn limits() -> Vec<Limit> {
 }
 
 /// Returns the highest numbers of inotify instances and watches of any user, since the limits apply to each.
-fn inotify_use() -> (u64, u64) {
+fn inotify_usage() -> (u64, u64) {
     let mut users: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
     // Processes and their files come and go, so errors are expected.
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {

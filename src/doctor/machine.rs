@@ -22,12 +22,12 @@ use crate::network::{self, NetworkError};
 use crate::telemetry::chain;
 
 /// With less free space, writing state or pulling images is about to fail.
-const ROOM_LEAST: u64 = 200 << 20;
+const FREE_SPACE_MIN: u64 = 200 << 20;
 /// With less free space, a few images fill the disk.
-const ROOM_SCARCE: u64 = 2 << 30;
+const FREE_SPACE_LOW: u64 = 2 << 30;
 
 /// Size of the test file that is written to check a disk, in bytes: as much as a small change to the state.
-const TRIAL: usize = 64 << 10;
+const TEST_FILE_SIZE: usize = 64 << 10;
 
 /// What to check.
 #[derive(Debug, Clone)]
@@ -43,12 +43,12 @@ pub struct Subject {
     /// How packets between containers on different hosts are transported.
     pub overlay: Overlay,
     /// State of the agent on this machine.
-    pub agent: Standing,
+    pub agent: AgentState,
 }
 
 /// State of the agent on this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum AgentState {
     /// No agent is running.
     None,
     /// The agent is running but belongs to no cluster. After its host was removed from one, it still has the port.
@@ -63,24 +63,24 @@ pub async fn examine(subject: &Subject) -> Vec<Finding> {
         Ok(engine) => tokio::try_join!(engine.report(), engine.info()),
         Err(error) => Err(error),
     };
-    let chains = if report.is_ok() { docker_chains::examine().await } else { None };
+    let chains = if report.is_ok() { docker_chains::check().await } else { None };
     let subject = subject.clone();
-    let mut findings = blocking(move || examine_with(&subject, &report)).await;
+    let mut findings = blocking(move || run_checks(&subject, &report)).await;
     findings.extend(chains);
     findings
 }
 
 /// Changes the kernel settings of [fixable](Finding::fixable) findings. Returns the result of each change.
-pub async fn fix(agent: Standing) -> Vec<Finding> {
-    blocking(move || kernel::fix(agent == Standing::Member)).await
+pub async fn fix(agent: AgentState) -> Vec<Finding> {
+    blocking(move || kernel::fix(agent == AgentState::Member)).await
 }
 
 /// Checks whether the firewall allows the ingress and dashboard ports.
-pub(crate) async fn examine_ports(ports: Vec<Port>) -> Vec<Finding> {
+pub(crate) async fn check_ports(ports: Vec<Port>) -> Vec<Finding> {
     if ports.is_empty() {
         return Vec::new();
     }
-    let examine = move |firewall: Firewall| firewall.examine("web ports", &ports);
+    let examine = move |firewall: Firewall| firewall.check("web ports", &ports);
     blocking(move || Firewall::enabled().into_iter().flat_map(examine).collect()).await
 }
 
@@ -97,7 +97,7 @@ async fn blocking(work: impl FnOnce() -> Vec<Finding> + Send + 'static) -> Vec<F
     })
 }
 
-fn examine_with(
+fn run_checks(
     subject: &Subject,
     report: &Result<(EngineReport, EngineInfo), EngineError>,
 ) -> Vec<Finding> {
@@ -105,41 +105,41 @@ fn examine_with(
     match report {
         Ok((report, info)) => match info.offers.unsupported {
             Some(kind) => findings.push(Finding::problem("docker", kind.to_string(), kind.hint())),
-            None => findings.extend(docker(report)),
+            None => findings.extend(check_docker(report)),
         },
         Err(error) => findings.push(no_docker(error)),
     }
-    findings.push(port(subject));
-    findings.push(rights());
-    findings.push(firewall_program());
-    findings.push(addresses(subject.pool, network::preflight(subject.pool, subject.overlay)));
-    findings.push(forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
-    findings.push(bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
-    findings.extend(kernel::limits().iter().map(Limit::judge));
-    findings.extend(examine_firewalls(subject));
-    findings.push(state(&subject.data_dir));
+    findings.push(check_port(subject));
+    findings.push(check_privileges());
+    findings.push(check_firewall_program());
+    findings.push(check_addresses(subject.pool, network::preflight(subject.pool, subject.overlay)));
+    findings.push(check_forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
+    findings.push(check_bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
+    findings.extend(kernel::limits().iter().map(Limit::check));
+    findings.extend(check_firewalls(subject));
+    findings.push(check_state(&subject.data_dir));
     if let Ok((_, EngineInfo { folder, offers, .. })) = report {
         let separate = offers.containerd_folder.as_ref();
-        findings.extend(room("images", separate.unwrap_or(folder)));
-        findings.extend(separate.and_then(|_| room("volumes", folder)));
+        findings.extend(check_disk_space("images", separate.unwrap_or(folder)));
+        findings.extend(separate.and_then(|_| check_disk_space("volumes", folder)));
     }
-    findings.extend(room("state", &subject.data_dir));
+    findings.extend(check_disk_space("state", &subject.data_dir));
     findings
 }
 
 /// Checks whether other hosts get through the firewall. The agent takes care of its own interfaces.
-fn examine_firewalls(subject: &Subject) -> Vec<Finding> {
-    let (enabled, ports) = (Firewall::enabled(), Port::of_agent(subject.listen.port()));
+fn check_firewalls(subject: &Subject) -> Vec<Finding> {
+    let (enabled, ports) = (Firewall::enabled(), Port::for_agent(subject.listen.port()));
     if enabled.is_empty() {
         return vec![Finding::ok("firewall", "neither `ufw` nor `firewalld` is enabled here")];
     }
-    let examine = |one: &Firewall| match one.examine_loaded() {
+    let examine = |one: &Firewall| match one.check_loaded() {
         Some(problem) => vec![problem],
-        None => one.examine("firewall", &ports),
+        None => one.check("firewall", &ports),
     };
     let mut findings: Vec<_> = enabled.iter().flat_map(examine).collect();
     if enabled.contains(&Firewall::Firewalld) && subject.overlay == Overlay::Direct {
-        findings.extend(firewall::examine_pool(subject.pool));
+        findings.extend(firewall::check_pool(subject.pool));
     }
     findings
 }
@@ -153,7 +153,7 @@ fn no_docker(error: &EngineError) -> Finding {
 }
 
 /// Evaluates what Docker reports about itself.
-pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
+pub(super) fn check_docker(report: &EngineReport) -> Vec<Finding> {
     let EngineReport { version, api_version, live_restore, cgroups, warnings, folder: _ } = report;
     let mut findings =
         vec![Finding::ok("docker", format!("Docker {version} answers, API {api_version}"))];
@@ -163,9 +163,9 @@ pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
             Finding::ok("live-restore", "off, Docker's default: containers restart with Docker")
         }
     });
-    let limits = warnings.iter().filter(|words| {
-        let words = words.to_ascii_lowercase();
-        words.contains("memory limit") || words.contains("cpu cfs quota")
+    let limits = warnings.iter().filter(|message| {
+        let message = message.to_ascii_lowercase();
+        message.contains("memory limit") || message.contains("cpu cfs quota")
     });
     let missing: Vec<&str> = limits.map(String::as_str).collect();
     findings.push(match missing.as_slice() {
@@ -182,7 +182,7 @@ pub(super) fn docker(report: &EngineReport) -> Vec<Finding> {
     findings
 }
 
-pub(super) fn port(subject: &Subject) -> Finding {
+pub(super) fn check_port(subject: &Subject) -> Finding {
     let port = subject.listen.port();
     let wanted = PublishedPort {
         host_ip: Some(subject.listen.ip()),
@@ -202,13 +202,13 @@ pub(super) fn port(subject: &Subject) -> Finding {
         }
     };
     match (holder, subject.agent) {
-        (_, Standing::Alone | Standing::Member) if is_agents => {
+        (_, AgentState::Alone | AgentState::Member) if is_agents => {
             Finding::ok("port", format!("the agent is listening on {port}/udp"))
         }
-        (None, Standing::None | Standing::Alone) => {
+        (None, AgentState::None | AgentState::Alone) => {
             Finding::ok("port", format!("{port}/udp is free"))
         }
-        (None, Standing::Member) => Finding::warning(
+        (None, AgentState::Member) => Finding::warning(
             "port",
             format!("the agent is not listening on {port}/udp"),
             "pass the port the agent was started with as `--listen`",
@@ -221,7 +221,7 @@ pub(super) fn port(subject: &Subject) -> Finding {
     }
 }
 
-fn rights() -> Finding {
+fn check_privileges() -> Finding {
     if rustix::process::geteuid().is_root() {
         Finding::ok("rights", "root")
     } else {
@@ -233,7 +233,7 @@ fn rights() -> Finding {
     }
 }
 
-fn firewall_program() -> Finding {
+fn check_firewall_program() -> Finding {
     match network::has_nft() {
         true => Finding::ok("nftables", "`nft` is installed"),
         false => Finding::problem(
@@ -245,7 +245,7 @@ fn firewall_program() -> Finding {
 }
 
 /// Checks for addresses and routes that conflict with the pool.
-pub(super) fn addresses(pool: Ipv4Net, preflight: Result<(), NetworkError>) -> Finding {
+pub(super) fn check_addresses(pool: Ipv4Net, preflight: Result<(), NetworkError>) -> Finding {
     match preflight {
         // The other requirements have checks of their own.
         Ok(()) => Finding::ok(
@@ -263,14 +263,14 @@ pub(super) fn addresses(pool: Ipv4Net, preflight: Result<(), NetworkError>) -> F
 }
 
 /// Checks that the kernel forwards packets between containers and other hosts.
-pub(super) fn forwarding(value: &Option<String>, agent: Standing) -> Finding {
+pub(super) fn check_forwarding(value: &Option<String>, agent: AgentState) -> Finding {
     let check = "forwarding";
     match (value.as_deref(), agent) {
         (Some("1"), _) => Finding::ok(check, "`net.ipv4.ip_forward` is 1"),
-        (Some(_), Standing::None | Standing::Alone) => {
+        (Some(_), AgentState::None | AgentState::Alone) => {
             Finding::ok(check, "`net.ipv4.ip_forward` is 0; the agent will enable it")
         }
-        (Some(_), Standing::Member) => {
+        (Some(_), AgentState::Member) => {
             let found = "`net.ipv4.ip_forward` is 0: containers cannot reach other hosts";
             let remedy = "run `muster doctor --fix`, or `sysctl -w net.ipv4.ip_forward=1`; if it \
                           happens again, find out which program disables it";
@@ -285,7 +285,7 @@ pub(super) fn forwarding(value: &Option<String>, agent: Standing) -> Finding {
 }
 
 /// Checks that a container sees the real source address of connections from the same host.
-pub(super) fn bridges(is_loaded: bool) -> Finding {
+pub(super) fn check_bridges(is_loaded: bool) -> Finding {
     match is_loaded {
         true => Finding::ok("bridges", "the kernel module `br_netfilter` is loaded"),
         false => Finding::warning(
@@ -298,7 +298,7 @@ pub(super) fn bridges(is_loaded: bool) -> Finding {
 }
 
 /// Checks that the agent can write its state.
-pub(super) fn state(folder: &Path) -> Finding {
+pub(super) fn check_state(folder: &Path) -> Finding {
     let remedy = "choose a folder that root can write to with `--data-dir`";
     match can_write(folder) {
         Ok(true) => Finding::ok("state", format!("`{}` is writable", folder.display())),
@@ -330,7 +330,7 @@ fn can_write(folder: &Path) -> io::Result<bool> {
     match rustix::fs::open(found, unnamed, Mode::RUSR | Mode::WUSR) {
         Ok(file) => {
             let mut file = fs::File::from(file);
-            file.write_all(&[1; TRIAL])?;
+            file.write_all(&[1; TEST_FILE_SIZE])?;
             file.sync_data()?;
         }
         // Not every file system supports unnamed files.
@@ -340,9 +340,9 @@ fn can_write(folder: &Path) -> io::Result<bool> {
     Ok(found == folder)
 }
 
-fn room(what: &'static str, folder: &Path) -> Option<Finding> {
+fn check_disk_space(what: &'static str, folder: &Path) -> Option<Finding> {
     let found = folder.ancestors().find(|folder| folder.exists())?;
-    Some(room_of(what, folder, space_of(found)?.free))
+    Some(disk_space_finding(what, folder, space_of(found)?.free))
 }
 
 /// Returns the free disk space of a folder, or `None` if it cannot be determined.
@@ -352,14 +352,14 @@ pub fn space_of(folder: &Path) -> Option<Space> {
     Some(Space { free: bytes(system.f_bavail), size: bytes(system.f_blocks) })
 }
 
-pub(super) fn room_of(what: &'static str, folder: &Path, free: u64) -> Finding {
+pub(super) fn disk_space_finding(what: &'static str, folder: &Path, free: u64) -> Finding {
     let mib = free >> 20;
     let found = format!("{mib} MiB free for {what} in `{}`", folder.display());
     let remedy = "free some space: `docker system df` shows what Docker uses, and `muster image \
                   prune --all` removes unused images";
     match free {
-        0..ROOM_LEAST => Finding::problem("disk", found, remedy),
-        ROOM_LEAST..ROOM_SCARCE => Finding::warning("disk", found, remedy),
+        0..FREE_SPACE_MIN => Finding::problem("disk", found, remedy),
+        FREE_SPACE_MIN..FREE_SPACE_LOW => Finding::warning("disk", found, remedy),
         _ => Finding::ok("disk", found),
     }
 }

@@ -1,30 +1,30 @@
 //! Evaluates the network paths between all hosts, and their DNS resolvers. Pure.
 
-use super::relays::judge_relays;
+use super::relays::check_relays;
 use crate::api::Finding;
 use crate::api::{
-    Found, HostPaths, Liveness, NetworkReport, PathReport, ResolverReport, TunnelReport,
+    HostPaths, Liveness, NetworkReport, PathReport, PathResults, ResolverReport, TunnelReport,
 };
 use crate::model::Overlay;
 
 /// Smallest acceptable MTU in bytes, as RFC 8200 requires for IPv6. Smaller ones are rare and slow.
-const MTU_LEAST: u16 = 1_280;
+const MTU_MIN: u16 = 1_280;
 /// MTU of Ethernet, which containers use.
 const MTU_ETHERNET: u16 = 1_500;
 /// Round-trip time above which everything between two hosts is slow.
 const ROUND_TRIP_MAX_US: u64 = 100_000;
 
 /// Remedy for long round trips.
-pub(super) const FAR_APART: &str = "check whether the link is saturated; if the hosts are far \
+pub(super) const HIGH_LATENCY_HINT: &str = "check whether the link is saturated; if the hosts are far \
     apart, keep services that depend on each other in one zone";
 
 /// Returns the problems of the paths between hosts, and of the resolvers.
 pub fn judge_network(report: &NetworkReport) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = report.hosts.iter().filter_map(silent).collect();
+    let mut findings: Vec<Finding> = report.hosts.iter().filter_map(unresponsive).collect();
     let (mut n_ways, mut slowest, mut narrowest) = (0, 0, u16::MAX);
-    for (from, found) in asked(report) {
+    for (from, found) in responding_hosts(report) {
         for path in found.paths.iter().filter(|path| !is_dead(report, &path.to)) {
-            let judged = judge_path(report, from, path);
+            let judged = check_path(report, from, path);
             if judged.is_empty() {
                 n_ways += 1;
                 slowest = slowest.max(path.packets.avg_us.unwrap_or_default());
@@ -46,14 +46,14 @@ pub fn judge_network(report: &NetworkReport) -> Vec<Finding> {
             ),
         );
     }
-    findings.extend(judge_relays(report));
-    for (host, found) in asked(report) {
+    findings.extend(check_relays(report));
+    for (host, found) in responding_hosts(report) {
         findings.extend(judge_resolver(Some(&host.host), &found.resolver));
     }
     findings
 }
 
-fn asked(report: &NetworkReport) -> impl Iterator<Item = (&HostPaths, &Found)> {
+fn responding_hosts(report: &NetworkReport) -> impl Iterator<Item = (&HostPaths, &PathResults)> {
     report.hosts.iter().filter_map(|host| Some((host, host.found.as_ref()?)))
 }
 
@@ -62,7 +62,7 @@ fn is_dead(report: &NetworkReport, name: &str) -> bool {
 }
 
 /// Reports a host that returned no results.
-fn silent(host: &HostPaths) -> Option<Finding> {
+fn unresponsive(host: &HostPaths) -> Option<Finding> {
     let error = host.error.as_deref().filter(|_| host.found.is_none())?;
     let HostPaths { host, address, liveness, .. } = host;
     Some(match liveness {
@@ -82,7 +82,7 @@ fn silent(host: &HostPaths) -> Option<Finding> {
     })
 }
 
-fn judge_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Vec<Finding> {
+fn check_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Vec<Finding> {
     let PathReport { to, agent, agent_error, packets, packets_error, mtu, tunnel, route: _ } = path;
     let (from, overlay) = (&from.host, report.overlay);
     let mut findings = Vec::new();
@@ -115,10 +115,10 @@ fn judge_path(report: &NetworkReport, from: &HostPaths, path: &PathReport) -> Ve
         findings.push(Finding::warning(
             "packets",
             format!("the round-trip time from `{to}` to `{from}` is {millis} ms"),
-            FAR_APART,
+            HIGH_LATENCY_HINT,
         ));
     }
-    findings.extend(mtu.and_then(|mtu| narrow(overlay, (from, to), mtu)));
+    findings.extend(mtu.and_then(|mtu| check_mtu(overlay, (from, to), mtu)));
     findings
 }
 
@@ -156,10 +156,10 @@ fn no_packets(
     }
 }
 
-fn narrow(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Finding> {
+fn check_mtu(overlay: Overlay, (from, to): (&str, &str), mtu: u16) -> Option<Finding> {
     let (least, remedy) = match overlay {
         Overlay::Quic => (
-            MTU_LEAST,
+            MTU_MIN,
             "containers cannot use IPv6 between hosts with that; run the check again once the \
              agents have been up for a minute",
         ),
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
     use crate::api::{NameReport, RoundTrips};
 
-    fn trips(sent: u16, answered: u16) -> RoundTrips {
+    fn round_trips(sent: u16, answered: u16) -> RoundTrips {
         let time = (answered > 0).then_some(400);
         RoundTrips { sent, answered, min_us: time, avg_us: time, max_us: time }
     }
@@ -225,9 +225,9 @@ mod tests {
     fn path(to: &str) -> PathReport {
         PathReport {
             to: to.to_owned(),
-            agent: trips(3, 3),
+            agent: round_trips(3, 3),
             agent_error: None,
-            packets: trips(10, 10),
+            packets: round_trips(10, 10),
             packets_error: None,
             mtu: Some(1_500),
             tunnel: None,
@@ -247,7 +247,7 @@ mod tests {
             host: name.to_owned(),
             address: ([192, 0, 2, 1], 7400).into(),
             liveness: Liveness::Alive,
-            found: Some(Found { paths: vec![path(to)], resolver: resolver(), router: None }),
+            found: Some(PathResults { paths: vec![path(to)], resolver: resolver(), router: None }),
             error: None,
         };
         NetworkReport { overlay, hosts: vec![host("a", "b"), host("b", "a")] }
@@ -277,21 +277,21 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_reach_each_other_are_one_line() {
+    fn reachable_hosts_yield_a_single_finding() {
         check(Overlay::Direct, |_| {}, &[]);
         let findings = judge_network(&report(Overlay::Direct));
-        let words = "all 2 paths between hosts carry packets of at least 1500 bytes with at most \
+        let message = "all 2 paths between hosts carry packets of at least 1500 bytes with at most \
                      0.4 ms round-trip time";
-        assert_eq!(findings[0].found, words);
+        assert_eq!(findings[0].found, message);
     }
 
     #[test]
-    fn packets_that_do_not_arrive_are_told_by_the_way_they_take() {
-        let silence = |report: &mut NetworkReport| of_a(report).packets = trips(10, 0);
-        let words = "the route from `a` to `b` carries no packets";
-        check(Overlay::Direct, silence, &[(Verdict::Problem, words)]);
-        let words = "there is no tunnel from `a` to `b`";
-        check(Overlay::Quic, silence, &[(Verdict::Problem, words)]);
+    fn dropped_packets_are_reported_by_route() {
+        let silence = |report: &mut NetworkReport| of_a(report).packets = round_trips(10, 0);
+        let message = "the route from `a` to `b` carries no packets";
+        check(Overlay::Direct, silence, &[(Verdict::Problem, message)]);
+        let message = "there is no tunnel from `a` to `b`";
+        check(Overlay::Quic, silence, &[(Verdict::Problem, message)]);
         let open = TunnelReport {
             open: true,
             packet_max: 1_434,
@@ -307,15 +307,15 @@ mod tests {
             silence(report);
             of_a(report).tunnel = Some(open);
         };
-        let words = "the tunnel from `a` to `b` is up but carries no packets";
-        check(Overlay::Quic, blocked, &[(Verdict::Problem, words)]);
+        let message = "the tunnel from `a` to `b` is up but carries no packets";
+        check(Overlay::Quic, blocked, &[(Verdict::Problem, message)]);
     }
 
     #[test]
-    fn loss_slowness_and_narrow_ways_are_warnings() {
+    fn loss_latency_and_low_mtu_are_warnings() {
         let change = |report: &mut NetworkReport| {
             let path = of_a(report);
-            path.packets = trips(10, 8);
+            path.packets = round_trips(10, 8);
             path.packets.avg_us = Some(250_000);
             path.mtu = Some(1_400);
         };
@@ -327,10 +327,10 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_host_is_told_once() {
+    fn dead_host_is_reported_once() {
         let change = |report: &mut NetworkReport| {
             let path = of_a(report);
-            (path.packets, path.agent) = (trips(10, 0), trips(3, 0));
+            (path.packets, path.agent) = (round_trips(10, 0), round_trips(3, 0));
             let dead = &mut report.hosts[1];
             (dead.liveness, dead.found) = (Liveness::Dead, None);
             dead.error = Some("not asked".to_owned());
@@ -339,9 +339,9 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_and_a_resolver_that_do_not_answer_are_told() {
+    fn unresponsive_agent_and_resolver_are_reported() {
         let change = |report: &mut NetworkReport| {
-            of_a(report).agent = trips(3, 0);
+            of_a(report).agent = round_trips(3, 0);
             let resolver = &mut report.hosts[1].found.as_mut().unwrap().resolver;
             resolver.cluster.error = Some("nothing is listening there".to_owned());
             resolver.outside.error = Some("an empty response".to_owned());

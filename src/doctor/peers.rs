@@ -1,6 +1,6 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
-use super::network::FAR_APART;
+use super::network::HIGH_LATENCY_HINT;
 use crate::api::Finding;
 use crate::api::{Liveness, Node, PeerReport, TunnelReport};
 
@@ -15,14 +15,14 @@ const ROUND_TRIP_MAX_MS: u64 = 100;
 /// Tolerated loss: one packet in this many. TCP becomes slow above it.
 const LOST_MAX: u64 = 100;
 /// Fewest sent packets from which to estimate loss.
-const SENT_LEAST: u64 = 200;
+const SENT_MIN: u64 = 200;
 
 /// Returns the findings for the given reports.
 pub fn judge(reports: &[PeerReport]) -> Vec<Finding> {
     if reports.is_empty() {
         return vec![Finding::ok("hosts", "the cluster has no other host")];
     }
-    reports.iter().flat_map(one).collect()
+    reports.iter().flat_map(check_peer).collect()
 }
 
 /// Returns a problem for each host whose agent cannot write its state, and for each part that an agent cannot process.
@@ -54,10 +54,10 @@ pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
     let of = |node: &Node| {
         let name = node.name.clone();
         let finding = move |what: &String| {
-            let words = format!("`{name}` does not serve all web addresses: {what}");
+            let message = format!("`{name}` does not serve all web addresses: {what}");
             Finding::problem(
                 "web addresses",
-                words,
+                message,
                 "stop the other program, or correct the setting",
             )
         };
@@ -66,7 +66,7 @@ pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
     nodes.iter().flat_map(of).collect()
 }
 
-fn one(report: &PeerReport) -> Vec<Finding> {
+fn check_peer(report: &PeerReport) -> Vec<Finding> {
     let PeerReport { name, address, liveness, round_trip_us, skew_ms, mtu, error, tunnel } = report;
     let (Some(round_trip), Some(skew)) = (round_trip_us, skew_ms) else {
         let error = error.as_deref().unwrap_or("no response");
@@ -77,13 +77,15 @@ fn one(report: &PeerReport) -> Vec<Finding> {
         return vec![Finding::problem("hosts", format!("`{name}` at {address}: {error}"), remedy)];
     };
     let millis = *round_trip as f64 / 1000.0;
-    let words = format!("`{name}` at {address} responds in {millis:.1} ms");
+    let message = format!("`{name}` at {address} responds in {millis:.1} ms");
     let mut findings = vec![match liveness {
-        _ if round_trip / 1000 > ROUND_TRIP_MAX_MS => Finding::warning("hosts", words, FAR_APART),
-        Liveness::Alive => Finding::ok("hosts", words),
+        _ if round_trip / 1000 > ROUND_TRIP_MAX_MS => {
+            Finding::warning("hosts", message, HIGH_LATENCY_HINT)
+        }
+        Liveness::Alive => Finding::ok("hosts", message),
         Liveness::Suspect | Liveness::Dead => Finding::warning(
             "hosts",
-            format!("{words}, but did not respond a moment ago"),
+            format!("{message}, but did not respond a moment ago"),
             "run the check again; the link may be losing packets",
         ),
     }];
@@ -105,11 +107,11 @@ fn one(report: &PeerReport) -> Vec<Finding> {
              /etc/docker/daemon.json to that value on every host",
         ),
     }));
-    findings.extend(tunnel.as_ref().map(|report| judge_tunnel(name, address.port(), report)));
+    findings.extend(tunnel.as_ref().map(|report| check_tunnel(name, address.port(), report)));
     findings
 }
 
-fn judge_tunnel(name: &str, port: u16, report: &TunnelReport) -> Finding {
+fn check_tunnel(name: &str, port: u16, report: &TunnelReport) -> Finding {
     if !report.open {
         return Finding::problem(
             "tunnels",
@@ -125,14 +127,14 @@ fn judge_tunnel(name: &str, port: u16, report: &TunnelReport) -> Finding {
     let TunnelReport { packet_max, round_trip_us, sent, lost, dropped, .. } = report;
     let millis = round_trip_us.unwrap_or_default() as f64 / 1000.0;
     let percent = *lost as f64 * 100.0 / (*sent).max(1) as f64;
-    let words = format!(
+    let message = format!(
         "packets of {packet_max} bytes reach containers on `{name}` in {millis:.1} ms; {percent:.1} % \
          were lost, {dropped} could not be sent"
     );
-    if *lost * LOST_MAX > *sent && *sent >= SENT_LEAST {
+    if *lost * LOST_MAX > *sent && *sent >= SENT_MIN {
         let remedy = "check for packet loss on the link and for high load on the host; connections \
                       through this tunnel are slow";
-        return Finding::warning("tunnels", words, remedy);
+        return Finding::warning("tunnels", message, remedy);
     }
-    Finding::ok("tunnels", words)
+    Finding::ok("tunnels", message)
 }

@@ -14,13 +14,13 @@ pub fn judge_routes(nodes: &[Node]) -> Vec<Finding> {
 }
 
 /// Returns a warning for each pair of hosts with a relayed path.
-pub(super) fn judge_relays(report: &NetworkReport) -> Vec<Finding> {
+pub(super) fn check_relays(report: &NetworkReport) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (index, a) in report.hosts.iter().enumerate() {
         for b in &report.hosts[index + 1..] {
             if let Some(via) = via(a, b).or_else(|| via(b, a)) {
-                let words = relayed(&a.host, &b.host, via);
-                findings.push(Finding::warning("relays", words, remedy(a, b)));
+                let message = relayed(&a.host, &b.host, via);
+                findings.push(Finding::warning("relays", message, remedy(a, b)));
             }
         }
     }
@@ -72,7 +72,7 @@ fn remedy(a: &HostPaths, b: &HostPaths) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{Found, Liveness, NameReport, ResolverReport};
+    use crate::api::{Liveness, NameReport, PathResults, ResolverReport};
 
     fn host(name: &str, router: Option<(u8, bool, Option<u16>)>) -> HostPaths {
         let router = router.map(|(last, varying_ports, mapped)| RouterReport {
@@ -88,13 +88,13 @@ mod tests {
             host: name.to_owned(),
             address: ([192, 0, 2, 1], 7400).into(),
             liveness: Liveness::Alive,
-            found: Some(Found { paths: Vec::new(), resolver, router }),
+            found: Some(PathResults { paths: Vec::new(), resolver, router }),
             error: None,
         }
     }
 
     #[test]
-    fn the_remedy_depends_on_the_routers() {
+    fn remedy_depends_on_the_routers() {
         let (plain, mapped) = (Some((1, false, None)), Some((2, false, Some(9))));
         for (a, b, expected) in [
             (None, None, "allow UDP to port 7400 on `a` and 7400 on `b`"),

@@ -50,7 +50,7 @@ fn tunnel() -> TunnelReport {
 }
 
 #[test]
-fn a_tunnel_is_told_with_what_it_carries_and_its_lack_is_a_problem() {
+fn tunnel_is_reported_and_missing_tunnel_is_a_problem() {
     let judged = |report: TunnelReport| {
         let peer = PeerReport { tunnel: Some(report), ..peer() };
         let findings = judge(&[peer]);
@@ -70,7 +70,7 @@ fn a_tunnel_is_told_with_what_it_carries_and_its_lack_is_a_problem() {
 #[test]
 fn docker_defaults_are_ok_and_missing_limits_are_a_warning() {
     let all = [("docker", Verdict::Ok), ("live-restore", Verdict::Ok), ("cgroups", Verdict::Ok)];
-    assert_eq!(verdicts(&machine::docker(&engine())), all);
+    assert_eq!(verdicts(&machine::check_docker(&engine())), all);
     let poor = EngineReport {
         live_restore: false,
         warnings: vec![
@@ -79,38 +79,39 @@ fn docker_defaults_are_ok_and_missing_limits_are_a_warning() {
         ],
         ..engine()
     };
-    let findings = machine::docker(&poor);
+    let findings = machine::check_docker(&poor);
     assert_eq!((findings[1].verdict, findings[2].verdict), (Verdict::Ok, Verdict::Warning));
     assert_eq!(findings[2].found, "WARNING: No memory limit support");
     assert!(findings.iter().all(|one| (one.verdict == Verdict::Ok) == one.remedy.is_none()));
 }
 
 #[test]
-fn an_overlap_of_the_pool_is_a_problem_that_names_the_route() {
+fn pool_overlap_is_reported_with_the_route() {
     let pool = "10.208.0.0/12".parse().unwrap();
-    assert_eq!(machine::addresses(pool, Ok(())).verdict, Verdict::Ok);
+    assert_eq!(machine::check_addresses(pool, Ok(())).verdict, Verdict::Ok);
     let route = "10.210.0.0/16".parse().unwrap();
     let overlap = NetworkError::Overlap { pool, route, device: Some("eth1".to_owned()) };
-    let finding = machine::addresses(pool, Err(overlap));
+    let finding = machine::check_addresses(pool, Err(overlap));
     assert_eq!(finding.verdict, Verdict::Problem);
     assert!(finding.found.contains("10.210.0.0/16") && finding.found.contains("eth1"));
 }
 
 #[test]
-fn forwarding_that_is_off_is_a_problem_only_for_a_member() {
-    let case =
-        |value: Option<&str>, agent| machine::forwarding(&value.map(str::to_owned), agent).verdict;
-    assert_eq!(case(Some("1"), Standing::Member), Verdict::Ok);
-    assert_eq!(case(Some("0"), Standing::None), Verdict::Ok);
-    assert_eq!(case(Some("0"), Standing::Member), Verdict::Problem);
-    assert_eq!(case(None, Standing::None), Verdict::Problem);
+fn disabled_forwarding_is_a_problem_only_for_members() {
+    let case = |value: Option<&str>, agent| {
+        machine::check_forwarding(&value.map(str::to_owned), agent).verdict
+    };
+    assert_eq!(case(Some("1"), AgentState::Member), Verdict::Ok);
+    assert_eq!(case(Some("0"), AgentState::None), Verdict::Ok);
+    assert_eq!(case(Some("0"), AgentState::Member), Verdict::Problem);
+    assert_eq!(case(None, AgentState::None), Verdict::Problem);
 }
 
 #[test]
-fn a_limit_that_is_nearly_exhausted_can_be_fixed() {
+fn nearly_exhausted_limit_is_fixable() {
     let of = |used| {
         let (check, setting, what) = ("inotify", "fs.inotify.max_user_instances", "instances");
-        kernel::Limit { check, setting, what, used, max: 128 }.judge()
+        kernel::Limit { check, setting, what, used, max: 128 }.check()
     };
     assert_eq!((of(95).verdict, of(95).fixable), (Verdict::Ok, false));
     assert_eq!((of(96).verdict, of(96).fixable), (Verdict::Warning, true));
@@ -119,32 +120,32 @@ fn a_limit_that_is_nearly_exhausted_can_be_fixed() {
 }
 
 #[test]
-fn a_stored_setting_replaces_its_old_value_only() {
+fn stored_setting_replaces_only_its_old_value() {
     let old = "# mine\nfs.a = 1\nfs.ab=2";
     assert_eq!(kernel::with_setting(old, "fs.a", 4), "# mine\nfs.ab=2\nfs.a = 4\n");
 }
 
 #[test]
-fn room_is_scarce_before_it_is_out() {
-    let of = |free| machine::room_of("state", Path::new("/x"), free).verdict;
+fn low_disk_space_warns_before_it_runs_out() {
+    let of = |free| machine::disk_space_finding("state", Path::new("/x"), free).verdict;
     assert_eq!(of(100 << 20), Verdict::Problem);
     assert_eq!(of(1 << 30), Verdict::Warning);
     assert_eq!(of(3 << 30), Verdict::Ok);
 }
 
 #[test]
-fn a_state_folder_is_there_can_be_made_or_is_a_problem() {
+fn state_folder_must_exist_or_be_creatable() {
     let folder = tempfile::tempdir().unwrap();
-    assert_eq!(machine::state(folder.path()).verdict, Verdict::Ok);
-    let finding = machine::state(&folder.path().join("a/b"));
+    assert_eq!(machine::check_state(folder.path()).verdict, Verdict::Ok);
+    let finding = machine::check_state(&folder.path().join("a/b"));
     assert!(finding.found.contains("can be created"), "{finding:?}");
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();
-    assert_eq!(machine::state(&file.join("state")).verdict, Verdict::Problem);
+    assert_eq!(machine::check_state(&file.join("state")).verdict, Verdict::Problem);
 }
 
 #[test]
-fn a_peer_is_judged_by_its_answer_its_clock_and_the_size_of_packets() {
+fn peer_check_covers_reachability_clock_skew_and_mtu() {
     let cases: [(PeerReport, &[(&str, Verdict)]); 6] = [
         (peer(), &[("hosts", Verdict::Ok), ("clocks", Verdict::Ok), ("mtu", Verdict::Ok)]),
         (
@@ -169,7 +170,7 @@ fn a_peer_is_judged_by_its_answer_its_clock_and_the_size_of_packets() {
 }
 
 #[test]
-fn an_agent_recognizes_its_own_socket() {
+fn agent_recognizes_its_own_socket() {
     // On Linux, the first socket is for both address families, like that of an agent.
     for (bound, listen) in [("[::]:0", [0, 0, 0, 0]), ("127.0.0.1:0", [127, 0, 0, 1])] {
         let socket = std::net::UdpSocket::bind(bound).unwrap();
@@ -180,8 +181,11 @@ fn an_agent_recognizes_its_own_socket() {
             listen: (listen, port).into(),
             pool: crate::config::default_pool(),
             overlay: crate::model::Overlay::Quic,
-            agent: Standing::Member,
+            agent: AgentState::Member,
         };
-        assert_eq!(machine::port(&subject).found, format!("the agent is listening on {port}/udp"));
+        assert_eq!(
+            machine::check_port(&subject).found,
+            format!("the agent is listening on {port}/udp")
+        );
     }
 }

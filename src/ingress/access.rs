@@ -14,11 +14,11 @@ use hyper::{Method, Uri};
 use muster_core::model::{AppName, ServiceName};
 use serde::{Deserialize, Serialize};
 
-use crate::counters::Held;
+use crate::counters::GaugeGuard;
 use crate::table::Site;
 
 /// Size at which a worker writes its lines to the file. It also does so once a second.
-const FLUSH: usize = 64 << 10;
+const FLUSH_THRESHOLD: usize = 64 << 10;
 
 /// A line of the log. The ingress writes it with borrowed text.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ impl Log {
         Self { file, lines: RefCell::default() }
     }
 
-    fn is_on(&self) -> bool {
+    fn is_enabled(&self) -> bool {
         self.file.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
@@ -81,7 +81,7 @@ impl Log {
         if serde_json::to_writer(&mut *lines, line).is_ok() {
             lines.push(b'\n');
         }
-        if lines.len() >= FLUSH {
+        if lines.len() >= FLUSH_THRESHOLD {
             drop(lines);
             self.flush();
         }
@@ -116,13 +116,13 @@ pub(crate) struct Entry {
     pub(crate) replica: Option<u32>,
     /// The signed-in user.
     pub(crate) user: Option<String>,
-    log: Option<(Rc<Log>, Asked)>,
-    _open: Held,
+    log: Option<(Rc<Log>, RequestInfo)>,
+    _open: GaugeGuard,
 }
 
 /// What the log says about a request.
 #[derive(Debug)]
-struct Asked {
+struct RequestInfo {
     client: IpAddr,
     host: String,
     method: Method,
@@ -133,7 +133,7 @@ struct Asked {
 }
 
 /// Status of a request whose client has disconnected before the response, as in nginx.
-const GONE: u16 = 499;
+const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 impl Entry {
     /// Creates the entry of a request.
@@ -144,7 +144,7 @@ impl Entry {
         host: &str,
         (method, uri, version, headers): (&Method, &Uri, hyper::Version, &HeaderMap),
     ) -> Self {
-        let asked = log.is_on().then(|| Asked {
+        let asked = log.is_enabled().then(|| RequestInfo {
             client,
             host: host.to_owned(),
             method: method.clone(),
@@ -156,7 +156,7 @@ impl Entry {
         Self {
             site: Arc::clone(site),
             began: Instant::now(),
-            status: GONE,
+            status: CLIENT_CLOSED_REQUEST,
             bytes: 0,
             replica: None,
             user: None,
@@ -165,7 +165,7 @@ impl Entry {
         }
     }
 
-    fn line<'a>(&'a self, asked: &'a Asked, took: Duration) -> Access<Cow<'a, str>> {
+    fn line<'a>(&'a self, asked: &'a RequestInfo, took: Duration) -> Access<Cow<'a, str>> {
         let text = |value: &'a Option<HeaderValue>| {
             value.as_ref().map(|value| String::from_utf8_lossy(value.as_bytes()))
         };

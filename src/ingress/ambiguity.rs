@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use muster_core::model::Route;
 
-use crate::lookup::{Lookup, Spelling};
-use crate::path::{escapes_root, is_plain, readings};
+use crate::lookup::{Lookup, PathComparison};
+use crate::path::{escapes_root, interpretations, is_plain};
 use crate::rewrite::split;
-use crate::table::{Found, Table};
+use crate::table::{RouteMatch, Table};
 
 /// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
 /// other credentials or would not be served at all. `is_divided` is the result of [`Table::is_divided`].
@@ -24,22 +24,24 @@ pub(crate) fn is_ambiguous(
         return false;
     }
     let differs = |path: &str, spelling| match table.find(Lookup { path, ..lookup }, spelling) {
-        Found::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
-        Found::OnlyHttps | Found::Nothing => true,
+        RouteMatch::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
+        RouteMatch::OnlyHttps | RouteMatch::Nothing => true,
     };
     // Without the string prefix `/api`, the backend reads `/apiadmin` as it reads `/api/admin`.
     let is_joined = !removed.is_empty() && !rest.is_empty() && !rest.starts_with('/');
     let rest = if is_joined { Cow::Owned(format!("/{rest}")) } else { Cow::Borrowed(rest) };
     if is_plain(path) && !is_joined {
-        return is_divided && differs(path, Spelling::Lenient);
+        return is_divided && differs(path, PathComparison::Lenient);
     }
-    let is_unsafe = |path: &str| differs(path, Spelling::Exact) || differs(path, Spelling::Lenient);
-    if is_divided && readings(path).is_none_or(|all| all.iter().any(|path| is_unsafe(path))) {
+    let is_unsafe =
+        |path: &str| differs(path, PathComparison::Exact) || differs(path, PathComparison::Lenient);
+    if is_divided && interpretations(path).is_none_or(|all| all.iter().any(|path| is_unsafe(path)))
+    {
         return true;
     }
     // The backend only sees the rest, so `..` in it can leave the prefix that the route confines it to.
     let leaves_prefix = |rest: &String| escapes_root(rest) || is_unsafe(&[removed, rest].concat());
     is_rewritten
         && !rest.is_empty()
-        && readings(&rest).is_none_or(|all| all.iter().any(leaves_prefix))
+        && interpretations(&rest).is_none_or(|all| all.iter().any(leaves_prefix))
 }

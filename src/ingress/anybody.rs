@@ -9,9 +9,9 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 /// Accepts any certificate.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct NoCertificateVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoCertificateVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -56,7 +56,7 @@ pub fn config() -> Result<Arc<ClientConfig>, Error> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions()?.dangerous();
-        let verifier = Arc::new(Anybody(provider));
+        let verifier = Arc::new(NoCertificateVerification(provider));
         Ok(Arc::new(builder.with_custom_certificate_verifier(verifier).with_no_client_auth()))
     });
     CONFIG.clone()

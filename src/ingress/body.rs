@@ -8,14 +8,14 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tower_http::compression::CompressionBody;
 
 use crate::access::Entry;
-use crate::pool::Busy;
+use crate::pool::ActiveRequest;
 use crate::upload::BoxError;
 
 /// Body of a response. The request is over when it is dropped.
-pub(crate) struct Download {
+pub(crate) struct ResponseBody {
     from: Source,
     /// Keeps the replica busy.
-    _busy: Option<Busy>,
+    _busy: Option<ActiveRequest>,
     /// The entry in the access log, which counts the bytes.
     pub(crate) entry: Option<Box<Entry>>,
 }
@@ -23,10 +23,10 @@ pub(crate) struct Download {
 enum Source {
     Text(Option<Bytes>),
     Replica(Incoming),
-    Compressed(Pin<Box<CompressionBody<Download>>>),
+    Compressed(Pin<Box<CompressionBody<ResponseBody>>>),
 }
 
-impl Download {
+impl ResponseBody {
     /// Returns a body of the ingress itself.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         let text = text.into();
@@ -34,7 +34,7 @@ impl Download {
     }
 
     /// Returns the body of a replica's response.
-    pub(crate) fn replica(body: Incoming, busy: Busy) -> Self {
+    pub(crate) fn replica(body: Incoming, busy: ActiveRequest) -> Self {
         Self { from: Source::Replica(body), _busy: Some(busy), entry: None }
     }
 
@@ -44,7 +44,7 @@ impl Download {
     }
 }
 
-impl Body for Download {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = BoxError;
 

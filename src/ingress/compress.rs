@@ -9,12 +9,12 @@ use tower::{ServiceExt, service_fn};
 use tower_http::compression::Compression;
 use tower_http::compression::predicate::{Predicate, SizeAbove};
 
-use crate::body::Download;
+use crate::body::ResponseBody;
 
 /// Minimum size in bytes. Compressing smaller responses saves little.
 const SIZE_MIN: u16 = 1024;
 /// Compressible types besides `text/*`, `*+json` and `*+xml`. Others, such as images, are usually compressed already.
-const TEXTS: [&str; 8] = [
+const COMPRESSIBLE_TYPES: [&str; 8] = [
     "application/javascript",
     "application/json",
     "application/wasm",
@@ -27,11 +27,11 @@ const TEXTS: [&str; 8] = [
 
 /// The encodings that a client accepts.
 #[derive(Debug)]
-pub(crate) struct Accepted(Request<()>);
+pub(crate) struct AcceptedEncodings(Request<()>);
 
-impl Accepted {
+impl AcceptedEncodings {
     /// Reads the headers of a request.
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         let mut request = Request::new(());
         for value in headers.get_all(ACCEPT_ENCODING) {
             request.headers_mut().append(ACCEPT_ENCODING, value.clone());
@@ -40,21 +40,22 @@ impl Accepted {
     }
 
     /// Compresses a response if the client accepts it and the content is compressible.
-    pub(crate) async fn compress(self, response: Response<Download>) -> Response<Download> {
+    pub(crate) async fn compress(self, response: Response<ResponseBody>) -> Response<ResponseBody> {
         let mut response = Some(response);
         let inner = service_fn(move |_| ready(response.take().ok_or(())));
-        let service = Compression::new(inner).compress_when(SizeAbove::new(SIZE_MIN).and(is_text));
+        let service =
+            Compression::new(inner).compress_when(SizeAbove::new(SIZE_MIN).and(is_compressible));
         match service.oneshot(self.0).await {
-            Ok(response) => response.map(Download::compressed),
+            Ok(response) => response.map(ResponseBody::compressed),
             Err(()) => unreachable!("the service is called once"),
         }
     }
 }
 
-fn is_text(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
+fn is_compressible(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let is_known = TEXTS.contains(&kind.as_str());
+    let is_known = COMPRESSIBLE_TYPES.contains(&kind.as_str());
     // Server-sent events must not be buffered.
     let is_text = kind.starts_with("text/") && kind != "text/event-stream";
     is_known || is_text || kind.ends_with("+json") || kind.ends_with("+xml")

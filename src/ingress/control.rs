@@ -18,20 +18,21 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::report::Report;
+pub use crate::deprecated::control::*;
 
 /// Size of the length before a message.
-const LENGTH: usize = size_of::<u32>();
+const LENGTH_PREFIX_SIZE: usize = size_of::<u32>();
 /// Maximum number of sockets or files per message.
 const FILES_MAX: usize = 2;
 /// Maximum length of a message. A thousand certificates have about 8 MB.
 const MESSAGE_MAX: usize = 256 << 20;
 /// Maximum time for an answer.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An order of the agent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Order {
+pub enum ControlCommand {
     /// Accept connections on the two sockets that come with it, for HTTP and for HTTPS.
     Listen,
     /// Stop accepting connections, and return the two sockets. Open connections go on, and the process ends after the
@@ -54,7 +55,7 @@ pub enum Order {
 /// An answer of the ingress.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
+pub enum ControlResponse {
     /// The order was carried out.
     Done,
     /// It was carried out except for the parts with these problems.
@@ -77,8 +78,8 @@ impl Control {
     /// If none runs.
     pub fn open(socket: &Path) -> io::Result<Self> {
         let stream = UnixStream::connect(socket)?;
-        stream.set_read_timeout(Some(ANSWER))?;
-        stream.set_write_timeout(Some(ANSWER))?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         Ok(Self { stream })
     }
 
@@ -89,9 +90,9 @@ impl Control {
     /// If the ingress does not answer.
     pub fn ask(
         &mut self,
-        order: &Order,
+        order: &ControlCommand,
         files: &[BorrowedFd<'_>],
-    ) -> io::Result<(Answer, Vec<OwnedFd>)> {
+    ) -> io::Result<(ControlResponse, Vec<OwnedFd>)> {
         send(&self.stream, order, files)?;
         receive(&self.stream)
     }
@@ -121,7 +122,7 @@ pub(super) fn send(
         return Err(io::Error::other("too many files for a message"));
     }
     // The receiver gets the files with the first part that it reads.
-    let iov = [IoSlice::new(&message[..LENGTH])];
+    let iov = [IoSlice::new(&message[..LENGTH_PREFIX_SIZE])];
     let sent = rustix::net::sendmsg(stream.as_fd(), &iov, &mut control, SendFlags::NOSIGNAL)?;
     stream.write_all(&message[sent..])
 }
@@ -130,7 +131,7 @@ pub(super) fn send(
 pub(super) fn receive<T: DeserializeOwned>(
     mut stream: &UnixStream,
 ) -> io::Result<(T, Vec<OwnedFd>)> {
-    let mut length = [0; LENGTH];
+    let mut length = [0; LENGTH_PREFIX_SIZE];
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES_MAX))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut iov = [IoSliceMut::new(&mut length)];
@@ -162,19 +163,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_bring_their_files_along() {
+    fn messages_carry_file_descriptors() {
         let (here, there) = UnixStream::pair().unwrap();
         let file = tempfile::tempfile().unwrap();
-        send(&here, &Order::Log, &[file.as_fd()]).unwrap();
-        send(&here, &Order::Report, &[]).unwrap();
-        let (order, mut files): (Order, _) = receive(&there).unwrap();
-        assert_eq!((order, files.len()), (Order::Log, 1));
+        send(&here, &ControlCommand::Log, &[file.as_fd()]).unwrap();
+        send(&here, &ControlCommand::Report, &[]).unwrap();
+        let (order, mut files): (ControlCommand, _) = receive(&there).unwrap();
+        assert_eq!((order, files.len()), (ControlCommand::Log, 1));
         File::from(files.remove(0)).write_all(b"kept").unwrap();
         assert_eq!(file.metadata().unwrap().len(), 4);
-        let (order, files): (Order, _) = receive(&there).unwrap();
-        assert_eq!((order, files.len()), (Order::Report, 0));
+        let (order, files): (ControlCommand, _) = receive(&there).unwrap();
+        assert_eq!((order, files.len()), (ControlCommand::Report, 0));
         drop(here);
-        let end = receive::<Order>(&there).unwrap_err();
+        let end = receive::<ControlCommand>(&there).unwrap_err();
         assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
     }
 }

@@ -31,13 +31,13 @@ impl Counters {
     }
 
     /// Counts a request as being in progress until the guard is dropped.
-    pub(crate) fn open(self: &Arc<Self>) -> Held {
-        Held::new(Arc::clone(self), |counters| &counters.open)
+    pub(crate) fn open(self: &Arc<Self>) -> GaugeGuard {
+        GaugeGuard::new(Arc::clone(self), |counters| &counters.open)
     }
 
     /// Counts a request as waiting for a replica until the guard is dropped.
-    pub(crate) fn waiting(self: &Arc<Self>) -> Held {
-        Held::new(Arc::clone(self), |counters| &counters.waiting)
+    pub(crate) fn waiting(self: &Arc<Self>) -> GaugeGuard {
+        GaugeGuard::new(Arc::clone(self), |counters| &counters.waiting)
     }
 
     /// Returns how many are in progress.
@@ -48,19 +48,19 @@ impl Counters {
 
 /// Something that is counted until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct GaugeGuard {
     counters: Arc<Counters>,
     which: fn(&Counters) -> &AtomicU64,
 }
 
-impl Held {
+impl GaugeGuard {
     fn new(counters: Arc<Counters>, which: fn(&Counters) -> &AtomicU64) -> Self {
         which(&counters).fetch_add(1, Relaxed);
         Self { counters, which }
     }
 }
 
-impl Drop for Held {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         (self.which)(&self.counters).fetch_sub(1, Relaxed);
     }
@@ -68,15 +68,15 @@ impl Drop for Held {
 
 /// The counters of all services.
 #[derive(Debug, Default)]
-pub(crate) struct AllCounters {
+pub(crate) struct CounterRegistry {
     of: Mutex<BTreeMap<(AppName, ServiceName), Arc<Counters>>>,
     /// Number of open connections of clients.
     pub(crate) connections: Arc<Counters>,
 }
 
-impl AllCounters {
+impl CounterRegistry {
     /// Returns the counters of a service.
-    pub(crate) fn of(&self, app: &AppName, service: &ServiceName) -> Arc<Counters> {
+    pub(crate) fn for_service(&self, app: &AppName, service: &ServiceName) -> Arc<Counters> {
         let mut all = self.of.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(all.entry((app.clone(), service.clone())).or_default())
     }
@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_status_and_duration() {
-        let all = AllCounters::default();
-        let counters = all.of(&"shop".into(), &"web".into());
+        let all = CounterRegistry::default();
+        let counters = all.for_service(&"shop".into(), &"web".into());
         counters.count(200, Duration::from_millis(3));
         counters.count(404, Duration::from_millis(11));
         counters.count(101, Duration::from_secs(60));

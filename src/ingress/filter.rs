@@ -17,22 +17,22 @@ use hyper::{Method, Request, Response, StatusCode, Uri, Version};
 use muster_core::model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
 use tokio::time::timeout;
 
-use crate::body::Download;
-use crate::headers::strip_connection;
+use crate::body::ResponseBody;
+use crate::headers::strip_hop_by_hop;
 use crate::pages::{plain, redirect};
 use crate::pool::{Purpose, Sender};
 use crate::rewrite::rewrite;
 use crate::table::Site;
 use crate::target::{TargetError, with_path};
-use crate::upload::Upload;
+use crate::upload::RequestBody;
 use crate::worker::Worker;
 use crate::{headers, password};
 
 /// Maximum time for the response of an authentication server.
-const AUTH_MAX: Duration = Duration::from_secs(10);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response to a request that is rejected.
-pub(crate) type Refusal = Box<Response<Download>>;
+pub(crate) type Rejection = Box<Response<ResponseBody>>;
 
 /// Applies the site's filters to a request. Returns the user if the site requires a password.
 ///
@@ -44,7 +44,7 @@ pub(crate) async fn admit(
     site: &Arc<Site>,
     request: &mut Parts,
     client: IpAddr,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, Rejection> {
     let filters = &site.route.filters;
     let mut user = None;
     if *filters == Filters::default() {
@@ -54,10 +54,10 @@ pub(crate) async fn admit(
         return Err(plain(StatusCode::FORBIDDEN, "Access denied.").into());
     }
     if let Some(to) = &filters.redirect {
-        return Err(elsewhere(to, &request.uri).into());
+        return Err(redirect_to(to, &request.uri).into());
     }
     if !filters.users.is_empty() {
-        user = sign_in(worker, &filters.users, &request.headers).await;
+        user = basic_auth(worker, &filters.users, &request.headers).await;
         if user.is_none() {
             let mut response = plain(StatusCode::UNAUTHORIZED, "A password is required.");
             let realm = HeaderValue::from_static("Basic realm=\"muster\", charset=\"UTF-8\"");
@@ -72,11 +72,11 @@ pub(crate) async fn admit(
         let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
         request.uri = with_path(&request.uri, &path).ok_or_else(invalid)?;
     }
-    headers::change(&mut request.headers, &site.request_headers);
+    headers::apply_changes(&mut request.headers, &site.request_headers);
     Ok(user)
 }
 
-fn elsewhere(to: &Redirect, uri: &Uri) -> Response<Download> {
+fn redirect_to(to: &Redirect, uri: &Uri) -> Response<ResponseBody> {
     let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let target = match to.keep_path {
         true => format!("{}{path}", to.to.trim_end_matches('/')),
@@ -90,7 +90,7 @@ fn elsewhere(to: &Redirect, uri: &Uri) -> Response<Download> {
 }
 
 /// Returns the user if the password is right.
-async fn sign_in(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) -> Option<String> {
+async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) -> Option<String> {
     let told = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = told.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -101,15 +101,15 @@ async fn sign_in(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) -> 
     let line = lines.iter().find(|line| line.split(':').next() == Some(user))?.clone();
     let (user, given) = (user.to_owned(), given.to_owned());
     let seen = worker.passwords.hash(&(&line, &given));
-    if worker.passwords.knows(seen) {
+    if worker.passwords.contains(seen) {
         return Some(user);
     }
     // Password hashes are slow by design, so other requests must not wait for the check.
     let name = user.clone();
-    let check = move || password::is_right(&line, &name, &given);
+    let check = move || password::verify(&line, &name, &given);
     let is_right = tokio::task::spawn_blocking(check).await.unwrap_or(false);
     is_right.then(|| {
-        worker.passwords.remember(seen);
+        worker.passwords.insert(seen);
         user
     })
 }
@@ -121,14 +121,14 @@ async fn forward_auth(
     site: &Site,
     of: &ForwardAuth,
     request: &mut Parts,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let failed = |reason: &str| {
         tracing::warn!(server = of.address, reason, "forward authentication failed");
         let text = "The authentication server does not respond.";
-        Refusal::from(plain(StatusCode::BAD_GATEWAY, text))
+        Rejection::from(plain(StatusCode::BAD_GATEWAY, text))
     };
     let url = HttpUrl::parse(&of.address).map_err(failed)?;
-    let ask = question(&url, request);
+    let ask = auth_request(&url, request);
     let place = format!("{}:{}", url.host, url.port);
     let address = match site.others.get(&place) {
         Some(replicas) => *replicas.first().ok_or_else(|| failed("no replica is ready"))?,
@@ -145,10 +145,11 @@ async fn forward_auth(
         let (sender, busy) = connected.map_err(|error| error.to_string())?;
         let Sender::One(mut sender) = sender else { return Err("wrong protocol".to_owned()) };
         let response = sender.send_request(ask).await.map_err(|error| error.to_string())?;
-        worker.pool.keep(address, Sender::One(sender));
-        Ok(response.map(|body| Download::replica(body, busy)))
+        worker.pool.release(address, Sender::One(sender));
+        Ok(response.map(|body| ResponseBody::replica(body, busy)))
     };
-    let response = timeout(AUTH_MAX, answer).await.map_err(|_| failed("it does not respond"))?;
+    let response =
+        timeout(AUTH_TIMEOUT, answer).await.map_err(|_| failed("it does not respond"))?;
     let mut response = response.map_err(|reason| failed(&reason))?;
     if response.status().is_success() {
         for name in &of.headers {
@@ -160,13 +161,13 @@ async fn forward_auth(
         }
         return Ok(());
     }
-    strip_connection(response.headers_mut());
+    strip_hop_by_hop(response.headers_mut());
     Err(response.into())
 }
 
 /// Returns the request for [`forward_auth`].
-fn question(url: &HttpUrl, request: &Parts) -> Request<Upload> {
-    let mut ask = Request::new(Upload::Empty);
+fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
+    let mut ask = Request::new(RequestBody::Empty);
     *ask.method_mut() = Method::GET;
     *ask.version_mut() = Version::HTTP_11;
     *ask.uri_mut() = url.path.parse().unwrap_or_default();
@@ -194,10 +195,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_redirect_can_keep_the_path() {
+    fn redirect_can_keep_the_path() {
         let to = |keep_path, permanent| {
             let to = Redirect { to: "https://b.example/".to_owned(), keep_path, permanent };
-            let response = elsewhere(&to, &"/x?y".parse().unwrap());
+            let response = redirect_to(&to, &"/x?y".parse().unwrap());
             (
                 response.status().as_u16(),
                 response.headers()["location"].to_str().unwrap().to_owned(),

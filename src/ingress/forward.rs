@@ -18,33 +18,33 @@ use tokio::time::{sleep, timeout};
 
 use crate::headers::cookie;
 use crate::pages::accepts_html;
-use crate::pool::{Busy, Purpose, Sender};
+use crate::pool::{ActiveRequest, Purpose, Sender};
 use crate::table::Site;
-use crate::upload::{TooLarge, Upload};
+use crate::upload::{RequestBody, TooLarge};
 use crate::worker::Worker;
 
 /// How long a request waits for a replica of a service that runs.
-const WAIT: Duration = Duration::from_secs(10);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for a service that has to start first.
-const WAIT_START: Duration = Duration::from_secs(60);
+const COLD_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which a browser gets a page that reloads automatically.
-const WAIT_PAGE: Duration = Duration::from_secs(10);
+const WAIT_PAGE_DELAY: Duration = Duration::from_secs(10);
 /// How long a request that cannot be repeated waits for an unreachable host.
-const LAST_WORDS: Duration = Duration::from_secs(30);
+const UNREACHABLE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Interval and timeout of checks whether the host of a removed replica is reachable.
-const CHECK: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Pause after all replicas have failed.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The response of a replica.
 #[derive(Debug)]
-pub(crate) struct Served {
+pub(crate) struct UpstreamResponse {
     /// The response.
     pub(crate) response: Response<Incoming>,
     /// Number of the replica.
     pub(crate) replica: u32,
     /// Keeps the replica busy until the response is complete.
-    pub(crate) busy: Busy,
+    pub(crate) busy: ActiveRequest,
     /// Whether the client has to be told to stay with this replica.
     pub(crate) is_new: bool,
 }
@@ -63,8 +63,8 @@ pub(crate) async fn forward(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
     mut parts: Parts,
-    body: Upload,
-) -> Result<Served, Failure> {
+    body: RequestBody,
+) -> Result<UpstreamResponse, Failure> {
     // A request that changes nothing can be repeated.
     let purpose = match parts.method.is_safe() && body.is_end_stream() {
         _ if parts.headers.contains_key(UPGRADE) => Purpose::Upgrade,
@@ -87,11 +87,11 @@ pub(crate) async fn forward(
         let next = own.copied().or_else(|| worker.pool.choose(&site.replicas, &tried));
         let Some((replica, address)) = next else {
             if !tried.is_empty() {
-                if began.elapsed() > WAIT {
+                if began.elapsed() > REPLICA_TIMEOUT {
                     return Err(Failure::Status(StatusCode::BAD_GATEWAY));
                 }
                 tried.clear();
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             site = await_replica(worker, &site, &request, began).await?;
             continue;
@@ -100,14 +100,14 @@ pub(crate) async fn forward(
         let Ok((mut sender, busy)) = worker.pool.connect(address, upstream, purpose).await else {
             continue;
         };
-        let lost = is_lost(address, &busy, purpose);
+        let lost = wait_until_lost(address, &busy, purpose);
         match send(&mut sender, request, lost, site.route.filters.timeout_ms).await {
             Ok(response) => {
                 if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-                    worker.pool.keep(address, sender);
+                    worker.pool.release(address, sender);
                 }
                 let is_new = stays.is_some() && chosen != Some(replica);
-                return Ok(Served { response, replica, busy, is_new });
+                return Ok(UpstreamResponse { response, replica, busy, is_new });
             }
             // It was not sent.
             Err((_, Some(unsent))) => request = unsent,
@@ -116,7 +116,7 @@ pub(crate) async fn forward(
                 let Some(parts) = &spare else {
                     return Err(Failure::Status(StatusCode::BAD_GATEWAY));
                 };
-                request = Request::from_parts(parts.clone(), Upload::Empty);
+                request = Request::from_parts(parts.clone(), RequestBody::Empty);
             }
         }
     }
@@ -143,23 +143,23 @@ fn protocol(site: &Site, parts: &Parts) -> Upstream {
 
 /// What happened to a request without a response: the status that the client gets, or nothing if the connection broke;
 /// and the request, if it was not sent.
-type Broken = (Option<StatusCode>, Option<Request<Upload>>);
+type SendError = (Option<StatusCode>, Option<Request<RequestBody>>);
 
 /// Waits until a replica has been removed and its host is unreachable. While the host responds, the replica may still be
 /// finishing its requests.
-async fn is_lost(address: SocketAddr, busy: &Busy, purpose: Purpose) {
-    busy.is_gone().await;
+async fn wait_until_lost(address: SocketAddr, busy: &ActiveRequest, purpose: Purpose) {
+    busy.wait_until_gone().await;
     while is_reachable(address).await {
-        sleep(CHECK).await;
+        sleep(PROBE_INTERVAL).await;
     }
     if purpose != Purpose::Repeatable {
-        sleep(LAST_WORDS).await;
+        sleep(UNREACHABLE_GRACE_PERIOD).await;
     }
 }
 
 /// Returns true if a host responds, even if the replica accepts no more connections.
 async fn is_reachable(address: SocketAddr) -> bool {
-    match timeout(CHECK, TcpStream::connect(address)).await {
+    match timeout(PROBE_INTERVAL, TcpStream::connect(address)).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
         Err(_) => false,
@@ -169,10 +169,10 @@ async fn is_reachable(address: SocketAddr) -> bool {
 /// Sends a request and waits for the response headers. Gives up when `lost` completes.
 async fn send(
     sender: &mut Sender,
-    request: Request<Upload>,
+    request: Request<RequestBody>,
     lost: impl Future<Output = ()>,
     limit: Option<u64>,
-) -> Result<Response<Incoming>, Broken> {
+) -> Result<Response<Incoming>, SendError> {
     let answer = async {
         let answer = match sender {
             Sender::One(sender) => sender.try_send_request(request).await,
@@ -214,23 +214,23 @@ fn status_of(error: &hyper::Error) -> Option<StatusCode> {
 async fn await_replica(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
-    request: &Request<Upload>,
+    request: &Request<RequestBody>,
     began: Instant,
 ) -> Result<Arc<Site>, Failure> {
     let _waiting = site.counters.waiting();
     let mut changes = worker.shared.table.subscribe();
     let mut site = Arc::clone(site);
     loop {
-        site = worker.table().again(&site).ok_or(Failure::Status(StatusCode::NOT_FOUND))?;
+        site = worker.table().refresh(&site).ok_or(Failure::Status(StatusCode::NOT_FOUND))?;
         if !site.replicas.is_empty() {
             return Ok(site);
         }
         if site.sleeps {
             worker.shared.wake();
         }
-        let longest = if site.sleeps { WAIT_START } else { WAIT };
+        let longest = if site.sleeps { COLD_START_TIMEOUT } else { REPLICA_TIMEOUT };
         let is_page = request.method() == Method::GET && accepts_html(request.headers());
-        let longest = if is_page { longest.min(WAIT_PAGE) } else { longest };
+        let longest = if is_page { longest.min(WAIT_PAGE_DELAY) } else { longest };
         let left = longest.saturating_sub(began.elapsed());
         if left.is_zero() || !matches!(timeout(left, changes.changed()).await, Ok(Ok(()))) {
             return Err(Failure::NotReady(site.sleeps));

@@ -1,6 +1,6 @@
 //! Fuzz targets for what clients send.
 
-use crate::path::{decode, escapes_root, is_plain, normalize, readings};
+use crate::path::{decode, escapes_root, interpretations, is_plain, normalize};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
@@ -17,7 +17,7 @@ pub fn path_target(bytes: &[u8]) {
     assert!(normal.starts_with('/') && normal.len() <= path.len());
     assert!(!normal.contains("//") && !escapes_root(&normal));
     assert!(normal.split('/').all(|segment| !matches!(&*decode(segment), "." | "..")));
-    let all = readings(&normal);
+    let all = interpretations(&normal);
     assert!(all.iter().flatten().all(|reading| reading.starts_with('/')));
     // A request cannot have these characters in its path.
     if is_plain(path) && !path.contains(['?', '#']) {

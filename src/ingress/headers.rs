@@ -8,13 +8,13 @@ use hyper::header::{
 };
 
 const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
-const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-const PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
-const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const X_FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
+const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Headers that only concern one connection (RFC 9110, section 7.6.1).
-static OF_CONNECTION: [HeaderName; 7] = [
+static HOP_BY_HOP: [HeaderName; 7] = [
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
     PROXY_AUTHENTICATE,
@@ -24,7 +24,7 @@ static OF_CONNECTION: [HeaderName; 7] = [
     UPGRADE,
 ];
 /// Values of `Connection` that remove no header of that name. `Keep-Alive` is always removed.
-const NOT_REMOVED_BY_NAME: [&str; 4] = ["keep-alive", "", "te", "host"];
+const IGNORED_CONNECTION_TOKENS: [&str; 4] = ["keep-alive", "", "te", "host"];
 /// Headers from which some frameworks and authentication servers take the path, instead of from the request.
 static PATH_OVERRIDES: [HeaderName; 4] = [
     HeaderName::from_static("x-forwarded-prefix"),
@@ -49,19 +49,22 @@ fn remove_all(headers: &mut HeaderMap, names: &[HeaderName]) {
 
 /// Removes the headers that only concern one connection. Returns the protocol to which it is to be upgraded. That is
 /// never HTTP/2, whose further requests would reach the backend unchecked.
-pub(crate) fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
+pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
     if let Some(connection) = headers.remove(CONNECTION) {
         let names = connection.to_str().unwrap_or_default().split(',').map(str::trim);
         for name in names {
             if name.eq_ignore_ascii_case("upgrade") {
-                upgrade = headers.get(UPGRADE).filter(|to| !names_h2c(to)).cloned();
-            } else if !NOT_REMOVED_BY_NAME.iter().any(|other| name.eq_ignore_ascii_case(other)) {
+                upgrade = headers.get(UPGRADE).filter(|to| !contains_h2c(to)).cloned();
+            } else if !IGNORED_CONNECTION_TOKENS
+                .iter()
+                .any(|other| name.eq_ignore_ascii_case(other))
+            {
                 headers.remove(name);
             }
         }
     }
-    remove_all(headers, &OF_CONNECTION);
+    remove_all(headers, &HOP_BY_HOP);
     // gRPC needs this value, which every hop may keep.
     if headers.get(TE).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"trailers")) {
         headers.remove(TE);
@@ -69,12 +72,12 @@ pub(crate) fn strip_connection(headers: &mut HeaderMap) -> Option<HeaderValue> {
     upgrade
 }
 
-fn names_h2c(upgrade: &HeaderValue) -> bool {
+fn contains_h2c(upgrade: &HeaderValue) -> bool {
     upgrade.as_bytes().windows(3).any(|name| name.eq_ignore_ascii_case(b"h2c"))
 }
 
 /// Asks for an upgrade again.
-pub(crate) fn ask_upgrade(headers: &mut HeaderMap, to: HeaderValue) {
+pub(crate) fn request_upgrade(headers: &mut HeaderMap, to: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, to);
 }
@@ -112,13 +115,13 @@ impl Client {
 
     /// Returns the address of the person behind a trusted proxy, or of the client itself.
     pub(crate) fn origin(&self, headers: &HeaderMap, is_trusted: bool) -> IpAddr {
-        let told = headers.get_all(FOR).iter().next_back().filter(|_| is_trusted);
+        let told = headers.get_all(X_FORWARDED_FOR).iter().next_back().filter(|_| is_trusted);
         let last = told.and_then(|told| told.to_str().ok()?.rsplit(',').next());
         last.and_then(|last| last.trim().parse().ok()).unwrap_or(self.address)
     }
 
     /// Tells the replica where the request comes from. What untrusted clients claim is removed.
-    pub(crate) fn introduce(&self, headers: &mut HeaderMap, is_trusted: bool) {
+    pub(crate) fn set_forwarded(&self, headers: &mut HeaderMap, is_trusted: bool) {
         let before = headers.remove(FORWARDED).filter(|_| is_trusted);
         // Grow once for the headers below. This only fails for a map that is far larger than any request.
         let _ = headers.try_reserve(6);
@@ -136,28 +139,31 @@ impl Client {
             headers.insert(FORWARDED, chain);
         }
         if is_trusted {
-            let before = headers.get(FOR).and_then(|before| before.to_str().ok());
+            let before = headers.get(X_FORWARDED_FOR).and_then(|before| before.to_str().ok());
             let chain = before.map(|before| format!("{before}, {}", self.address));
             let chain = chain.and_then(|chain| HeaderValue::from_str(&chain).ok());
-            headers.insert(FOR, chain.unwrap_or_else(|| self.text.clone()));
-            headers.entry(PROTO).or_insert_with(|| self.proto.clone());
-            headers.entry(PORT).or_insert_with(|| self.port.clone());
-            headers.entry(REAL_IP).or_insert_with(|| self.text.clone());
+            headers.insert(X_FORWARDED_FOR, chain.unwrap_or_else(|| self.text.clone()));
+            headers.entry(X_FORWARDED_PROTO).or_insert_with(|| self.proto.clone());
+            headers.entry(X_FORWARDED_PORT).or_insert_with(|| self.port.clone());
+            headers.entry(X_REAL_IP).or_insert_with(|| self.text.clone());
         } else {
-            headers.insert(FOR, self.text.clone());
-            headers.insert(PROTO, self.proto.clone());
-            headers.insert(PORT, self.port.clone());
-            headers.insert(REAL_IP, self.text.clone());
-            headers.remove(FORWARDED_HOST);
+            headers.insert(X_FORWARDED_FOR, self.text.clone());
+            headers.insert(X_FORWARDED_PROTO, self.proto.clone());
+            headers.insert(X_FORWARDED_PORT, self.port.clone());
+            headers.insert(X_REAL_IP, self.text.clone());
+            headers.remove(X_FORWARDED_HOST);
         }
         if let Some(host) = headers.get(HOST).cloned() {
-            headers.entry(FORWARDED_HOST).or_insert(host);
+            headers.entry(X_FORWARDED_HOST).or_insert(host);
         }
     }
 }
 
 /// Sets or removes headers.
-pub(crate) fn change(headers: &mut HeaderMap, changes: &[(HeaderName, Option<HeaderValue>)]) {
+pub(crate) fn apply_changes(
+    headers: &mut HeaderMap,
+    changes: &[(HeaderName, Option<HeaderValue>)],
+) {
     for (name, value) in changes {
         match value {
             Some(value) => _ = headers.insert(name, value.clone()),
@@ -185,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_a_connection_end_there() {
+    fn hop_by_hop_headers_are_stripped() {
         let mut all = headers(&[
             ("connection", "keep-alive, X-Secret, Upgrade"),
             ("upgrade", "websocket"),
@@ -195,24 +201,24 @@ mod tests {
             ("transfer-encoding", "chunked"),
             ("accept", "*/*"),
         ]);
-        assert_eq!(strip_connection(&mut all).unwrap(), "websocket");
+        assert_eq!(strip_hop_by_hop(&mut all).unwrap(), "websocket");
         assert_eq!(all, headers(&[("te", "trailers"), ("accept", "*/*")]));
         let mut all = headers(&[("upgrade", "h2c"), ("te", "gzip")]);
-        assert_eq!(strip_connection(&mut all), None, "nobody asked for the upgrade");
+        assert_eq!(strip_hop_by_hop(&mut all), None, "nobody asked for the upgrade");
         assert!(all.is_empty());
         let mut all =
             headers(&[("connection", "upgrade, host"), ("upgrade", "H2C"), ("host", "a")]);
-        assert_eq!(strip_connection(&mut all), None);
+        assert_eq!(strip_hop_by_hop(&mut all), None);
         assert_eq!(all, headers(&[("host", "a")]));
     }
 
     #[test]
-    fn only_trusted_proxies_may_speak_for_others() {
+    fn forwarded_headers_are_kept_only_from_trusted_proxies() {
         let claims = [("x-forwarded-for", "1.1.1.1"), ("host", "a"), ("x-forwarded-proto", "ftp")];
         let (mut all, address) = (headers(&claims), IpAddr::from([10, 0, 0, 1]));
         let client = Client::new(address, true);
         assert_eq!(client.origin(&all, false), address);
-        client.introduce(&mut all, false);
+        client.set_forwarded(&mut all, false);
         assert_eq!(
             (&all["x-forwarded-for"], &all["x-forwarded-proto"]),
             (&"10.0.0.1".parse().unwrap(), &"https".parse().unwrap())
@@ -221,16 +227,16 @@ mod tests {
         assert_eq!(all["forwarded"], "for=10.0.0.1;proto=https;host=\"a\"");
         let mut all = headers(&claims);
         assert_eq!(client.origin(&all, true), IpAddr::from([1, 1, 1, 1]));
-        client.introduce(&mut all, true);
+        client.set_forwarded(&mut all, true);
         assert_eq!(all["x-forwarded-for"], "1.1.1.1, 10.0.0.1");
         assert_eq!(all["x-forwarded-proto"], "ftp");
         let mut all = headers(&[("forwarded", "for=1.1.1.1"), ("host", "a\"")]);
-        Client::new("2001:db8::1".parse().unwrap(), false).introduce(&mut all, true);
+        Client::new("2001:db8::1".parse().unwrap(), false).set_forwarded(&mut all, true);
         assert_eq!(all["forwarded"], "for=1.1.1.1, for=\"[2001:db8::1]\";proto=http");
     }
 
     #[test]
-    fn a_cookie_is_found_among_others() {
+    fn cookie_is_found_by_name() {
         let all = headers(&[("cookie", "a=1; replica=2;b=3")]);
         assert_eq!((cookie(&all, "replica"), cookie(&all, "c")), (Some("2"), None));
     }

@@ -11,20 +11,20 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 /// Maximum size of the first message.
 const HELLO_MAX: usize = 32 << 10;
 /// Size of each read.
-const PART: usize = 4 << 10;
+const READ_SIZE: usize = 4 << 10;
 
 /// A connection that replays the bytes that were already read from it.
 #[derive(Debug)]
-pub(crate) struct Reread<T> {
+pub(crate) struct ReplayStream<T> {
     read: Vec<u8>,
     at: usize,
     inner: T,
 }
 
-impl<T: AsyncRead + Unpin> Reread<T> {
+impl<T: AsyncRead + Unpin> ReplayStream<T> {
     /// Reads the client's first message. Returns the name of the server that it asks for.
-    pub(crate) async fn hello(mut inner: T) -> io::Result<(Option<String>, Self)> {
-        let mut read = Vec::with_capacity(PART);
+    pub(crate) async fn read_server_name(mut inner: T) -> io::Result<(Option<String>, Self)> {
+        let mut read = Vec::with_capacity(READ_SIZE);
         let mut acceptor = Acceptor::default();
         loop {
             let before = read.len();
@@ -48,7 +48,7 @@ impl<T: AsyncRead + Unpin> Reread<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Reread<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for ReplayStream<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -68,7 +68,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Reread<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Reread<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for ReplayStream<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     /// Returns the first message of a client that asks for this name.
-    fn greeting(name: &str) -> Vec<u8> {
+    fn client_hello_for(name: &str) -> Vec<u8> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().unwrap();
@@ -110,8 +110,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_name_is_read_and_the_data_stays() {
-        let text = greeting("db.example");
+    async fn server_name_is_read_without_consuming_data() {
+        let text = client_hello_for("db.example");
         let (mut client, server) = tokio::io::duplex(64);
         let sent = text.clone();
         let send = async move {
@@ -119,7 +119,7 @@ mod tests {
             client.write_all(b"more").await.unwrap();
         };
         let read = async {
-            let (name, mut again) = Reread::hello(server).await.unwrap();
+            let (name, mut again) = ReplayStream::read_server_name(server).await.unwrap();
             let mut all = Vec::new();
             again.read_to_end(&mut all).await.unwrap();
             (name, all)
@@ -130,12 +130,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nonsense_names_no_server_and_endless_greetings_are_refused() {
+    async fn garbage_has_no_server_name_and_oversized_hello_is_rejected() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
         client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
-        assert_eq!(Reread::hello(server).await.unwrap().0, None);
+        assert_eq!(ReplayStream::read_server_name(server).await.unwrap().0, None);
 
-        let (mut client, server) = tokio::io::duplex(PART);
+        let (mut client, server) = tokio::io::duplex(READ_SIZE);
         // Records of a message that claims to be very long.
         let mut record = vec![0; 5 + 1024];
         record[..9].copy_from_slice(&[22, 3, 1, 4, 0, 1, 0, 0xff, 0xff]);
@@ -144,7 +144,7 @@ mod tests {
                 record[5..9].fill(0);
             }
         };
-        let ((), refused) = tokio::join!(send, Reread::hello(server));
+        let ((), refused) = tokio::join!(send, ReplayStream::read_server_name(server));
         assert!(refused.is_err());
     }
 }

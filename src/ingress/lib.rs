@@ -25,6 +25,7 @@ mod ambiguity;
 mod body;
 mod compress;
 mod counters;
+mod deprecated;
 mod filter;
 mod forward;
 mod headers;

@@ -18,30 +18,30 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::headers::Client;
-use crate::hello::Reread;
-use crate::local::Local;
+use crate::hello::ReplayStream;
+use crate::local::LocalExecutor;
 use crate::proxy_protocol;
 use crate::serve::serve;
 use crate::table::Site;
-use crate::tls::ACME;
-use crate::tunnel::join;
+use crate::tls::ALPN_ACME;
+use crate::tunnel::copy_bidirectional;
 use crate::worker::{Shared, Worker};
 
 /// Maximum time for a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time until a client has sent the head of a request, also of the next one on the same connection.
-const HEAD: Duration = Duration::from_secs(60);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the head of a request.
 const HEAD_MAX: usize = 64 << 10;
 /// Interval between checks whether an idle client still exists.
-const ALIVE: Duration = Duration::from_secs(30);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// How much a client may send over HTTP/2 before a replica has taken it, for each request and for all of them.
-const WINDOW: u32 = 1 << 20;
-const WINDOW_ALL: u32 = 4 << 20;
+const STREAM_WINDOW: u32 = 1 << 20;
+const CONNECTION_WINDOW: u32 = 4 << 20;
 /// Maximum number of requests at the same time on a connection.
-const STREAMS: u32 = 250;
+const STREAMS_MAX: u32 = 250;
 /// Pause after the kernel has refused a connection, for example because there are too many.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// An accepted connection.
 #[derive(Debug)]
@@ -74,57 +74,61 @@ pub(crate) async fn accept(
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
-                sleep(PAUSE).await;
+                sleep(ACCEPT_ERROR_DELAY).await;
             }
         }
     }
 }
 
 /// Serves the connections that a worker gets.
-pub(crate) async fn attend(worker: Rc<Worker>, mut accepted: mpsc::UnboundedReceiver<Accepted>) {
+pub(crate) async fn serve_connections(
+    worker: Rc<Worker>,
+    mut accepted: mpsc::UnboundedReceiver<Accepted>,
+) {
     while let Some(accepted) = accepted.recv().await {
         let worker = Rc::clone(&worker);
-        Local.run(async move {
+        LocalExecutor.spawn(async move {
             let _open = worker.shared.counters.connections.open();
-            if let Err(error) = one(worker, accepted).await {
+            if let Err(error) = serve_client(worker, accepted).await {
                 tracing::debug!(%error, "a connection ended");
             }
         });
     }
 }
 
-async fn one(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> {
+async fn serve_client(worker: Rc<Worker>, accepted: Accepted) -> io::Result<()> {
     let Accepted { stream, from, is_secure } = accepted;
     let stream = TcpStream::from_std(stream)?;
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&stream, true)?;
-    sockopt::set_tcp_keepidle(&stream, ALIVE)?;
+    sockopt::set_tcp_keepidle(&stream, KEEP_ALIVE_INTERVAL)?;
     let client = Rc::new(Client::new(from, is_secure));
     if !is_secure {
         return serve_http1(worker, client, stream).await;
     }
     if !worker.table().has_passthrough {
-        return secure(worker, client, stream).await;
+        return serve_tls(worker, client, stream).await;
     }
     let ends = (stream.peer_addr()?, stream.local_addr()?);
-    let (name, stream) = timeout(HANDSHAKE, Reread::hello(stream)).await??;
+    let (name, stream) =
+        timeout(HANDSHAKE_TIMEOUT, ReplayStream::read_server_name(stream)).await??;
     match name.and_then(|name| worker.table().passthrough(&name)) {
-        Some(site) => pass(&worker, &site, ends, stream).await,
-        None => secure(worker, client, stream).await,
+        Some(site) => serve_passthrough(&worker, &site, ends, stream).await,
+        None => serve_tls(worker, client, stream).await,
     }
 }
 
 /// Serves a connection with TLS.
-async fn secure<T>(worker: Rc<Worker>, client: Rc<Client>, stream: T) -> io::Result<()>
+async fn serve_tls<T>(worker: Rc<Worker>, client: Rc<Client>, stream: T) -> io::Result<()>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let acceptor = TlsAcceptor::from(Arc::clone(&worker.shared.tls));
-    let stream = timeout(HANDSHAKE, acceptor.accept(stream)).await??;
+    let stream = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     match stream.get_ref().1.alpn_protocol() {
         Some(b"h2") => serve_http2(worker, client, stream).await,
         // The certificate was the answer.
-        Some(name) if name == ACME => Ok(()),
+        Some(name) if name == ALPN_ACME => Ok(()),
         Some(_) | None => serve_http1(worker, client, stream).await,
     }
 }
@@ -136,7 +140,7 @@ where
     let shared = Arc::clone(&worker.shared);
     let service = service_fn(move |request| serve(Rc::clone(&worker), Rc::clone(&client), request));
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(HEAD_MAX * 4);
+    builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_MAX * 4);
     builder.max_header_size(HEAD_MAX);
     let connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
     until_closed(connection, &shared, http1::UpgradeableConnection::graceful_shutdown).await
@@ -148,9 +152,14 @@ where
 {
     let shared = Arc::clone(&worker.shared);
     let service = service_fn(move |request| serve(Rc::clone(&worker), Rc::clone(&client), request));
-    let mut builder = http2::Builder::new(Local);
-    builder.timer(TokioTimer::new()).keep_alive_interval(ALIVE).max_concurrent_streams(STREAMS);
-    builder.initial_stream_window_size(WINDOW).initial_connection_window_size(WINDOW_ALL);
+    let mut builder = http2::Builder::new(LocalExecutor);
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .max_concurrent_streams(STREAMS_MAX);
+    builder
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW);
     builder.max_header_list_size(HEAD_MAX as u32);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     until_closed(connection, &shared, http2::Connection::graceful_shutdown).await
@@ -179,7 +188,7 @@ where
 }
 
 /// Connects a client with a container that terminates TLS. `ends` are the addresses of the client and of this host.
-async fn pass<T>(
+async fn serve_passthrough<T>(
     worker: &Worker,
     site: &Site,
     ends: (SocketAddr, SocketAddr),
@@ -194,12 +203,12 @@ where
     let _open = site.counters.open();
     let mut tried: Vec<SocketAddr> = Vec::new();
     while let Some((_, address)) = worker.pool.choose(&site.replicas, &tried) {
-        if let Ok(Ok(mut there)) = timeout(HANDSHAKE, TcpStream::connect(address)).await {
+        if let Ok(Ok(mut there)) = timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await {
             there.set_nodelay(true)?;
             if site.route.filters.proxy_protocol {
                 there.write_all(&proxy_protocol::header(ends.0, ends.1)).await?;
             }
-            return join(stream, there).await;
+            return copy_bidirectional(stream, there).await;
         }
         tried.push(address);
     }

@@ -7,16 +7,16 @@ use tokio::task::spawn_local;
 
 /// Starts tasks on the thread of a worker.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Local;
+pub(crate) struct LocalExecutor;
 
-impl Local {
+impl LocalExecutor {
     /// Starts a task.
-    pub(crate) fn run(self, task: impl Future<Output = ()> + 'static) {
+    pub(crate) fn spawn(self, task: impl Future<Output = ()> + 'static) {
         spawn_local(task);
     }
 }
 
-impl<F: Future + 'static> Executor<F> for Local {
+impl<F: Future + 'static> Executor<F> for LocalExecutor {
     fn execute(&self, task: F) {
         spawn_local(async move { _ = task.await });
     }

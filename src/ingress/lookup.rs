@@ -19,7 +19,7 @@ pub(crate) struct Lookup<'r> {
 
 /// How paths are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Spelling {
+pub(crate) enum PathComparison {
     /// As routes are defined.
     Exact,
     /// Ignoring letter case and a trailing slash, as Express and ASP.NET do.

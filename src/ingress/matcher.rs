@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use muster_core::model::{Matcher, PathMatch, REGEX_SIZE_MAX, RegexRedirect, Route, host_matches};
 use regex_lite::{Regex, RegexBuilder};
 
-use crate::lookup::{Lookup, Spelling};
+use crate::lookup::{Lookup, PathComparison};
 use crate::path::decode;
 use crate::pattern::Pattern;
 
@@ -83,7 +83,7 @@ impl Condition {
             Self::Not(inner) => !inner.matches(lookup),
             Self::Host(pattern) => host_matches(pattern, host),
             Self::HostRegex(regex) => regex.is_match(host),
-            Self::Path(pattern) => pattern.matches(path, Spelling::Exact),
+            Self::Path(pattern) => pattern.matches(path, PathComparison::Exact),
             Self::PathRegex(regex) => regex.is_match(path),
             Self::Method(method) => request.method.as_str() == method,
             Self::Client(network) => network.contains(&client.address),

@@ -13,33 +13,33 @@ const APR1: &str = "$apr1$";
 /// Number of rounds of the format, which nobody can choose.
 const ROUNDS: usize = 1000;
 /// Digits of the encoding, which differs from base64.
-const DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// Number of passwords that a worker remembers, so that it need not check each again with every request.
-const KNOWN_MAX: usize = 1024;
+const CACHE_SIZE_MAX: usize = 1024;
 
 /// Hashes of passwords that were right, with a random key.
 #[derive(Debug, Default)]
-pub(crate) struct Passwords {
+pub(crate) struct PasswordCache {
     keys: [RandomState; 2],
     known: RefCell<BTreeSet<[u64; 2]>>,
 }
 
-impl Passwords {
+impl PasswordCache {
     /// Returns the hash of a line with a password.
     pub(crate) fn hash(&self, of: &(&String, &String)) -> [u64; 2] {
         self.keys.each_ref().map(|key| key.hash_one(of))
     }
 
     /// Returns true if the password was accepted before.
-    pub(crate) fn knows(&self, hash: [u64; 2]) -> bool {
+    pub(crate) fn contains(&self, hash: [u64; 2]) -> bool {
         self.known.borrow().contains(&hash)
     }
 
     /// Remembers that the password was accepted.
-    pub(crate) fn remember(&self, hash: [u64; 2]) {
+    pub(crate) fn insert(&self, hash: [u64; 2]) {
         let mut known = self.known.borrow_mut();
-        if known.len() >= KNOWN_MAX {
+        if known.len() >= CACHE_SIZE_MAX {
             known.clear();
         }
         known.insert(hash);
@@ -48,7 +48,7 @@ impl Passwords {
 
 /// Returns true if a line such as `anna:$2y$05$…` has this user with this password. Takes up to a second of processor
 /// time, depending on the line.
-pub(crate) fn is_right(line: &str, user: &str, password: &str) -> bool {
+pub(crate) fn verify(line: &str, user: &str, password: &str) -> bool {
     let Some(hash) = line.trim().strip_prefix(user).and_then(|rest| rest.strip_prefix(':')) else {
         return false;
     };
@@ -94,7 +94,7 @@ fn apr1(password: &[u8], salt: &str) -> String {
     let mut add = |bytes: [u8; 3], n: usize| {
         let mut number = u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]);
         for _ in 0..n {
-            text.push(DIGITS[(number & 63) as usize].into());
+            text.push(ALPHABET[(number & 63) as usize].into());
             number >>= 6;
         }
     };
@@ -110,28 +110,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_formats_of_htpasswd_are_known() {
+    fn all_htpasswd_formats_are_supported() {
         let right = "open sesame";
         for line in [
             "anna:$apr1$abcdefgh$T64oOxnD8c28.dQa.2Lty1",
             "anna:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy",
             "anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=\n",
         ] {
-            assert!(is_right(line, "anna", right), "{line}");
+            assert!(verify(line, "anna", right), "{line}");
             for (user, password) in [("anna", ""), ("anna", "Open sesame"), ("ann", right)] {
-                assert!(!is_right(line, user, password), "{line}: {user} {password}");
+                assert!(!verify(line, user, password), "{line}: {user} {password}");
             }
         }
         let long = "a much longer password than sixteen bytes";
-        assert!(is_right("b:$apr1$x$eVg/QpGhpgNiDA46nGsav0", "b", long));
+        assert!(verify("b:$apr1$x$eVg/QpGhpgNiDA46nGsav0", "b", long));
     }
 
     #[test]
-    fn an_unreadable_line_admits_nobody() {
+    fn malformed_line_rejects_every_password() {
         for line in ["anna", "anna:", "anna:open sesame", "anna:$5$rounds=1$x$y", ":"] {
             for password in ["", "open sesame"] {
-                assert!(!is_right(line, "anna", password), "{line}");
-                assert!(!is_right(line, "", password), "{line}");
+                assert!(!verify(line, "anna", password), "{line}");
+                assert!(!verify(line, "", password), "{line}");
             }
         }
     }

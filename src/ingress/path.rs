@@ -1,19 +1,19 @@
 //! Normalizes request paths, and lists the other ways in which backends read them. Knows no routes.
 //!
 //! Normalization only makes changes that every backend agrees with. Where backends disagree, as on `%2F`, `\` and `;`,
-//! the path stays as it is, and [`readings`] returns each interpretation.
+//! the path stays as it is, and [`interpretations`] returns each interpretation.
 
 use std::borrow::Cow;
 
 /// Maximum number of readings of a path. A URL that is encoded twice within a path has about 30.
-const READINGS_MAX: usize = 128;
+const INTERPRETATIONS_MAX: usize = 128;
 /// Maximum size of all readings together, in bytes. Each one is matched against the routes.
-const READINGS_SIZE_MAX: usize = 256 << 10;
+const INTERPRETATION_BYTES_MAX: usize = 256 << 10;
 /// Characters that mean something else when they are encoded (RFC 3986, section 2.2).
 const RESERVED: &[u8] = b":/?#[]@!$&'()*+,;=%";
 
 /// What some backends do to a path. They combine these in any order.
-const STEPS: [fn(&str) -> String; 10] = [
+const TRANSFORMS: [fn(&str) -> String; 10] = [
     |path| decode(path).into_owned(),
     // Windows, and parsers that follow the WHATWG URL standard.
     |path| path.replace('\\', "/"),
@@ -85,17 +85,17 @@ pub(crate) fn decode(text: &str) -> Cow<'_, str> {
 
 /// Returns every path that a backend may read in a normalized one, starting with the path itself. Returns `None` if
 /// there are too many to check.
-pub(crate) fn readings(path: &str) -> Option<Vec<String>> {
+pub(crate) fn interpretations(path: &str) -> Option<Vec<String>> {
     let mut all = vec![path.to_owned()];
     let (mut n_expanded, mut size) = (0, path.len());
     while n_expanded < all.len() {
-        for step in STEPS {
+        for step in TRANSFORMS {
             let reading = step(&all[n_expanded]);
             if all.contains(&reading) {
                 continue;
             }
             size += reading.len();
-            if all.len() == READINGS_MAX || size > READINGS_SIZE_MAX {
+            if all.len() == INTERPRETATIONS_MAX || size > INTERPRETATION_BYTES_MAX {
                 return None;
             }
             all.push(reading);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn readings_include_what_common_backends_see() {
+    fn interpretations_cover_common_backends() {
         for path in [
             "/x%2F..%2Fadmin",
             "/x/..%2Fadmin",
@@ -234,15 +234,15 @@ mod tests {
             "/admin%A0",
             "/ad%09min",
         ] {
-            assert!(readings(path).unwrap().contains(&"/admin".to_owned()), "{path}");
+            assert!(interpretations(path).unwrap().contains(&"/admin".to_owned()), "{path}");
         }
     }
 
     #[test]
-    fn readings_are_bounded() {
+    fn interpretations_are_bounded() {
         let encoded_url = "/fetch/https%3A%2F%2Fexample.org%2Fa%2520b%3Fq%3D1%23top;v=2/x.png";
-        assert!(readings(encoded_url).is_some());
-        assert_eq!(readings(&format!("/%{}41", "25".repeat(200))), None);
+        assert!(interpretations(encoded_url).is_some());
+        assert_eq!(interpretations(&format!("/%{}41", "25".repeat(200))), None);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use muster_core::model::{PathMatch, Route, RouteOrigin};
 
-use crate::lookup::Spelling;
+use crate::lookup::PathComparison;
 use crate::path::{decode, for_routing, normalize};
 
 /// The path of a route, prepared for comparisons.
@@ -10,7 +10,7 @@ use crate::path::{decode, for_routing, normalize};
 pub(crate) struct Pattern {
     /// In the same form as the paths of requests.
     text: String,
-    /// For [`Spelling::Lenient`]: without escapes and a trailing slash. `None` for labels, which keep the rules of their
+    /// For [`PathComparison::Lenient`]: without escapes and a trailing slash. `None` for labels, which keep the rules of their
     /// proxy.
     lenient: Option<String>,
     extent: Extent,
@@ -52,13 +52,13 @@ impl Pattern {
     }
 
     /// Returns true if a path in the form of [`for_routing`] matches.
-    pub(crate) fn matches(&self, path: &str, spelling: Spelling) -> bool {
+    pub(crate) fn matches(&self, path: &str, spelling: PathComparison) -> bool {
         let may_follow = |rest: &str| match self.extent {
             Extent::Nothing => rest.is_empty(),
             Extent::Segments => rest.is_empty() || rest.starts_with('/'),
             Extent::Anything => true,
         };
-        let lenient = self.lenient.as_ref().filter(|_| spelling == Spelling::Lenient);
+        let lenient = self.lenient.as_ref().filter(|_| spelling == PathComparison::Lenient);
         let lenient = lenient.and_then(|text| strip_prefix(path, text, true));
         strip_prefix(path, &self.text, self.ignores_case).is_some_and(may_follow)
             || lenient.is_some_and(|rest| rest == "/" || may_follow(rest))

@@ -18,25 +18,25 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::local::Local;
-use crate::upload::Upload;
+use crate::local::LocalExecutor;
+use crate::upload::RequestBody;
 
 /// Maximum time until a replica accepts a connection. A lost packet is repeated after a second.
-const CONNECT: Duration = Duration::from_millis(2500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// How long a replica that did not accept a connection is the last choice.
-const AVOID: Duration = Duration::from_secs(5);
+const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 /// How long a connection may have been idle. Servers close idle ones at any time; a request that cannot be repeated
 /// only uses a connection that was in use a moment ago.
-const IDLE_MAX: Duration = Duration::from_secs(60);
-const IDLE_MAX_ONCE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const NO_RETRY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The kernel checks idle connections, so that a request does not wait for a dead host. An agent that restarts may
 /// interrupt the network for a few seconds.
-const PROBE_AFTER: Duration = Duration::from_secs(5);
-const PROBE_EVERY: Duration = Duration::from_secs(2);
-const PROBES: u32 = 5;
+const KEEP_ALIVE_DELAY: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_PROBES: u32 = 5;
 /// The same for WebSockets, which cannot be repeated.
-const PROBE_AFTER_LONG: Duration = Duration::from_secs(60);
-const PROBE_EVERY_LONG: Duration = Duration::from_secs(15);
+const UPGRADE_KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
+const UPGRADE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The connections.
 #[derive(Debug)]
@@ -50,9 +50,9 @@ pub(crate) struct Pool {
 /// The connections to one replica.
 #[derive(Debug, Default)]
 struct Replica {
-    idle: RefCell<Vec<(Instant, http1::SendRequest<Upload>)>>,
+    idle: RefCell<Vec<(Instant, http1::SendRequest<RequestBody>)>>,
     /// HTTP/2 needs only one connection.
-    shared: RefCell<Option<http2::SendRequest<Upload>>>,
+    shared: RefCell<Option<http2::SendRequest<RequestBody>>>,
     /// Number of requests in progress.
     busy: Cell<usize>,
     avoid_until: Cell<Option<Instant>>,
@@ -75,28 +75,28 @@ pub(crate) enum Purpose {
 #[derive(Debug)]
 pub(crate) enum Sender {
     /// HTTP/1.1.
-    One(http1::SendRequest<Upload>),
+    One(http1::SendRequest<RequestBody>),
     /// HTTP/2.
-    Many(http2::SendRequest<Upload>),
+    Many(http2::SendRequest<RequestBody>),
 }
 
 /// A request in progress at a replica.
 #[derive(Debug)]
-pub(crate) struct Busy(Rc<Replica>);
+pub(crate) struct ActiveRequest(Rc<Replica>);
 
-impl Busy {
+impl ActiveRequest {
     fn new(replica: &Rc<Replica>) -> Self {
         replica.busy.set(replica.busy.get() + 1);
         Self(Rc::clone(replica))
     }
 
     /// Completes when the replica is no longer ready, or its host has died.
-    pub(crate) async fn is_gone(&self) {
+    pub(crate) async fn wait_until_gone(&self) {
         self.0.gone.notified().await;
     }
 }
 
-impl Drop for Busy {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.0.busy.set(self.0.busy.get() - 1);
     }
@@ -137,16 +137,16 @@ impl Pool {
         address: SocketAddr,
         upstream: Upstream,
         purpose: Purpose,
-    ) -> io::Result<(Sender, Busy)> {
+    ) -> io::Result<(Sender, ActiveRequest)> {
         let replica = self.replica(address);
-        let busy = Busy::new(&replica);
+        let busy = ActiveRequest::new(&replica);
         if upstream == Upstream::H2c {
             let known = replica.shared.borrow().clone().filter(|shared| !shared.is_closed());
             if let Some(shared) = known {
                 return Ok((Sender::Many(shared), busy));
             }
         } else if purpose != Purpose::Upgrade {
-            let max = if purpose == Purpose::Once { IDLE_MAX_ONCE } else { IDLE_MAX };
+            let max = if purpose == Purpose::Once { NO_RETRY_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
             let mut idle = replica.idle.borrow_mut();
             while let Some((since, sender)) = idle.pop() {
                 if sender.is_ready() && since.elapsed() < max {
@@ -155,7 +155,7 @@ impl Pool {
             }
         }
         let opened = self.open(address, upstream, purpose).await;
-        replica.avoid_until.set(opened.is_err().then(|| Instant::now() + AVOID));
+        replica.avoid_until.set(opened.is_err().then(|| Instant::now() + FAILURE_BACKOFF));
         if let Ok(Sender::Many(shared)) = &opened {
             *replica.shared.borrow_mut() = Some(shared.clone());
         }
@@ -168,39 +168,39 @@ impl Pool {
         upstream: Upstream,
         purpose: Purpose,
     ) -> io::Result<Sender> {
-        let stream = timeout(CONNECT, TcpStream::connect(address)).await??;
+        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
         sockopt::set_socket_keepalive(&stream, true)?;
         let (after, every) = match purpose {
-            Purpose::Upgrade => (PROBE_AFTER_LONG, PROBE_EVERY_LONG),
-            Purpose::Once | Purpose::Repeatable => (PROBE_AFTER, PROBE_EVERY),
+            Purpose::Upgrade => (UPGRADE_KEEP_ALIVE_DELAY, UPGRADE_KEEP_ALIVE_INTERVAL),
+            Purpose::Once | Purpose::Repeatable => (KEEP_ALIVE_DELAY, KEEP_ALIVE_INTERVAL),
         };
         sockopt::set_tcp_keepidle(&stream, after)?;
         sockopt::set_tcp_keepintvl(&stream, every)?;
-        sockopt::set_tcp_keepcnt(&stream, PROBES)?;
+        sockopt::set_tcp_keepcnt(&stream, KEEP_ALIVE_PROBES)?;
         match upstream {
-            Upstream::Http => one(stream).await,
+            Upstream::Http => handshake_http1(stream).await,
             Upstream::Https => {
                 let name = address.ip().into();
                 let tls = TlsConnector::from(Arc::clone(&self.tls));
-                one(timeout(CONNECT, tls.connect(name, stream)).await??).await
+                handshake_http1(timeout(CONNECT_TIMEOUT, tls.connect(name, stream)).await??).await
             }
             Upstream::H2c => {
-                let mut builder = http2::Builder::new(Local);
-                builder.timer(TokioTimer::new()).keep_alive_interval(PROBE_AFTER * 3);
+                let mut builder = http2::Builder::new(LocalExecutor);
+                builder.timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_DELAY * 3);
                 let (sender, connection) =
                     builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-                Local.run(async move { _ = connection.await });
+                LocalExecutor.spawn(async move { _ = connection.await });
                 Ok(Sender::Many(sender))
             }
         }
     }
 
     /// Keeps a connection for the next request, as soon as the response was received.
-    pub(crate) fn keep(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
+    pub(crate) fn release(self: &Rc<Self>, address: SocketAddr, sender: Sender) {
         let Sender::One(mut sender) = sender else { return };
         let pool = Rc::clone(self);
-        Local.run(async move {
+        LocalExecutor.spawn(async move {
             if sender.ready().await.is_ok() {
                 pool.replica(address).idle.borrow_mut().push((Instant::now(), sender));
             }
@@ -209,10 +209,10 @@ impl Pool {
 
     /// Closes idle connections that are old or lead to replicas that no longer serve, and tells requests that wait for
     /// these.
-    pub(crate) fn clean(&self, serving: &BTreeSet<SocketAddr>) {
+    pub(crate) fn prune(&self, serving: &BTreeSet<SocketAddr>) {
         let is_used = |address: &SocketAddr, replica: &mut Rc<Replica>| {
             let mut idle = replica.idle.borrow_mut();
-            idle.retain(|(since, sender)| !sender.is_closed() && since.elapsed() < IDLE_MAX);
+            idle.retain(|(since, sender)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
             if serving.contains(address) {
                 return true;
             }
@@ -224,13 +224,13 @@ impl Pool {
     }
 }
 
-async fn one<T>(stream: T) -> io::Result<Sender>
+async fn handshake_http1<T>(stream: T) -> io::Result<Sender>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    Local.run(async move { _ = connection.with_upgrades().await });
+    LocalExecutor.spawn(async move { _ = connection.with_upgrades().await });
     Ok(Sender::One(sender))
 }
 
@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_that_accepts_connections_again_is_not_avoided() {
+    fn recovered_replica_is_no_longer_avoided() {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         LocalSet::new().block_on(&runtime, async {
             for upstream in [Upstream::Http, Upstream::H2c] {

@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_has_the_addresses_and_ports_of_both_sides() {
+    fn header_contains_source_and_destination() {
         let ports = [0x1f, 0x90, 0x01, 0xbb];
         let v4 = [&[0x21, 0x11, 0, 12, 192, 0, 2, 1, 10, 0, 0, 1][..], &ports].concat();
         assert_eq!(rest("192.0.2.1:8080", "10.0.0.1:443"), v4);

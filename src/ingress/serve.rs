@@ -13,31 +13,33 @@ use hyper_util::rt::TokioIo;
 
 use crate::access::Entry;
 use crate::ambiguity::is_ambiguous;
-use crate::body::Download;
-use crate::compress::Accepted;
-use crate::counters::Held;
-use crate::filter::{self, Refusal};
-use crate::forward::{Failure, Served, forward};
-use crate::headers::{Client, ask_upgrade, change, strip_connection, strip_path_overrides};
-use crate::local::Local;
-use crate::lookup::{Lookup, Spelling};
+use crate::body::ResponseBody;
+use crate::compress::AcceptedEncodings;
+use crate::counters::GaugeGuard;
+use crate::filter::{self, Rejection};
+use crate::forward::{Failure, UpstreamResponse, forward};
+use crate::headers::{
+    Client, apply_changes, request_upgrade, strip_hop_by_hop, strip_path_overrides,
+};
+use crate::local::LocalExecutor;
+use crate::lookup::{Lookup, PathComparison};
 use crate::pages::{accepts_html, not_ready, plain, redirect};
-use crate::pool::Busy;
-use crate::table::{Found, Site, Table};
+use crate::pool::ActiveRequest;
+use crate::table::{RouteMatch, Site, Table};
 use crate::target::{self, Target};
-use crate::tunnel::join;
-use crate::upload::Upload;
+use crate::tunnel::copy_bidirectional;
+use crate::upload::RequestBody;
 use crate::worker::Worker;
 
 /// Path of the answers to challenges of certificate authorities (RFC 8555, section 8.3).
-const CHALLENGE: &str = "/.well-known/acme-challenge/";
+const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 /// Serves a request of a client.
 pub(crate) async fn serve(
     worker: Rc<Worker>,
     client: Rc<Client>,
     mut request: Request<Incoming>,
-) -> Result<Response<Download>, Infallible> {
+) -> Result<Response<ResponseBody>, Infallible> {
     let is_secure = client.is_secure();
     let upgrade = on(&mut request);
     let (mut parts, body) = request.into_parts();
@@ -56,16 +58,17 @@ pub(crate) async fn serve(
     let origin = client.origin(&parts.headers, is_trusted);
     let asked = (&parts.method, &parts.uri, parts.version, &parts.headers);
     let mut entry = Box::new(Entry::new(&worker.log, &site, origin, &target.host, asked));
-    let accepted = site.route.filters.compress.then(|| Accepted::of(&parts.headers));
-    let protocol = strip_connection(&mut parts.headers);
-    client.introduce(&mut parts.headers, is_trusted);
+    let accepted =
+        site.route.filters.compress.then(|| AcceptedEncodings::from_headers(&parts.headers));
+    let protocol = strip_hop_by_hop(&mut parts.headers);
+    client.set_forwarded(&mut parts.headers, is_trusted);
     parts.extensions.clear();
     let (mut response, tunnel) = match filter::admit(&worker, &site, &mut parts, origin).await {
         Err(refusal) => (*refusal, None),
         Ok(user) => {
             entry.user = user;
             let ways = protocol.map(|protocol| (protocol, upgrade));
-            let (response, replica, tunnel) = answer(&worker, &site, (parts, body), ways).await;
+            let (response, replica, tunnel) = respond(&worker, &site, (parts, body), ways).await;
             entry.replica = replica;
             (response, tunnel)
         }
@@ -73,10 +76,10 @@ pub(crate) async fn serve(
     if let Some(accepted) = accepted.filter(|_| tunnel.is_none()) {
         response = accepted.compress(response).await;
     }
-    change(response.headers_mut(), &site.response_headers);
+    apply_changes(response.headers_mut(), &site.response_headers);
     entry.status = response.status().as_u16();
     match tunnel {
-        Some(tunnel) => Local.run(tunnel.run(entry)),
+        Some(tunnel) => LocalExecutor.spawn(tunnel.run(entry)),
         None => response.body_mut().entry = Some(entry),
     }
     Ok(response)
@@ -88,8 +91,8 @@ fn route(
     client: &Client,
     target: &Target,
     request: &mut Parts,
-) -> Result<Arc<Site>, Refusal> {
-    let (host, is_divided) = (target.host.as_str(), table.is_divided(&target.host));
+) -> Result<Arc<Site>, Rejection> {
+    let (host, is_divided) = (target.host.as_str(), table.routes_by_path(&target.host));
     let ambiguous = || {
         let text = "The path is ambiguous: the service could read it as a protected one.";
         Err(plain(StatusCode::BAD_REQUEST, text).into())
@@ -102,14 +105,14 @@ fn route(
         let text = "This site needs a TLS connection for its own name.";
         return Err(plain(StatusCode::MISDIRECTED_REQUEST, text).into());
     }
-    let site = match table.find(lookup, Spelling::Exact) {
-        Found::Site(site) => site,
-        Found::OnlyHttps => {
+    let site = match table.find(lookup, PathComparison::Exact) {
+        RouteMatch::Site(site) => site,
+        RouteMatch::OnlyHttps => {
             let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
             let to = format!("https://{host}{path}");
             return Err(redirect(StatusCode::PERMANENT_REDIRECT, &to).into());
         }
-        Found::Nothing => return Err(failure(StatusCode::NOT_FOUND).into()),
+        RouteMatch::Nothing => return Err(error_response(StatusCode::NOT_FOUND).into()),
     };
     if is_ambiguous(table, lookup, &site.route, is_divided) {
         return ambiguous();
@@ -125,36 +128,36 @@ fn route(
 }
 
 fn challenge(worker: &Worker, parts: &Parts, host: &str, is_secure: bool) -> Option<String> {
-    let token = parts.uri.path().strip_prefix(CHALLENGE).filter(|_| !is_secure)?;
-    worker.shared.answer(host, token)
+    let token = parts.uri.path().strip_prefix(CHALLENGE_PATH).filter(|_| !is_secure)?;
+    worker.shared.challenge_response(host, token)
 }
 
 /// Returns the response of a replica with its number, or that of the ingress if there is none.
-async fn answer(
+async fn respond(
     worker: &Rc<Worker>,
     site: &Arc<Site>,
     (mut parts, body): (Parts, Incoming),
     upgrade: Option<(HeaderValue, OnUpgrade)>,
-) -> (Response<Download>, Option<u32>, Option<Tunnel>) {
+) -> (Response<ResponseBody>, Option<u32>, Option<Tunnel>) {
     let max = site.route.filters.body_max;
     if max.is_some_and(|max| body.size_hint().lower() > max) {
-        return (failure(StatusCode::PAYLOAD_TOO_LARGE), None, None);
+        return (error_response(StatusCode::PAYLOAD_TOO_LARGE), None, None);
     }
     let is_page = accepts_html(&parts.headers);
     let upgrade = upgrade.filter(|_| parts.version == Version::HTTP_11).map(|(to, client)| {
-        ask_upgrade(&mut parts.headers, to);
+        request_upgrade(&mut parts.headers, to);
         client
     });
-    match forward(worker, site, parts, Upload::new(body, max)).await {
+    match forward(worker, site, parts, RequestBody::new(body, max)).await {
         Err(Failure::NotReady(is_starting)) => (not_ready(is_page, is_starting), None, None),
-        Err(Failure::Status(status)) => (failure(status), None, None),
+        Err(Failure::Status(status)) => (error_response(status), None, None),
         Ok(mut served) => {
             let replica = Some(served.replica);
             let has_switched = served.response.status() == StatusCode::SWITCHING_PROTOCOLS;
             match upgrade.filter(|_| has_switched) {
                 Some(client) => {
                     let there = on(&mut served.response);
-                    let response = served.response.map(|_| Download::text(""));
+                    let response = served.response.map(|_| ResponseBody::text(""));
                     (
                         response,
                         replica,
@@ -166,14 +169,14 @@ async fn answer(
                         }),
                     )
                 }
-                None => (pass_on(site, served), replica, None),
+                None => (client_response(site, served), replica, None),
             }
         }
     }
 }
 
 /// Returns the response of the ingress with this status.
-fn failure(status: StatusCode) -> Response<Download> {
+fn error_response(status: StatusCode) -> Response<ResponseBody> {
     let text = match status {
         StatusCode::GATEWAY_TIMEOUT => "The service does not respond in time.",
         StatusCode::PAYLOAD_TOO_LARGE => "The request is too large.",
@@ -184,9 +187,9 @@ fn failure(status: StatusCode) -> Response<Download> {
     plain(status, text)
 }
 
-fn pass_on(site: &Site, served: Served) -> Response<Download> {
-    let Served { mut response, replica, busy, is_new } = served;
-    strip_connection(response.headers_mut());
+fn client_response(site: &Site, served: UpstreamResponse) -> Response<ResponseBody> {
+    let UpstreamResponse { mut response, replica, busy, is_new } = served;
+    strip_hop_by_hop(response.headers_mut());
     // The client's connection has a version of its own.
     *response.version_mut() = Version::default();
     if is_new
@@ -196,16 +199,16 @@ fn pass_on(site: &Site, served: Served) -> Response<Download> {
     {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
-    response.map(|body| Download::replica(body, busy))
+    response.map(|body| ResponseBody::replica(body, busy))
 }
 
 /// A client and a replica that have agreed to another protocol.
 struct Tunnel {
     client: OnUpgrade,
     there: OnUpgrade,
-    _busy: Busy,
+    _busy: ActiveRequest,
     /// The connection is in use until the tunnel ends.
-    _connection: Held,
+    _connection: GaugeGuard,
 }
 
 impl Tunnel {
@@ -213,7 +216,7 @@ impl Tunnel {
     async fn run(self, _entry: Box<Entry>) {
         if let (Ok(client), Ok(there)) = tokio::join!(self.client, self.there) {
             // A broken connection is the usual end of a WebSocket.
-            _ = join(TokioIo::new(client), TokioIo::new(there)).await;
+            _ = copy_bidirectional(TokioIo::new(client), TokioIo::new(there)).await;
         }
     }
 }

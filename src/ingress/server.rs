@@ -15,14 +15,14 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
-use crate::control::{Answer, Order, receive, send};
+use crate::control::{ControlCommand, ControlResponse, receive, send};
 use crate::listen::{Accepted, accept};
 use crate::report::Report;
 use crate::table::Table;
 use crate::worker::Shared;
 
 /// Interval between checks whether the last connection has ended, after another process took over.
-const LOOK: Duration = Duration::from_secs(1);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves until another process takes over and the last connection has ended. The agent passes the socket for its
 /// orders as standard input.
@@ -33,13 +33,13 @@ const LOOK: Duration = Duration::from_secs(1);
 pub fn run() -> Result<(), String> {
     let say = |error: io::Error| error.to_string();
     let orders = UnixListener::from(io::stdin().as_fd().try_clone_to_owned().map_err(say)?);
-    allow_many_connections();
+    raise_file_limit();
     let ingress = Arc::new(Ingress::start()?);
     for agent in orders.incoming() {
         let (agent, ingress) = (agent.map_err(say)?, Arc::clone(&ingress));
         thread::Builder::new()
             .name("orders".to_owned())
-            .spawn(move || ingress.obey(&agent))
+            .spawn(move || ingress.serve_control(&agent))
             .map_err(say)?;
     }
     Ok(())
@@ -56,7 +56,7 @@ pub fn program() -> io::Result<String> {
 }
 
 /// Each connection needs a file descriptor, and one more for the replica.
-fn allow_many_connections() {
+fn raise_file_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     // With the former limit, it only serves fewer connections.
     _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
@@ -98,16 +98,16 @@ impl Ingress {
     }
 
     /// Carries out the orders of an agent until it disconnects.
-    fn obey(&self, agent: &UnixStream) {
+    fn serve_control(&self, agent: &UnixStream) {
         let mut woken = self.shared.woken.subscribe();
-        while let Ok((order, files)) = receive::<Order>(agent) {
+        while let Ok((order, files)) = receive::<ControlCommand>(agent) {
             let (answer, files) = match order {
-                Order::Await => {
+                ControlCommand::Await => {
                     // The sender lives as long as the process.
                     _ = self.runtime.block_on(woken.changed());
-                    (Answer::Done, Vec::new())
+                    (ControlResponse::Done, Vec::new())
                 }
-                order => self.carry_out(order, files),
+                order => self.execute(order, files),
             };
             let files: Vec<_> = files.iter().map(AsFd::as_fd).collect();
             if let Err(error) = send(agent, &answer, &files) {
@@ -118,27 +118,27 @@ impl Ingress {
     }
 
     /// Carries out an order. Returns the answer with the sockets that come with it.
-    pub(crate) fn carry_out(
+    pub(crate) fn execute(
         &self,
-        order: Order,
+        order: ControlCommand,
         mut files: Vec<OwnedFd>,
-    ) -> (Answer, Vec<OwnedFd>) {
+    ) -> (ControlResponse, Vec<OwnedFd>) {
         let shared = &self.shared;
         let problems = match order {
-            Order::Listen => self.listen(files),
-            Order::HandOver => return (Answer::Done, self.hand_over()),
-            Order::Serve(sites) => self.serve(sites),
-            Order::Certify(certificates) => shared.certificates.set(&certificates),
-            Order::Answer(challenges) => {
+            ControlCommand::Listen => self.listen(files),
+            ControlCommand::HandOver => return (ControlResponse::Done, self.hand_over()),
+            ControlCommand::Serve(sites) => self.serve(sites),
+            ControlCommand::Certify(certificates) => shared.certificates.set(&certificates),
+            ControlCommand::Answer(challenges) => {
                 shared.set_challenges(&challenges);
-                shared.certificates.prove(&challenges)
+                shared.certificates.set_challenges(&challenges)
             }
-            Order::Log => {
+            ControlCommand::Log => {
                 let file = files.pop().map(File::from);
                 *shared.log.write().unwrap_or_else(PoisonError::into_inner) = file;
                 Vec::new()
             }
-            Order::Report => {
+            ControlCommand::Report => {
                 let connections = shared.counters.connections.n_open();
                 let listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
                 let report = Report {
@@ -147,11 +147,15 @@ impl Ingress {
                     connections,
                     sites: shared.counters.report(),
                 };
-                return (Answer::Report(report), Vec::new());
+                return (ControlResponse::Report(report), Vec::new());
             }
-            Order::Await => Vec::new(),
+            ControlCommand::Await => Vec::new(),
         };
-        let answer = if problems.is_empty() { Answer::Done } else { Answer::Partly(problems) };
+        let answer = if problems.is_empty() {
+            ControlResponse::Done
+        } else {
+            ControlResponse::Partly(problems)
+        };
         (answer, Vec::new())
     }
 
@@ -191,7 +195,7 @@ impl Ingress {
         let shared = Arc::clone(&self.shared);
         self.runtime.spawn(async move {
             while shared.counters.connections.n_open() > 0 {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
             }
             std::process::exit(0);
         });

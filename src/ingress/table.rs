@@ -10,8 +10,8 @@ use muster_core::model::{
     AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
 };
 
-use crate::counters::{AllCounters, Counters};
-use crate::lookup::{Lookup, Spelling};
+use crate::counters::{CounterRegistry, Counters};
+use crate::lookup::{Lookup, PathComparison};
 use crate::matcher::{Condition, UrlRedirect, compile};
 use crate::path::for_routing;
 use crate::pattern::Pattern;
@@ -66,7 +66,7 @@ pub(crate) struct Site {
 
 /// What happens to a request.
 #[derive(Debug)]
-pub(crate) enum Found<'t> {
+pub(crate) enum RouteMatch<'t> {
     /// The site serves it.
     Site(&'t Arc<Site>),
     /// The client has to use HTTPS.
@@ -77,7 +77,7 @@ pub(crate) enum Found<'t> {
 
 impl Table {
     /// Prepares the routes. Also returns what is wrong with them; a part with an error is left out.
-    pub(crate) fn new(sites: Sites, counters: &AllCounters) -> (Self, Vec<String>) {
+    pub(crate) fn new(sites: Sites, counters: &CounterRegistry) -> (Self, Vec<String>) {
         let (mut table, mut problems) = (Self::default(), Vec::new());
         for route in sites.routes {
             let site = Arc::new(Site::new(route, counters, &mut problems));
@@ -110,11 +110,12 @@ impl Table {
     }
 
     /// Returns the site for a request.
-    pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: Spelling) -> Found<'_> {
+    pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: PathComparison) -> RouteMatch<'_> {
         let path = for_routing(lookup.path);
         let matches = |rule: &&Rule| rule.matches(Lookup { path: &path, ..lookup }, spelling);
         let is_secure = lookup.client.is_secure();
-        let winners = self.has_ranks.then(|| self.winners(lookup.host, is_secure, matches));
+        let winners =
+            self.has_ranks.then(|| self.best_label_routes(lookup.host, is_secure, matches));
         let is_outranked = |rule: &Rule| {
             let mut winners = winners.iter().flatten().flatten();
             rule.rank().is_some() && !winners.any(|winner| std::ptr::eq(*winner, rule))
@@ -134,24 +135,25 @@ impl Table {
                     continue;
                 }
                 let guard = bypassed.iter().find(|(at, guard)| {
-                    (*at < level || guard.priority > rule.priority) && guard.site.is_of(&rule.site)
+                    (*at < level || guard.priority > rule.priority)
+                        && guard.site.is_same_service(&rule.site)
                 });
                 return match guard {
-                    None => Found::Site(&rule.site),
-                    Some((_, guard)) if is_secure => Found::Site(&guard.site),
-                    Some(_) => Found::OnlyHttps,
+                    None => RouteMatch::Site(&rule.site),
+                    Some((_, guard)) if is_secure => RouteMatch::Site(&guard.site),
+                    Some(_) => RouteMatch::OnlyHttps,
                 };
             }
             if only_https {
-                return Found::OnlyHttps;
+                return RouteMatch::OnlyHttps;
             }
         }
-        Found::Nothing
+        RouteMatch::Nothing
     }
 
     /// Returns the routes that Traefik and Caddy would choose among those from their labels. Only these compete with
     /// other routes.
-    fn winners<'t>(
+    fn best_label_routes<'t>(
         &'t self,
         host: &str,
         is_secure: bool,
@@ -177,7 +179,7 @@ impl Table {
     }
 
     /// Returns true if the path of a request decides which route of a host it gets.
-    pub(crate) fn is_divided(&self, host: &str) -> bool {
+    pub(crate) fn routes_by_path(&self, host: &str) -> bool {
         self.rules(host).flatten().any(|rule| rule.path.is_some() || rule.site.matcher.is_some())
     }
 
@@ -200,8 +202,8 @@ impl Table {
     }
 
     /// Returns the present state of a site, which may have other replicas or settings now.
-    pub(crate) fn again(&self, site: &Site) -> Option<Arc<Site>> {
-        let mut all = self.sites().filter(|other| other.is_of(site));
+    pub(crate) fn refresh(&self, site: &Site) -> Option<Arc<Site>> {
+        let mut all = self.sites().filter(|other| other.is_same_service(site));
         let exact = all.clone().find(|other| other.route == site.route);
         exact.or_else(|| all.next()).cloned()
     }
@@ -223,7 +225,7 @@ impl Table {
 
 impl Rule {
     /// Returns true if a request matches whose path has the form of [`for_routing`].
-    fn matches(&self, lookup: Lookup<'_>, spelling: Spelling) -> bool {
+    fn matches(&self, lookup: Lookup<'_>, spelling: PathComparison) -> bool {
         match &self.site.matcher {
             Some(matcher) => matcher.matches(lookup),
             None => self.path.as_ref().is_none_or(|path| path.matches(lookup.path, spelling)),
@@ -259,11 +261,11 @@ impl Site {
     }
 
     /// Returns true if another site leads to the same service.
-    fn is_of(&self, other: &Self) -> bool {
+    fn is_same_service(&self, other: &Self) -> bool {
         (&self.app, &self.service) == (&other.app, &other.service)
     }
 
-    fn new(from: SiteRoute, counters: &AllCounters, problems: &mut Vec<String>) -> Self {
+    fn new(from: SiteRoute, counters: &CounterRegistry, problems: &mut Vec<String>) -> Self {
         let SiteRoute { app, service, mut route, replicas, sleeps, others } = from;
         let (matcher, redirects) = compile(&route).unwrap_or_else(|reason| {
             problems.push(format!("`{service}` is closed, because its rule is invalid: {reason}"));
@@ -285,7 +287,7 @@ impl Site {
         Self {
             request_headers: headers(&route.filters.request_headers),
             response_headers: headers(&route.filters.response_headers),
-            counters: counters.of(&app, &service),
+            counters: counters.for_service(&app, &service),
             replicas: replicas.into_iter().map(|(n, at)| (n, SocketAddr::V4(at))).collect(),
             others: others.into_iter().map(|(name, all)| (name, addresses(all))).collect(),
             redirects,
@@ -323,7 +325,7 @@ mod tests {
             sleeps: false,
             others: <_>::default(),
         });
-        Table::new(Sites { routes: routes.collect() }, &AllCounters::default()).0
+        Table::new(Sites { routes: routes.collect() }, &CounterRegistry::default()).0
     }
 
     fn found(table: &Table, url: &str) -> String {
@@ -332,15 +334,15 @@ mod tests {
         let request = &hyper::Request::new(()).into_parts().0;
         let client = &Client::new([127, 0, 0, 1].into(), scheme == "https");
         let lookup = Lookup { host, path: &format!("/{path}"), request, client };
-        match table.find(lookup, Spelling::Exact) {
-            Found::Site(site) => site.service.to_string(),
-            Found::OnlyHttps => "https".to_owned(),
-            Found::Nothing => "-".to_owned(),
+        match table.find(lookup, PathComparison::Exact) {
+            RouteMatch::Site(site) => site.service.to_string(),
+            RouteMatch::OnlyHttps => "https".to_owned(),
+            RouteMatch::Nothing => "-".to_owned(),
         }
     }
 
     #[test]
-    fn the_longest_path_and_the_most_specific_name_win() {
+    fn longest_path_and_most_specific_host_win() {
         let table = table(vec![
             ("any", route("*.example", &[], RouteTls::Https)),
             ("web", route("a.example", &[], RouteTls::Https)),
@@ -362,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn http_is_served_where_a_route_asks_for_it_and_redirected_elsewhere() {
+    fn http_is_redirected_unless_the_route_allows_it() {
         let table = table(vec![
             ("web", route("a.example", &[], RouteTls::Https)),
             ("old", route("a.example", &["/old"], RouteTls::Http)),
@@ -380,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_priority_overrides_the_length_of_the_path() {
+    fn priority_overrides_path_length() {
         let first = Route { priority: Some(100), ..route("a.example", &[], RouteTls::Https) };
         let api = route("a.example", &["/api"], RouteTls::Https);
         let table = table(vec![("first", first), ("api", api)]);
@@ -388,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn names_can_belong_to_containers_with_their_own_tls() {
+    fn passthrough_route_is_found_by_server_name() {
         let table = table(vec![("db", route("db.example", &[], RouteTls::Passthrough))]);
         assert!(table.has_passthrough && table.passthrough("db.example").is_some());
         assert!(table.passthrough("a.example").is_none());

@@ -18,52 +18,52 @@ use muster_core::model::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::control::{Answer, Order};
+use crate::control::{ControlCommand, ControlResponse};
 use crate::server::Ingress;
 
 const HOST: &str = "a.example";
 
 /// A running ingress.
-struct Bench {
+struct TestIngress {
     ingress: Ingress,
     http: SocketAddr,
     https: SocketAddr,
     authority: CertificateDer<'static>,
 }
 
-impl Bench {
+impl TestIngress {
     fn new() -> Self {
         let ingress = Ingress::start().unwrap();
         let sockets = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
         let [http, https] = sockets.each_ref().map(|socket| socket.local_addr().unwrap());
         let files = sockets.into_iter().map(OwnedFd::from).collect();
-        assert_eq!(ingress.carry_out(Order::Listen, files).0, Answer::Done);
+        assert_eq!(ingress.execute(ControlCommand::Listen, files).0, ControlResponse::Done);
         let made = rcgen::generate_simple_self_signed([HOST.to_owned()]).unwrap();
         let pair = KeyPair { chain: made.cert.pem(), key: made.signing_key.serialize_pem() };
         let authority = CertificateDer::from_pem_slice(pair.chain.as_bytes()).unwrap();
         let bench = Self { ingress, http, https, authority };
-        bench.order(Order::Certify(vec![pair]));
+        bench.command(ControlCommand::Certify(vec![pair]));
         bench
     }
 
-    fn order(&self, order: Order) {
-        assert_eq!(self.ingress.carry_out(order, Vec::new()).0, Answer::Done);
+    fn command(&self, order: ControlCommand) {
+        assert_eq!(self.ingress.execute(order, Vec::new()).0, ControlResponse::Done);
     }
 
     fn serve(&self, routes: Vec<(Route, &[SocketAddr])>) {
         let routes = routes.into_iter().enumerate();
         let routes = routes.map(|(n, (route, replicas))| site(&format!("s{n}"), route, replicas));
-        self.order(Order::Serve(Sites { routes: routes.collect() }));
+        self.command(ControlCommand::Serve(Sites { routes: routes.collect() }));
     }
 
     /// Sends text over HTTP, and returns all that comes back.
-    fn raw(&self, text: &str) -> String {
+    fn send_http(&self, text: &str) -> String {
         let mut stream = TcpStream::connect(self.http).unwrap();
         exchange(&mut stream, text)
     }
 
     /// The same over HTTPS.
-    fn secure(&self, text: &str) -> String {
+    fn send_https(&self, text: &str) -> String {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.authority.clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -155,7 +155,7 @@ fn head_of(stream: &mut TcpStream) -> String {
 }
 
 /// Returns an address on which nothing listens.
-fn nowhere() -> SocketAddr {
+fn unused_address() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
@@ -164,12 +164,12 @@ fn http() -> Route {
 }
 
 #[test]
-fn a_replica_learns_who_asks_and_how() {
-    let bench = Bench::new();
+fn replica_receives_forwarded_headers() {
+    let bench = TestIngress::new();
     let (replica, _) = replica();
     bench.serve(vec![(Route::default(), &[replica])]);
-    let answer =
-        bench.secure(&get("/x?y").replace("Connection", "X-Forwarded-For: 1.1.1.1\r\nConnection"));
+    let answer = bench
+        .send_https(&get("/x?y").replace("Connection", "X-Forwarded-For: 1.1.1.1\r\nConnection"));
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     for line in [
         "GET /x?y HTTP/1.1\r\n",
@@ -180,28 +180,28 @@ fn a_replica_learns_who_asks_and_how() {
     ] {
         assert!(answer.contains(line), "{line:?} is missing in {answer}");
     }
-    let answer = bench.raw(&get("/x?y"));
+    let answer = bench.send_http(&get("/x?y"));
     assert!(answer.starts_with("HTTP/1.1 308 "), "{answer}");
     assert!(answer.contains("location: https://a.example/x?y\r\n"), "{answer}");
 }
 
 #[test]
-fn another_replica_gets_the_request_if_one_is_dead() {
-    let bench = Bench::new();
+fn request_fails_over_from_a_dead_replica() {
+    let bench = TestIngress::new();
     let (replica, count) = replica();
-    bench.serve(vec![(http(), &[nowhere(), replica, nowhere()])]);
+    bench.serve(vec![(http(), &[unused_address(), replica, unused_address()])]);
     for _ in 0..10 {
-        assert!(bench.raw(&get("/")).starts_with("HTTP/1.1 200 "));
+        assert!(bench.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
     }
     let post =
         get("/").replace("GET", "POST").replace("Connection", "Content-Length: 0\r\nConnection");
-    assert!(bench.raw(&post).starts_with("HTTP/1.1 200 "));
+    assert!(bench.send_http(&post).starts_with("HTTP/1.1 200 "));
     assert_eq!(count.load(SeqCst), 11);
 }
 
 #[test]
-fn a_request_that_may_have_taken_effect_is_not_repeated() {
-    let bench = Bench::new();
+fn request_that_may_have_taken_effect_is_not_retried() {
+    let bench = TestIngress::new();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let broken = listener.local_addr().unwrap();
     let count = Arc::new(AtomicUsize::new(0));
@@ -218,23 +218,23 @@ fn a_request_that_may_have_taken_effect_is_not_repeated() {
     bench.serve(vec![(http(), &[broken])]);
     let post =
         get("/").replace("GET", "POST").replace("Connection", "Content-Length: 0\r\nConnection");
-    assert!(bench.raw(&post).starts_with("HTTP/1.1 502 "));
+    assert!(bench.send_http(&post).starts_with("HTTP/1.1 502 "));
     assert_eq!(count.load(SeqCst), 1);
     bench.serve(vec![(http(), &[broken, whole])]);
     for _ in 0..4 {
-        assert!(bench.raw(&get("/")).starts_with("HTTP/1.1 200 "));
+        assert!(bench.send_http(&get("/")).starts_with("HTTP/1.1 200 "));
     }
 }
 
 #[test]
-fn a_replica_that_is_stopped_finishes_its_requests() {
-    let bench = Bench::new();
+fn stopping_replica_finishes_its_requests() {
+    let bench = TestIngress::new();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let leaving = listener.local_addr().unwrap();
     let (other, count) = replica();
     bench.serve(vec![(http(), &[leaving])]);
     thread::scope(|scope| {
-        let asking = scope.spawn(|| bench.raw(&get("/")));
+        let asking = scope.spawn(|| bench.send_http(&get("/")));
         let (mut stream, _) = listener.accept().unwrap();
         let head = head_of(&mut stream);
         bench.serve(vec![(http(), &[other])]);
@@ -248,15 +248,15 @@ fn a_replica_that_is_stopped_finishes_its_requests() {
 }
 
 #[test]
-fn a_request_waits_for_a_replica_that_is_not_ready_yet() {
-    let bench = Bench::new();
+fn request_waits_for_a_ready_replica() {
+    let bench = TestIngress::new();
     bench.serve(vec![(http(), &[])]);
     let (replica, _) = replica();
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| bench.raw(&get("/")));
+        let waiting = scope.spawn(|| bench.send_http(&get("/")));
         let is_waiting = || {
-            let (answer, _) = bench.ingress.carry_out(Order::Report, Vec::new());
-            matches!(answer, Answer::Report(report) if report.sites[0].waiting == 1)
+            let (answer, _) = bench.ingress.execute(ControlCommand::Report, Vec::new());
+            matches!(answer, ControlResponse::Report(report) if report.sites[0].waiting == 1)
         };
         while !is_waiting() {
             thread::sleep(Duration::from_millis(1));
@@ -267,18 +267,18 @@ fn a_request_waits_for_a_replica_that_is_not_ready_yet() {
 }
 
 #[test]
-fn websockets_pass() {
-    let bench = Bench::new();
+fn websockets_are_proxied() {
+    let bench = TestIngress::new();
     let (replica, _) = replica();
     bench.serve(vec![(http(), &[replica])]);
     let ask = get("/").replace("close", "Upgrade\r\nUpgrade: websocket");
-    let answer = bench.raw(&format!("{ask}hello"));
+    let answer = bench.send_http(&format!("{ask}hello"));
     assert!(answer.starts_with("HTTP/1.1 101 ") && answer.ends_with("\r\n\r\nolleh"), "{answer}");
 }
 
 #[test]
-fn mistakes_and_limits_have_a_clear_status() {
-    let bench = Bench::new();
+fn bad_requests_and_exceeded_limits_return_specific_statuses() {
+    let bench = TestIngress::new();
     let (replica, count) = replica();
     let api = Route {
         paths: vec![PathMatch::Prefix("/api".to_owned())],
@@ -314,7 +314,7 @@ fn mistakes_and_limits_have_a_clear_status() {
         (401, get("/closed")),
         (401, get("/closed").replace("Connection", "Authorization: Basic YW5uYTp4\r\nConnection")),
     ] {
-        let answer = bench.raw(&request);
+        let answer = bench.send_http(&request);
         let expected = format!("HTTP/1.1 {status} ");
         assert!(answer.starts_with(&expected), "{status}: {request:.200} got {answer:.200}");
     }
@@ -322,45 +322,45 @@ fn mistakes_and_limits_have_a_clear_status() {
     let known = format!("Authorization: Basic {word}\r\nConnection");
     let before = count.load(SeqCst);
     for _ in 0..2 {
-        let answer = bench.raw(&get("/closed").replace("Connection", &known));
+        let answer = bench.send_http(&get("/closed").replace("Connection", &known));
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     }
     assert_eq!(count.load(SeqCst), before + 2);
 }
 
 #[test]
-fn a_client_stays_with_its_replica() {
-    let bench = Bench::new();
+fn sticky_session_keeps_its_replica() {
+    let bench = TestIngress::new();
     let ((first, _), (second, count)) = (replica(), replica());
     let filters = Filters { sticky: Some("at".to_owned()), ..Filters::default() };
     let route = Route { filters, ..http() };
     bench.serve(vec![(route.clone(), &[first, second])]);
     let ask = get("/").replace("Connection", "Cookie: at=2\r\nConnection");
     for _ in 0..5 {
-        let answer = bench.raw(&ask);
+        let answer = bench.send_http(&ask);
         assert!(answer.starts_with("HTTP/1.1 200 ") && !answer.contains("set-cookie"), "{answer}");
     }
     assert_eq!(count.load(SeqCst), 5);
     bench.serve(vec![(route, &[first])]);
-    let answer = bench.raw(&ask);
+    let answer = bench.send_http(&ask);
     assert!(answer.contains("set-cookie: at=1;"), "{answer}");
 }
 
 #[test]
 fn containers_can_terminate_tls_themselves() {
-    let bench = Bench::new();
-    let other = Bench::new();
+    let bench = TestIngress::new();
+    let other = TestIngress::new();
     let (replica, _) = replica();
     other.serve(vec![(Route::default(), &[replica])]);
     let route = Route { tls: RouteTls::Passthrough, ..Route::default() };
     bench.serve(vec![(route, &[other.https])]);
-    let bench = Bench { authority: other.authority.clone(), ..bench };
-    let answer = bench.secure(&get("/"));
+    let bench = TestIngress { authority: other.authority.clone(), ..bench };
+    let answer = bench.send_https(&get("/"));
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }
 
 /// Starts a server that reads the PROXY protocol header and forwards the rest.
-fn reader_of_header(to: SocketAddr) -> (SocketAddr, Receiver<Vec<u8>>) {
+fn proxy_protocol_server(to: SocketAddr) -> (SocketAddr, Receiver<Vec<u8>>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
     let (sender, headers) = mpsc::channel();
@@ -380,17 +380,17 @@ fn reader_of_header(to: SocketAddr) -> (SocketAddr, Receiver<Vec<u8>>) {
 }
 
 #[test]
-fn a_container_that_terminates_tls_can_learn_the_address_of_its_client() {
-    let (bench, other) = (Bench::new(), Bench::new());
+fn tls_passthrough_sends_the_proxy_protocol_header() {
+    let (bench, other) = (TestIngress::new(), TestIngress::new());
     let (replica, _) = replica();
     other.serve(vec![(Route::default(), &[replica])]);
-    let (reader, headers) = reader_of_header(other.https);
+    let (reader, headers) = proxy_protocol_server(other.https);
     let filters = Filters { proxy_protocol: true, ..Filters::default() };
     let route = Route { tls: RouteTls::Passthrough, filters, ..Route::default() };
     bench.serve(vec![(route, &[reader])]);
     let [.., high, low] = bench.https.port().to_be_bytes();
-    let bench = Bench { authority: other.authority.clone(), ..bench };
-    assert!(bench.secure(&get("/")).starts_with("HTTP/1.1 200 "));
+    let bench = TestIngress { authority: other.authority.clone(), ..bench };
+    assert!(bench.send_https(&get("/")).starts_with("HTTP/1.1 200 "));
     let header = headers.recv().unwrap();
     assert_eq!(header[16..24], [127, 0, 0, 1, 127, 0, 0, 1]);
     assert_eq!(header[26..], [high, low]);
@@ -398,11 +398,11 @@ fn a_container_that_terminates_tls_can_learn_the_address_of_its_client() {
 
 #[test]
 fn text_is_compressed_for_clients_that_accept_it() {
-    let bench = Bench::new();
+    let bench = TestIngress::new();
     let (replica, _) = replica();
     let filters = Filters { compress: true, ..Filters::default() };
     bench.serve(vec![(Route { filters, ..http() }, &[replica])]);
-    let ask = |headers: String| bench.raw(&get("/").replace("Connection", &headers));
+    let ask = |headers: String| bench.send_http(&get("/").replace("Connection", &headers));
     let long = format!("X: {}\r\nConnection", "x".repeat(8 << 10));
     let answer = ask(format!("Accept-Encoding: br, gzip\r\n{long}"));
     assert!(answer.contains("\r\ncontent-encoding: gzip\r\n"), "{answer}");
@@ -414,12 +414,16 @@ fn text_is_compressed_for_clients_that_accept_it() {
 }
 
 #[test]
-fn challenges_are_answered_before_any_site() {
-    let bench = Bench::new();
+fn acme_challenges_take_precedence_over_routes() {
+    let bench = TestIngress::new();
     bench.serve(vec![(Route::default(), &[])]);
     let (host, token) = (HOST.to_owned(), "t0".to_owned());
-    bench.order(Order::Answer(vec![Challenge { host, token, answer: "t0.key".to_owned() }]));
-    let ask = |token: &str| bench.raw(&get(&format!("/.well-known/acme-challenge/{token}")));
+    bench.command(ControlCommand::Answer(vec![Challenge {
+        host,
+        token,
+        answer: "t0.key".to_owned(),
+    }]));
+    let ask = |token: &str| bench.send_http(&get(&format!("/.well-known/acme-challenge/{token}")));
     let answer = ask("t0");
     assert!(
         answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("\r\n\r\nt0.key\n"),

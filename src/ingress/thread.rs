@@ -9,11 +9,11 @@ use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 use tokio::time::interval;
 
-use crate::listen::{Accepted, attend};
+use crate::listen::{Accepted, serve_connections};
 use crate::worker::{Shared, Worker};
 
 /// Interval between cleanups of idle connections.
-const CLEAN: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves connections until there are no more.
 ///
@@ -29,16 +29,16 @@ pub(crate) fn run(
     let worker = Rc::new(Worker::new(shared).map_err(|error| error.to_string())?);
     let tasks = LocalSet::new();
     tasks.spawn_local(clean_up(Rc::clone(&worker)));
-    tasks.block_on(&runtime, attend(worker, accepted));
+    tasks.block_on(&runtime, serve_connections(worker, accepted));
     Ok(())
 }
 
 /// Closes old connections, and writes the log.
 async fn clean_up(worker: Rc<Worker>) {
-    let mut every = interval(CLEAN);
+    let mut every = interval(CLEANUP_INTERVAL);
     loop {
         every.tick().await;
-        worker.pool.clean(&worker.table().addresses());
+        worker.pool.prune(&worker.table().addresses());
         worker.log.flush();
     }
 }

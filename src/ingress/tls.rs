@@ -14,17 +14,17 @@ use sha2::{Digest, Sha256};
 use crate::certificate;
 
 /// The protocol in which certificate authorities ask for a challenge (RFC 8737).
-pub(crate) const ACME: &[u8] = b"acme-tls/1";
-const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", ACME];
+pub(crate) const ALPN_ACME: &[u8] = b"acme-tls/1";
+const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", ALPN_ACME];
 
 /// The certificates of all sites.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
-    kept: RwLock<Kept>,
+    kept: RwLock<CertificateSet>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct CertificateSet {
     /// By name. Those of `*.example.org` are under that name.
     of: HashMap<String, Arc<CertifiedKey>>,
     /// For clients that do not name a host.
@@ -57,7 +57,7 @@ impl Certificates {
         let mut problems = Vec::new();
         let (mut of, mut first) = (HashMap::new(), None);
         for pair in certificates {
-            match certified(pair) {
+            match parse_certified_key(pair) {
                 Ok((key, names)) => {
                     first.get_or_insert_with(|| Arc::clone(&key));
                     for name in names {
@@ -73,11 +73,11 @@ impl Certificates {
     }
 
     /// Replaces all answers to challenges.
-    pub(crate) fn prove(&self, challenges: &[Challenge]) -> Vec<String> {
+    pub(crate) fn set_challenges(&self, challenges: &[Challenge]) -> Vec<String> {
         let mut problems = Vec::new();
         let mut proofs = HashMap::new();
         for challenge in challenges {
-            match proof(challenge) {
+            match challenge_certificate(challenge) {
                 Ok(key) => _ = proofs.insert(challenge.host.clone(), key),
                 Err(reason) => problems.push(format!("a challenge cannot be answered: {reason}")),
             }
@@ -93,7 +93,7 @@ impl ResolvesServerCert for Certificates {
         let Some(name) = hello.server_name().map(str::to_ascii_lowercase) else {
             return kept.first.clone();
         };
-        if hello.alpn().is_some_and(|mut names| names.any(|name| name == ACME)) {
+        if hello.alpn().is_some_and(|mut names| names.any(|name| name == ALPN_ACME)) {
             return kept.proofs.get(&name).cloned();
         }
         let wildcard = || Some(format!("*.{}", name.split_once('.')?.1));
@@ -103,14 +103,14 @@ impl ResolvesServerCert for Certificates {
 }
 
 /// Parses a certificate and its key. Also returns the names that it is valid for.
-fn certified(pair: &KeyPair) -> Result<(Arc<CertifiedKey>, BTreeSet<String>), String> {
+fn parse_certified_key(pair: &KeyPair) -> Result<(Arc<CertifiedKey>, BTreeSet<String>), String> {
     let chain = certificate::chain(&pair.chain)?;
     let names = certificate::names(&certificate::fields(&chain[0])?);
     Ok((certificate::with_key(chain, &pair.key)?, names))
 }
 
 /// Creates the certificate that proves control over a name (RFC 8737, section 3).
-fn proof(challenge: &Challenge) -> Result<Arc<CertifiedKey>, String> {
+fn challenge_certificate(challenge: &Challenge) -> Result<Arc<CertifiedKey>, String> {
     let answer = Sha256::digest(challenge.answer.as_bytes());
     let key = rcgen::KeyPair::generate().map_err(|error| error.to_string())?;
     let params = rcgen::CertificateParams::new(vec![challenge.host.clone()]);

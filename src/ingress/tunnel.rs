@@ -12,15 +12,15 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Size of the common buffer.
-const BUFFER: usize = 64 << 10;
+const BUFFER_SIZE: usize = 64 << 10;
 
 thread_local! {
-    static COMMON: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER]);
+    static SHARED_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER_SIZE]);
 }
 
 /// One direction of a tunnel.
 #[derive(Debug, Default)]
-struct Way {
+struct Direction {
     /// Data that was read but not written yet.
     rest: Vec<u8>,
     written: usize,
@@ -34,15 +34,15 @@ struct Way {
 /// # Errors
 ///
 /// If a connection breaks.
-pub(crate) async fn join<A, B>(mut a: A, mut b: B) -> io::Result<()>
+pub(crate) async fn copy_bidirectional<A, B>(mut a: A, mut b: B) -> io::Result<()>
 where
     A: AsyncRead + AsyncWrite + Unpin,
     B: AsyncRead + AsyncWrite + Unpin,
 {
-    let (mut there, mut back) = (Way::default(), Way::default());
+    let (mut there, mut back) = (Direction::default(), Direction::default());
     poll_fn(|context| {
-        let sent = there.pass(context, &mut a, &mut b)?;
-        let received = back.pass(context, &mut b, &mut a)?;
+        let sent = there.poll_copy(context, &mut a, &mut b)?;
+        let received = back.poll_copy(context, &mut b, &mut a)?;
         match (sent, received) {
             (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(Ok(())),
             _ => Poll::Pending,
@@ -51,8 +51,8 @@ where
     .await
 }
 
-impl Way {
-    fn pass<R, W>(
+impl Direction {
+    fn poll_copy<R, W>(
         &mut self,
         context: &mut Context<'_>,
         from: &mut R,
@@ -80,7 +80,7 @@ impl Way {
                 }
                 return Poll::Ready(Ok(()));
             }
-            let read = COMMON.with_borrow_mut(|common| {
+            let read = SHARED_BUFFER.with_borrow_mut(|common| {
                 let mut buffer = ReadBuf::new(common);
                 ready!(Pin::new(&mut *from).poll_read(context, &mut buffer))?;
                 let data = buffer.filled();
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn data_passes_both_ways_through_narrow_connections() {
+    async fn data_is_copied_both_ways_under_backpressure() {
         let (client, near) = duplex(100);
         let (far, server) = duplex(7);
         let sent: Vec<u8> = (0..200_000_u32).map(|n| n as u8).collect();
@@ -132,7 +132,7 @@ mod tests {
             tokio::io::copy(&mut from, &mut to).await.unwrap();
             to.shutdown().await.unwrap();
         };
-        let (joined, (), all, ()) = tokio::join!(join(near, far), write, read, echo);
+        let (joined, (), all, ()) = tokio::join!(copy_bidirectional(near, far), write, read, echo);
         joined.unwrap();
         assert_eq!(all, sent);
     }

@@ -11,7 +11,7 @@ pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Body of a request on its way to a replica.
 #[derive(Debug, Default)]
-pub(crate) enum Upload {
+pub(crate) enum RequestBody {
     /// No body.
     #[default]
     Empty,
@@ -24,14 +24,14 @@ pub(crate) enum Upload {
 #[error("the body is too large")]
 pub(crate) struct TooLarge;
 
-impl Upload {
+impl RequestBody {
     /// Limits the body of a request.
     pub(crate) fn new(body: Incoming, max: Option<u64>) -> Self {
         if body.is_end_stream() { Self::Empty } else { Self::Stream(body, max.unwrap_or(u64::MAX)) }
     }
 }
 
-impl Body for Upload {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = BoxError;
 

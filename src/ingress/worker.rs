@@ -12,8 +12,8 @@ use rustls::ServerConfig;
 use tokio::sync::watch;
 
 use crate::access::Log;
-use crate::counters::AllCounters;
-use crate::password::Passwords;
+use crate::counters::CounterRegistry;
+use crate::password::PasswordCache;
 use crate::pool::Pool;
 use crate::table::Table;
 use crate::tls::Certificates;
@@ -28,7 +28,7 @@ pub(crate) struct Shared {
     /// The settings for TLS.
     pub(crate) tls: Arc<ServerConfig>,
     /// Counts requests.
-    pub(crate) counters: AllCounters,
+    pub(crate) counters: CounterRegistry,
     /// The access log, if there is one.
     pub(crate) log: Arc<RwLock<Option<File>>>,
     /// Set when another process takes over. Connections end after their last request.
@@ -50,7 +50,7 @@ impl Shared {
             table: watch::Sender::default(),
             tls: certificates.config()?,
             certificates,
-            counters: AllCounters::default(),
+            counters: CounterRegistry::default(),
             log: Arc::default(),
             closing: watch::Sender::default(),
             woken: watch::Sender::default(),
@@ -66,7 +66,7 @@ impl Shared {
     }
 
     /// Returns the answer to a challenge.
-    pub(crate) fn answer(&self, host: &str, token: &str) -> Option<String> {
+    pub(crate) fn challenge_response(&self, host: &str, token: &str) -> Option<String> {
         let all = self.challenges.read().unwrap_or_else(PoisonError::into_inner);
         all.get(&(host.to_owned(), token.to_owned())).cloned()
     }
@@ -87,7 +87,7 @@ pub(crate) struct Worker {
     /// The access log.
     pub(crate) log: Rc<Log>,
     /// Passwords that were accepted.
-    pub(crate) passwords: Passwords,
+    pub(crate) passwords: PasswordCache,
     changes: RefCell<watch::Receiver<Arc<Table>>>,
     table: RefCell<Arc<Table>>,
 }
@@ -105,7 +105,7 @@ impl Worker {
         Ok(Self {
             pool: Rc::new(Pool::new(crate::anybody::config()?)),
             log: Rc::new(Log::new(Arc::clone(&shared.log))),
-            passwords: Passwords::default(),
+            passwords: PasswordCache::default(),
             table: RefCell::new(table),
             changes: RefCell::new(changes),
             shared,

@@ -5,18 +5,18 @@ use super::draft::Draft;
 use super::object::{AutoscalerSpec, Body, Metric, MetricTarget, ResourceMetric, Target};
 use super::unit::Unit;
 use muster_core::model::{Autoscale, ScaleBehavior, ScaleMetric, ScaleTarget};
-use muster_translate::autoscale::{Asked, KEY, Problem, read, vertical};
+use muster_translate::autoscale::{AutoscaleConfig, KEY, Problem, read, vertical};
 
 /// Adds the autoscaler of a unit that has `x-autoscale`.
 pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit) {
-    let Asked { rules, vertical, problems } = read(&unit.key, &unit.service);
+    let AutoscaleConfig { rules, vertical, problems } = read(&unit.key, &unit.service);
     for Problem { key, reason, remedy } in &problems {
-        draft.lost(unit, key, reason.as_str(), remedy);
+        draft.ignored(unit, key, reason.as_str(), remedy);
     }
     if vertical.is_some() && draft.options.vpa.is_none() {
         let reason = "requests are not adjusted";
         let remedy = "install the Vertical Pod Autoscaler and export with `--vpa in-place`";
-        draft.lost(unit, vertical::PATH, reason, remedy);
+        draft.ignored(unit, vertical::PATH, reason, remedy);
     }
     let Some(rules) = rules.filter(|_| problems.is_empty()) else { return };
     let metrics = metrics(draft, unit, &rules);
@@ -24,7 +24,7 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit) {
         return;
     }
     if rules.up != ScaleBehavior::up() || rules.down != ScaleBehavior::down() {
-        draft.nearly(
+        draft.approximated(
             unit,
             KEY,
             "Kubernetes uses its own windows and steps",
@@ -33,9 +33,9 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     }
     if rules.min == 0 {
         let reason = "the autoscaler keeps one pod, unless the cluster enables `HPAScaleToZero`";
-        draft.nearly(unit, KEY, reason, "");
+        draft.approximated(unit, KEY, reason, "");
     }
-    let is_stateful = draft.has("StatefulSet", &unit.name);
+    let is_stateful = draft.contains("StatefulSet", &unit.name);
     let kind = if is_stateful { "StatefulSet" } else { "Deployment" };
     let scale_target_ref = Target {
         api_version: "apps/v1".to_owned(),
@@ -59,13 +59,13 @@ fn metrics(draft: &mut Draft<'_>, unit: &Unit, rules: &Autoscale) -> Vec<Metric>
                 let reason =
                     format!("the autoscaler cannot read `{metric}`: it only knows CPU and memory");
                 let remedy = "install a metrics adapter, or use KEDA";
-                draft.lost(unit, KEY, reason, remedy);
+                draft.ignored(unit, KEY, reason, remedy);
                 continue;
             }
         };
         if !resources.requests.contains_key(key) && !resources.limits.contains_key(key) {
             let reason = format!("`{key}` has no request that a percentage could refer to");
-            draft.lost(unit, KEY, reason, "set it under `deploy.resources.reservations`");
+            draft.ignored(unit, KEY, reason, "set it under `deploy.resources.reservations`");
             continue;
         }
         metrics.push(Metric {

@@ -7,7 +7,7 @@ use muster_compose::project::VolumeMount;
 use muster_core::model::is_within;
 
 /// Folders that belong to the host, not to a project.
-const OF_THE_NODE: &[&str] = &[
+const SYSTEM_PATHS: &[&str] = &[
     "/proc",
     "/sys",
     "/dev",
@@ -47,15 +47,13 @@ pub(super) fn bind_kind(disk: &dyn Disk, mount: &VolumeMount) -> BindKind {
     if source.ends_with(".sock") {
         return BindKind::Host(Some("Socket"));
     }
-    if source == "/" || OF_THE_NODE.iter().any(|folder| is_within(source, folder)) {
+    if source == "/" || SYSTEM_PATHS.iter().any(|folder| is_within(source, folder)) {
         return BindKind::Host(None);
     }
     let target = mount.target.as_str();
     match disk.look(Path::new(source)) {
         Found::File(_) => BindKind::File,
-        Found::Folder(files) if !files.is_empty() && is_settings(mount, &files) => {
-            BindKind::Settings
-        }
+        Found::Folder(files) if !files.is_empty() && is_config(mount, &files) => BindKind::Settings,
         Found::Missing if has_extension(source) && has_extension(target) => BindKind::File,
         Found::Special => BindKind::Host(None),
         Found::Folder(_) | Found::LargeFile | Found::LargeFolder | Found::Missing => BindKind::Data,
@@ -63,7 +61,7 @@ pub(super) fn bind_kind(disk: &dyn Disk, mount: &VolumeMount) -> BindKind {
 }
 
 /// Returns true for text files that are mounted read-only, or where programs only read settings.
-fn is_settings(mount: &VolumeMount, files: &[(String, Vec<u8>)]) -> bool {
+fn is_config(mount: &VolumeMount, files: &[(String, Vec<u8>)]) -> bool {
     let is_text = files.iter().all(|(_, content)| std::str::from_utf8(content).is_ok());
     let target = mount.target.as_str();
     let is_known = target.starts_with("/docker-entrypoint-initdb.d") || target.starts_with("/etc/");

@@ -1,12 +1,12 @@
 //! Commands to build and push images, as Kubernetes does not build any.
 
-use super::draft::{Draft, Step};
+use super::draft::{Draft, ManualStep};
 use super::unit::Unit;
 
 /// Adds the command that builds and pushes the image of a unit.
 pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
     let Some(build) = &unit.service.build else { return };
-    let context = draft.shown(build.context.as_deref().unwrap_or("."));
+    let context = draft.display_path(build.context.as_deref().unwrap_or("."));
     let mut words: Vec<String> = ["docker", "build", "-t", image].map(str::to_owned).into();
     let mut option = |name: &str, value: &str| {
         words.push(name.to_owned());
@@ -26,7 +26,7 @@ pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
     }
     if let Some(file) = &build.dockerfile {
         let path = match file.starts_with('/') {
-            true => draft.shown(file),
+            true => draft.display_path(file),
             false => format!("{}/{file}", context.trim_end_matches('/')),
         };
         // This is the default.
@@ -39,7 +39,7 @@ pub(super) fn add_step(draft: &mut Draft<'_>, unit: &Unit, image: &str) {
         Some(_) => format!("docker compose build {}", unit.key),
         None => shell_words::join(&words),
     };
-    let step = Step {
+    let step = ManualStep {
         title: "Images to build",
         words: format!("`{image}` of `{}`", unit.key),
         command: Some(format!("{command} && docker push {image}")),

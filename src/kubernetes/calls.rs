@@ -9,7 +9,7 @@ use muster_compose::project::{MountType, Project};
 
 /// How others call a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Call {
+pub(super) struct ServiceRef {
     /// The names it is called by.
     pub(super) names: BTreeSet<String>,
     /// Ports that follow one of its names.
@@ -17,17 +17,17 @@ pub(super) struct Call {
 }
 
 /// The calls of each service, by its key.
-pub(super) type Calls = BTreeMap<String, Call>;
+pub(super) type ServiceRefs = BTreeMap<String, ServiceRef>;
 
 /// Searches the values of all services, and the files that they mount.
-pub(super) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> Calls {
+pub(super) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> ServiceRefs {
     let mut owners: HashMap<String, &str> = HashMap::new();
     for unit in units.iter() {
         for name in names_of(units, unit) {
             owners.entry(name).or_insert(&unit.key);
         }
     }
-    let mut calls = Calls::new();
+    let mut calls = ServiceRefs::new();
     for unit in units.iter() {
         for key in unit.service.depends_on.keys() {
             calls.entry(key.clone()).or_default().names.insert(key.clone());
@@ -36,7 +36,7 @@ pub(super) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> Calls {
             let (key, alias) = text.split_once(':').unwrap_or((text, text));
             calls.entry(key.to_owned()).or_default().names.insert(alias.to_owned());
         }
-        let mut read = |text: &str| look(text, &unit.key, &owners, &mut calls);
+        let mut read = |text: &str| scan_text(text, &unit.key, &owners, &mut calls);
         let service = &unit.service;
         service.environment.values().flatten().for_each(|text| read(text));
         let words = service.command.iter().chain(&service.entrypoint).flatten();
@@ -45,18 +45,18 @@ pub(super) fn find(project: &Project, units: &Units, disk: &dyn Disk) -> Calls {
         for file in service.configs.iter().filter_map(|it| project.configs.get(&it.source)) {
             file.content.iter().for_each(|text| read(text));
             if let Some(path) = &file.file {
-                look_at_files(disk, path, &mut read);
+                scan_files(disk, path, &mut read);
             }
         }
         let binds = service.volumes.iter().filter(|mount| mount.kind == MountType::Bind);
         for path in binds.filter_map(|mount| mount.source.as_deref()) {
-            look_at_files(disk, path, &mut read);
+            scan_files(disk, path, &mut read);
         }
     }
     calls
 }
 
-fn look_at_files(disk: &dyn Disk, path: &str, read: &mut impl FnMut(&str)) {
+fn scan_files(disk: &dyn Disk, path: &str, read: &mut impl FnMut(&str)) {
     // Files of the host name no services.
     if ["/proc", "/sys", "/dev", "/run", "/var/run"].iter().any(|start| path.starts_with(start)) {
         return;
@@ -82,7 +82,7 @@ pub(super) fn names_of(units: &Units, unit: &Unit) -> Vec<String> {
 }
 
 /// Collects the names of other services in a text, with the ports that follow them.
-fn look(text: &str, own: &str, owners: &HashMap<String, &str>, calls: &mut Calls) {
+fn scan_text(text: &str, own: &str, owners: &HashMap<String, &str>, calls: &mut ServiceRefs) {
     let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     let mut rest = text;
     while let Some(start) = rest.find(is_part) {
@@ -108,9 +108,9 @@ mod tests {
     fn names_are_found_with_their_ports() {
         let owners: HashMap<String, &str> =
             [("db".to_owned(), "db"), ("my-web".to_owned(), "web")].into();
-        let mut calls = Calls::new();
-        look("postgres://u:p@db:5432/db_1?x=my-web", "app", &owners, &mut calls);
-        look("http://my-web:80,db:1", "web", &owners, &mut calls);
+        let mut calls = ServiceRefs::new();
+        scan_text("postgres://u:p@db:5432/db_1?x=my-web", "app", &owners, &mut calls);
+        scan_text("http://my-web:80,db:1", "web", &owners, &mut calls);
         assert_eq!(calls["db"].ports, BTreeSet::from([1, 5432]));
         assert_eq!(calls["web"].ports, BTreeSet::new());
         assert_eq!(calls["web"].names, BTreeSet::from(["my-web".to_owned()]));

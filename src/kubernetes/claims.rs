@@ -33,7 +33,7 @@ pub(super) fn templates(draft: &mut Draft<'_>, units: &[&Unit]) -> Vec<String> {
             .get(key)
             .is_some_and(|volume| !volume.external && nfs(volume).is_none());
         let users = draft.storage.users.get(key).map_or(0, BTreeSet::len);
-        let is_own = is_database || replicas::is_own(draft, key);
+        let is_own = is_database || replicas::is_per_replica(draft, key);
         if plain && users == 1 && is_own && !keys.contains(key) {
             keys.push(key.clone());
             draft.storage.templates.insert(key.clone());
@@ -85,7 +85,7 @@ pub(super) fn volume(draft: &mut Draft<'_>, key: &str) -> Volume {
 fn claim_name(draft: &mut Draft<'_>, key: &str) -> String {
     let external = draft.project.volumes.get(key).filter(|volume| volume.external);
     let Some(external) = external else {
-        let name = draft.names.of("Claim", key);
+        let name = draft.names.unique("Claim", key);
         draft.storage.claims.insert(name.clone(), key.to_owned());
         return name;
     };
@@ -113,22 +113,22 @@ pub(super) fn add_claims(draft: &mut Draft<'_>, units: &Units) {
         if declared.external || draft.storage.templates.contains(&key) || !named.contains(&key) {
             continue;
         }
-        let mode = mode(draft, &key, &format!("volumes.{key}"), &users);
-        let name = draft.names.of("Claim", &key);
+        let mode = access_mode(draft, &key, &format!("volumes.{key}"), &users);
+        let name = draft.names.unique("Claim", &key);
         let mut spec = claim_spec(draft, &key, &[mode]);
         let owners = draft.storage.owners(&key);
         let path = format!("volumes.{key}");
         if let Some((nfs, options)) = nfs(&declared) {
             add_nfs(draft, &owners, (&name, &path), (nfs, options), &mut spec);
         }
-        note_options(draft, &key, &declared);
+        report_options(draft, &key, &declared);
         draft.add_at(owners, &name.clone(), &name, Body::PersistentVolumeClaim { spec }, path);
         set_labels(draft, &declared);
     }
 }
 
 /// Notes driver options that claims lack.
-fn note_options(draft: &mut Draft<'_>, key: &str, declared: &Declared) {
+fn report_options(draft: &mut Draft<'_>, key: &str, declared: &Declared) {
     let is_nfs = nfs(declared).is_some();
     let others = declared.driver_opts.keys().filter(|name| {
         *name != "size" && !(is_nfs && matches!(name.as_str(), "type" | "device" | "o"))
@@ -159,7 +159,12 @@ fn set_labels(draft: &mut Draft<'_>, declared: &Declared) {
     }
 }
 
-fn mode(draft: &mut Draft<'_>, source: &str, path: &str, users: &BTreeSet<String>) -> &'static str {
+fn access_mode(
+    draft: &mut Draft<'_>,
+    source: &str,
+    path: &str,
+    users: &BTreeSet<String>,
+) -> &'static str {
     if !draft.storage.is_shared(source) {
         return "ReadWriteOnce";
     }
@@ -174,7 +179,7 @@ fn mode(draft: &mut Draft<'_>, source: &str, path: &str, users: &BTreeSet<String
 }
 
 /// Returns true if the files are on a file server, which pods can mount too.
-pub(super) fn is_elsewhere(volume: &Declared) -> bool {
+pub(super) fn is_remote(volume: &Declared) -> bool {
     nfs(volume).is_some()
 }
 
@@ -234,16 +239,16 @@ pub(super) fn bind_claim(draft: &mut Draft<'_>, unit: &Unit, source: &str) -> St
     }
     let last = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
     let last = if last.is_empty() { "data" } else { last };
-    let name = draft.names.of("Claim", &format!("{}-{last}", unit.name));
+    let name = draft.names.unique("Claim", &format!("{}-{last}", unit.name));
     draft.storage.binds.insert(source.to_owned(), name.clone());
     draft.storage.claims.insert(name.clone(), source.to_owned());
     let users = draft.storage.users.get(source).cloned().unwrap_or_default();
     let path = format!("{}.volumes", unit.path);
-    let mode = mode(draft, source, &path, &users);
+    let mode = access_mode(draft, source, &path, &users);
     let spec = claim_spec(draft, "", &[mode]);
     let owners = draft.storage.owners(source);
     draft.add_at(owners, &unit.name.clone(), &name, Body::PersistentVolumeClaim { spec }, path);
-    let source = draft.shown(source);
+    let source = draft.display_path(source);
     draft.comment(format!(
         "Was the folder {source}. It is empty at first: MIGRATION.md says how to"
     ));

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::cron::{self, Converted};
+use super::cron::{self, CronSchedule};
 use super::draft::Draft;
 use super::object::{Body, CronJobSpec, JobSpec, JobTemplate};
 use super::task::Task;
@@ -11,7 +11,7 @@ use muster_core::logic::cron::Times;
 use muster_core::model::Schedule;
 
 /// The schedule of a suspended CronJob: the API requires one.
-const NEVER: &str = "0 0 1 1 *";
+const PLACEHOLDER_SCHEDULE: &str = "0 0 1 1 *";
 
 /// The CronJobs of a job: one for each schedule. The first has the name of the job.
 pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<(String, Body)> {
@@ -21,7 +21,7 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<
     };
     let times = triggers.get("schedule").and_then(Value::as_array).cloned().unwrap_or_default();
     if times.is_empty() {
-        draft.steps.insert(super::draft::Step {
+        draft.steps.insert(super::draft::ManualStep {
             title: "Jobs to start manually",
             words: format!("`{}`", unit.key),
             command: Some(format!("kubectl create job --from=cronjob/{0} {0}-1", unit.name)),
@@ -33,13 +33,13 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, job: &JobSpec) -> Vec<
             "each of the {} schedules becomes its own CronJob, so their runs can overlap",
             times.len()
         );
-        draft.nearly(unit, "triggers.schedule", reason, "");
+        draft.approximated(unit, "triggers.schedule", reason, "");
     }
     let mut all = Vec::new();
     for (index, time) in times.iter().enumerate() {
         let name = match index {
             0 => unit.name.clone(),
-            n => draft.names.of("pod", &format!("{}-{}", unit.name, n + 1)),
+            n => draft.names.unique("pod", &format!("{}-{}", unit.name, n + 1)),
         };
         all.push((name, cron_job(draft, unit, time, job)));
     }
@@ -53,7 +53,7 @@ fn cron_job(draft: &mut Draft<'_>, unit: &Unit, time: &Value, job: &JobSpec) -> 
     let due = cron.and_then(|cron| schedule(draft, unit, cron, text("timezone")));
     if text("concurrency").as_deref() == Some("queue") {
         let reason = "a run that is due during another run is skipped instead of queued";
-        draft.nearly(unit, "triggers.schedule.concurrency", reason, "");
+        draft.approximated(unit, "triggers.schedule.concurrency", reason, "");
     }
     let starting_deadline_seconds = match text("missed_fires").as_deref() {
         // Runs that are later than this are skipped.
@@ -67,7 +67,7 @@ fn cron_job(draft: &mut Draft<'_>, unit: &Unit, time: &Value, job: &JobSpec) -> 
         concurrency_policy: schedule.as_ref().map(|_| "Forbid".to_owned()),
         starting_deadline_seconds,
         suspend: schedule.is_none().then_some(true),
-        schedule: schedule.unwrap_or_else(|| NEVER.to_owned()),
+        schedule: schedule.unwrap_or_else(|| PLACEHOLDER_SCHEDULE.to_owned()),
         job_template: JobTemplate { spec: job.clone(), ..JobTemplate::default() },
     };
     Body::CronJob { spec: Box::new(spec) }
@@ -87,19 +87,19 @@ fn schedule(
         Ok(times) => times,
         Err(problem) => {
             let reason = format!("the CronJob is suspended: `{wanted}` is invalid, as {problem}");
-            draft.lost(unit, KEY, reason, "correct it and export again");
+            draft.ignored(unit, KEY, reason, "correct it and export again");
             return None;
         }
     };
-    let Some(Converted { schedule, had_seconds }) = cron::convert(&wanted.cron, &times) else {
+    let Some(CronSchedule { schedule, had_seconds }) = cron::convert(&wanted.cron, &times) else {
         let cron = &wanted.cron;
         let reason = format!("the CronJob is suspended: Kubernetes has no equivalent of `{cron}`");
-        draft.lost(unit, KEY, reason, "select days without `L`, `W`, `#` and `+`");
+        draft.ignored(unit, KEY, reason, "select days without `L`, `W`, `#` and `+`");
         return None;
     };
     if had_seconds {
         let reason = "CronJobs have no seconds: it runs at the full minute";
-        draft.nearly(unit, KEY, reason, "");
+        draft.approximated(unit, KEY, reason, "");
     }
     // Without a time zone, Kubernetes uses that of its controller.
     Some((schedule, times.zone().to_owned()))

@@ -14,7 +14,7 @@ use super::task::Task;
 use super::unit::Unit;
 use super::{env, mounts, names, probes, rename, resources, security};
 use muster_compose::project::Healthcheck;
-use muster_core::model::{Ask, Checks};
+use muster_core::model::{Checks, ProbeAction};
 use muster_translate::{backup, reload};
 
 /// The container of a unit.
@@ -42,7 +42,7 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         ..Container::default()
     };
     if let Some(folder) = service.working_dir.as_ref().filter(|folder| !folder.starts_with('/')) {
-        draft.lost(unit, "working_dir", format!("`{folder}` is not an absolute path"), "");
+        draft.ignored(unit, "working_dir", format!("`{folder}` is not an absolute path"), "");
     }
     if let Some(check) = &service.healthcheck
         && !check.disable
@@ -50,52 +50,57 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Cont
         && *check != Healthcheck::default()
     {
         let reason = "it has no `test`, and Kubernetes ignores the health check of an image";
-        draft.lost(unit, "healthcheck", reason, "set `test`");
+        draft.ignored(unit, "healthcheck", reason, "set `test`");
     }
     if let (Some(check), Task::Keep) = (&service.healthcheck, &unit.task) {
         let probes = probes::convert(check);
         if probes.is_asked_from_outside {
             let reason = "the kubelet asks in place of the program, at the pod's own address: what \
                           listens on 127.0.0.1 alone does not answer it";
-            draft.nearly(unit, "healthcheck.test", reason, "");
+            draft.approximated(unit, "healthcheck.test", reason, "");
         }
         container.startup_probe = probes.startup;
         container.readiness_probe = probes.readiness;
         container.liveness_probe = probes.liveness;
     } else if service.healthcheck.as_ref().is_some_and(|check| !check.disable) {
         let reason = "Kubernetes does not probe containers that run to completion";
-        draft.lost(unit, "healthcheck", reason, "");
+        draft.ignored(unit, "healthcheck", reason, "");
     }
     if unit.task == Task::Keep {
-        own_checks(draft, unit, &mut container);
+        set_custom_probes(draft, unit, &mut container);
     }
     if service.other.contains_key(reload::KEY) {
         let reason = "Kubernetes sends no signal: a program reads changed secrets and configs \
                       when its pod is replaced";
-        draft.lost(unit, reload::KEY, reason, "run `kubectl rollout restart` after you change one");
+        draft.ignored(
+            unit,
+            reload::KEY,
+            reason,
+            "run `kubectl rollout restart` after you change one",
+        );
     }
     if service.other.contains_key(backup::KEY) {
         let reason = "Kubernetes has no backups of volumes";
-        draft.lost(unit, backup::KEY, reason, "use a tool such as Velero");
+        draft.ignored(unit, backup::KEY, reason, "use a tool such as Velero");
     }
     container
 }
 
 /// Sets the probes of `x-health`, which take precedence over `healthcheck`.
-fn own_checks(draft: &mut Draft<'_>, unit: &Unit, container: &mut Container) {
+fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Container) {
     const KEY: &str = "x-health";
     let Some(value) = unit.service.other.get(KEY) else { return };
     let checks = match muster_translate::read_checks(value) {
         Ok(checks) => checks,
-        Err((_, reason, remedy)) => return draft.lost(unit, KEY, reason, &remedy),
+        Err((_, reason, remedy)) => return draft.ignored(unit, KEY, reason, &remedy),
     };
     let Checks { ready, live } = checks;
     for check in ready.iter().chain(&live) {
-        if let Ask::Http { status, .. } = &check.ask
-            && *status != probes::GOOD
+        if let ProbeAction::Http { status, .. } = &check.ask
+            && *status != probes::SUCCESS_STATUSES
         {
-            let (from, to) = probes::GOOD;
-            draft.nearly(
+            let (from, to) = probes::SUCCESS_STATUSES;
+            draft.approximated(
                 unit,
                 KEY,
                 format!("the kubelet accepts every status from {from} to {to}"),
@@ -104,15 +109,15 @@ fn own_checks(draft: &mut Draft<'_>, unit: &Unit, container: &mut Container) {
         }
     }
     if let Some(ready) = &ready {
-        container.readiness_probe = Some(probes::of_check(ready));
+        container.readiness_probe = Some(probes::from_check(ready));
     }
     if let Some(live) = &live {
-        container.liveness_probe = Some(probes::of_check(live));
+        container.liveness_probe = Some(probes::from_check(live));
     }
     // The others start once this one has succeeded.
     let slow = live.iter().chain(&ready).find(|check| check.start_period_ms > 0);
     if let Some(check) = slow {
-        container.startup_probe = Some(probes::of_start(check));
+        container.startup_probe = Some(probes::startup_probe(check));
     }
 }
 
@@ -124,7 +129,7 @@ pub(super) fn image(draft: &mut Draft<'_>, unit: &Unit) -> String {
     if unit.service.build.is_none() {
         if image.ends_with([':', '@']) {
             let reason = format!("`{image}` has no tag: a variable in it is not set");
-            draft.lost(unit, "image", reason, "set it and export again");
+            draft.ignored(unit, "image", reason, "set it and export again");
         }
         return image;
     }
@@ -137,7 +142,7 @@ pub(super) fn image(draft: &mut Draft<'_>, unit: &Unit) -> String {
     };
     let reason = format!("Kubernetes does not build images: it pulls `{image}`");
     let remedy = "build and push the image; set your registry with `--image-prefix`";
-    draft.nearly(unit, "build", reason, remedy);
+    draft.approximated(unit, "build", reason, remedy);
     super::build::add_step(draft, unit, &image);
     image
 }
@@ -149,13 +154,13 @@ pub(super) fn pull_policy(draft: &mut Draft<'_>, unit: &Unit) -> Option<String> 
         "never" => "Never",
         "missing" | "if_not_present" => "IfNotPresent",
         "build" => {
-            draft.nearly(unit, "pull_policy", "Kubernetes does not build images", "");
+            draft.approximated(unit, "pull_policy", "Kubernetes does not build images", "");
             "IfNotPresent"
         }
         _ => {
             let reason =
                 format!("`{policy}` becomes `Always`: the image is checked at every start");
-            draft.nearly(unit, "pull_policy", reason, "");
+            draft.approximated(unit, "pull_policy", reason, "");
             "Always"
         }
     };
@@ -169,7 +174,7 @@ pub(super) fn command(
 ) -> (Option<Vec<String>>, Option<Vec<String>>) {
     let changed = |draft: &mut Draft<'_>, key: &str, words: &[String]| {
         let words: Vec<String> =
-            words.iter().map(|word| rename::word(draft, unit, key, word)).collect();
+            words.iter().map(|word| rename::in_arg(draft, unit, key, word)).collect();
         literals(&words)
     };
     let service = &unit.service;
@@ -182,7 +187,7 @@ pub(super) fn command(
                 Some(words) => (Some(words), None),
                 None => {
                     let reason = "Kubernetes cannot clear the entry point of an image";
-                    draft.lost(unit, "entrypoint", reason, "set the program under `entrypoint`");
+                    draft.ignored(unit, "entrypoint", reason, "set the program under `entrypoint`");
                     (None, None)
                 }
             }
@@ -190,7 +195,7 @@ pub(super) fn command(
         (entrypoint, Some(words)) if words.is_empty() => {
             if entrypoint.is_none() {
                 let reason = "Kubernetes cannot clear the command of an image";
-                draft.lost(unit, "command", reason, "set the program under `entrypoint`");
+                draft.ignored(unit, "command", reason, "set the program under `entrypoint`");
             }
             (entrypoint, None)
         }
@@ -212,7 +217,7 @@ fn ports(draft: &mut Draft<'_>, unit: &Unit) -> Vec<ContainerPort> {
                 "port {} is not opened on the node, as there is no `published` port",
                 port.target
             );
-            draft.lost(unit, "ports.mode", reason, "set a single port under `published`");
+            draft.ignored(unit, "ports.mode", reason, "set a single port under `published`");
         }
         if seen.insert((port.target, protocol.clone(), host_port)) {
             found.push(ContainerPort {
@@ -227,7 +232,7 @@ fn ports(draft: &mut Draft<'_>, unit: &Unit) -> Vec<ContainerPort> {
     for text in &unit.service.expose {
         let ports = exposed(text);
         if ports.is_empty() {
-            draft.lost(unit, "expose", format!("`{text}` is not a port"), "");
+            draft.ignored(unit, "expose", format!("`{text}` is not a port"), "");
         }
         for (target, protocol) in ports {
             if seen.insert((target, protocol.clone(), None)) {
@@ -259,7 +264,7 @@ fn hook(draft: &mut Draft<'_>, unit: &Unit, key: &str) -> Option<Hook> {
             let is_set = |value: &&Value| !matches!(value, Value::Null | Value::Bool(false));
             if hook.get(part).filter(is_set).is_some() {
                 let reason = format!("`{part}` is ignored: a hook runs like its container");
-                draft.lost(unit, &format!("{key}.{part}"), reason, "set it within the command");
+                draft.ignored(unit, &format!("{key}.{part}"), reason, "set it within the command");
             }
         }
         let words = hook.get("command").and_then(Value::as_array);
@@ -303,7 +308,7 @@ fn stop_signal(draft: &mut Draft<'_>, unit: &Unit) -> Option<String> {
     }
     if !SIGNALS.contains(&name.as_str()) {
         let reason = format!("Kubernetes cannot send the signal `{text}`");
-        draft.lost(unit, "stop_signal", reason, "set `STOPSIGNAL` in the image");
+        draft.ignored(unit, "stop_signal", reason, "set `STOPSIGNAL` in the image");
         return None;
     }
     Some(name)

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::draft::{Draft, Step};
-use super::service::{is_global, replicas, shared};
+use super::draft::{Draft, ManualStep};
+use super::service::{is_global, namespace_owner, replicas};
 use super::task::Task;
 use super::unit::{Unit, Units};
 use super::{claims, names, yaml};
@@ -16,24 +16,24 @@ use muster_compose::project::MountType;
 const IMAGE: &str = "busybox:1.37";
 
 /// Where that pod has the files of a StatefulSet's claim.
-const OWN: &str = "/to/data";
+const CLAIM_MOUNT_PATH: &str = "/to/data";
 
 /// Adds the commands for a folder.
-pub(super) fn of_folder(
+pub(super) fn add_folder_steps(
     draft: &mut Draft<'_>,
     unit: &Unit,
     (source, claim): (&str, &str),
     target: &str,
 ) {
-    let source = draft.shown(source);
+    let source = draft.display_path(source);
     let from = format!("tar -C {} -c .", shell_words::quote(&source));
-    let words = format!("`{source}` into the claim `{claim}`, `{target}` of `{}`", unit.name);
+    let message = format!("`{source}` into the claim `{claim}`, `{target}` of `{}`", unit.name);
     let leader = leader(draft, unit);
-    add(draft, (words, &from), (unit, &leader), (claim, "/to"));
+    add(draft, (message, &from), (unit, &leader), (claim, "/to"));
 }
 
 /// Adds the commands for named volumes.
-pub(super) fn of_volumes(draft: &mut Draft<'_>, units: &Units) {
+pub(super) fn add_volume_steps(draft: &mut Draft<'_>, units: &Units) {
     let mut seen = BTreeSet::new();
     for unit in units.iter().filter(|unit| unit.task == Task::Keep) {
         for mount in &unit.service.volumes {
@@ -42,7 +42,7 @@ pub(super) fn of_volumes(draft: &mut Draft<'_>, units: &Units) {
                 continue;
             };
             let Some(declared) = draft.project.volumes.get(key) else { continue };
-            if declared.external || claims::is_elsewhere(declared) || !seen.insert(key.clone()) {
+            if declared.external || claims::is_remote(declared) || !seen.insert(key.clone()) {
                 continue;
             }
             let volume = declared.name.clone();
@@ -51,18 +51,18 @@ pub(super) fn of_volumes(draft: &mut Draft<'_>, units: &Units) {
             let claim = if is_own {
                 format!("{}-{}-0", names::label(key), leader.name)
             } else {
-                draft.names.of("Claim", key)
+                draft.names.unique("Claim", key)
             };
             // StatefulSets mount this folder of a claim, unless the file has a `subpath`.
             let has_path = mount.volume.as_ref().is_some_and(|options| options.subpath.is_some());
-            let to = if is_own && !has_path { OWN } else { "/to" };
+            let to = if is_own && !has_path { CLAIM_MOUNT_PATH } else { "/to" };
             let target = &mount.target;
-            let words = format!(
+            let message = format!(
                 "the volume `{volume}` into the claim `{claim}`, `{target}` of `{}`",
                 unit.name
             );
             let from = format!("docker run --rm -v {volume}:/from:ro busybox tar -C /from -c .");
-            add(draft, (words, &from), (leader, &leader.name), (&claim, to));
+            add(draft, (message, &from), (leader, &leader.name), (&claim, to));
         }
     }
 }
@@ -72,11 +72,12 @@ fn leader(draft: &mut Draft<'_>, unit: &Unit) -> String {
     let (mut key, mut service) = (unit.key.as_str(), &unit.service);
     // The loader has refused circles; the bound is for values that were not loaded.
     for _ in 0..draft.project.services.len() {
-        let next = shared(service).and_then(|key| draft.project.services.get_key_value(key));
+        let next =
+            namespace_owner(service).and_then(|key| draft.project.services.get_key_value(key));
         let Some((next, of_next)) = next else { break };
         (key, service) = (next, of_next);
     }
-    draft.names.of("pod", key)
+    draft.names.unique("pod", key)
 }
 
 fn add(
@@ -109,8 +110,11 @@ fn add(
            volumes: [{{name: to, persistentVolumeClaim: {{claimName: {claim}}}}}]\n\
          EOF"
     );
-    let clean =
-        if to == OWN { format!("find {to} -mindepth 1 -delete && ") } else { String::new() };
+    let clean = if to == CLAIM_MOUNT_PATH {
+        format!("find {to} -mindepth 1 -delete && ")
+    } else {
+        String::new()
+    };
     let take = format!("mkdir -p {to} && {clean}tar -C {to} -x");
     let lines = [
         Some(format!("docker compose stop {}", shell_words::quote(&unit.key))),
@@ -122,6 +126,6 @@ fn add(
         scale(replicas(&unit.service)),
     ];
     let command = Some(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"));
-    let step = Step { title: "Data to copy", words, command };
+    let step = ManualStep { title: "Data to copy", words, command };
     draft.steps.insert(step);
 }

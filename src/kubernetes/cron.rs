@@ -5,7 +5,7 @@ use muster_core::logic::cron::{Days, Times};
 
 /// A schedule of a CronJob.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Converted {
+pub(super) struct CronSchedule {
     /// The expression.
     pub(super) schedule: String,
     /// Whether seconds other than 0 were dropped.
@@ -13,7 +13,7 @@ pub(super) struct Converted {
 }
 
 /// Converts an expression; `times` are its times. `None` if Kubernetes has no equivalent.
-pub(super) fn convert(cron: &str, times: &Times) -> Option<Converted> {
+pub(super) fn convert(cron: &str, times: &Times) -> Option<CronSchedule> {
     let fields: Vec<&str> = cron.split_whitespace().collect();
     let (seconds, fields) = match fields.as_slice() {
         [seconds, rest @ ..] if rest.len() == 5 => (*seconds, rest),
@@ -23,10 +23,10 @@ pub(super) fn convert(cron: &str, times: &Times) -> Option<Converted> {
     let [minute, hour, day, month, weekday] = fields else {
         // A macro such as `@daily`. Kubernetes accepts only lower case.
         let schedule = cron.trim().to_ascii_lowercase();
-        return Some(Converted { schedule, had_seconds });
+        return Some(CronSchedule { schedule, had_seconds });
     };
     let (day, weekday) = days(day, weekday, &times.days()?)?;
-    Some(Converted { schedule: format!("{minute} {hour} {day} {month} {weekday}"), had_seconds })
+    Some(CronSchedule { schedule: format!("{minute} {hour} {day} {month} {weekday}"), had_seconds })
 }
 
 /// Converts the day-of-month and day-of-week fields. Kubernetes requires a day to match both if one of them contains
@@ -63,7 +63,7 @@ mod tests {
 
     const DAY: u64 = 86_400;
     /// Names of weekdays. The index is the number of the day.
-    const NAMES: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+    const WEEKDAY_NAMES: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 
     /// The times of an expression; `None` if it is invalid.
     fn times(cron: &str) -> Option<Times> {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kubernetes_reads_the_same_way_stays_as_written() {
+    fn compatible_expression_is_unchanged() {
         for cron in ["0 3 * * MON-FRI", "*/5 0-6 1,15 JAN-mar 1-5/2", "0 3 1 * sun", "@daily"] {
             check(cron, Some(cron));
         }
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_with_all_days_is_a_star_only_if_both_have_to_match() {
+    fn full_day_range_is_a_wildcard_only_if_both_fields_must_match() {
         check("0 3 */1 * 1", Some("0 3 * * *"));
         check("0 3 15 * 0-6", Some("0 3 * * *"));
         check("0 3 1-31 * +1", Some("0 3 * * 1"));
@@ -126,7 +126,7 @@ mod tests {
     /// The numbers in a field as Kubernetes reads it (`getField` of robfig/cron), and whether it is a `*`.
     fn selected(field: &str, min: u64, max: u64) -> (Vec<u64>, bool) {
         let number = |text: &str| {
-            let named = NAMES.iter().position(|name| name.eq_ignore_ascii_case(text));
+            let named = WEEKDAY_NAMES.iter().position(|name| name.eq_ignore_ascii_case(text));
             let value = named.map_or_else(|| text.parse().unwrap(), |day| day as u64);
             assert!((min..=max).contains(&value), "{field}");
             value
@@ -148,7 +148,7 @@ mod tests {
     }
 
     /// The days of 1970 on which Kubernetes runs a job.
-    fn days_of_kubernetes(cron: &str) -> Vec<u64> {
+    fn kubernetes_days(cron: &str) -> Vec<u64> {
         let fields: Vec<&str> = cron.split(' ').collect();
         let (days, any_day) = selected(fields[2], 1, 31);
         let (weekdays, any_weekday) = selected(fields[4], 0, 6);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     /// The same days as muster runs it.
-    fn days_of_muster(times: &Times) -> Vec<u64> {
+    fn muster_days(times: &Times) -> Vec<u64> {
         let first = times.until(WallSeconds(0)).filter(|at| at.0 == 0);
         let first = first.or_else(|| times.after(WallSeconds(0)));
         let due = std::iter::successors(first, |at| times.after(*at));
@@ -185,8 +185,8 @@ mod tests {
             let cron = format!("0 0 {day} * {weekday}");
             let Some(times) = times(&cron) else { return Ok(()) };
             let Some(converted) = convert(&cron, &times) else { return Ok(()) };
-            let found = days_of_kubernetes(&converted.schedule);
-            prop_assert_eq!(found, days_of_muster(&times), "{} as {}", cron, converted.schedule);
+            let found = kubernetes_days(&converted.schedule);
+            prop_assert_eq!(found, muster_days(&times), "{} as {}", cron, converted.schedule);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexSet;
 
-use super::calls::Calls;
+use super::calls::ServiceRefs;
 use super::disk::Disk;
 use super::names::{self, Names};
 use super::object::{Body, ConfigMap, Map, Metadata, Object, Secret};
@@ -14,7 +14,7 @@ use super::unit::Unit;
 use super::yaml::is_printable;
 use super::{Objects, Options, Secrets};
 use muster_compose::project::Project;
-use muster_translate::{Notes, Places, Verdict};
+use muster_translate::{LocationIndex, Notes, Verdict};
 
 /// An object and its origin.
 #[derive(Debug, Clone)]
@@ -34,7 +34,7 @@ pub(super) struct Entry {
 
 /// A manual step, with a command if there is one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Step {
+pub(super) struct ManualStep {
     pub(super) title: &'static str,
     pub(super) words: String,
     pub(super) command: Option<String>,
@@ -42,7 +42,7 @@ pub(super) struct Step {
 
 /// The Pod Security level of a workload, and why it is not stricter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Level {
+pub(super) struct SecurityLevel {
     pub(super) name: &'static str,
     pub(super) reasons: Vec<String>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Level {
 /// The state.
 pub(super) struct Draft<'a> {
     pub(super) project: &'a Project,
-    pub(super) places: &'a Places<'a>,
+    pub(super) places: &'a LocationIndex<'a>,
     pub(super) disk: &'a dyn Disk,
     pub(super) options: &'a Options,
     pub(super) names: Names,
@@ -58,15 +58,15 @@ pub(super) struct Draft<'a> {
     pub(super) entries: Vec<Entry>,
     /// Indexes into `entries`, by kind and name.
     pub(super) places_of: BTreeMap<(&'static str, String), usize>,
-    pub(super) steps: IndexSet<Step>,
+    pub(super) steps: IndexSet<ManualStep>,
     /// Objects that must exist in the cluster, as `kind/name`.
     pub(super) expected: IndexSet<String>,
     /// Names of omitted Secrets.
     pub(super) omitted: BTreeSet<String>,
     /// Pod Security levels, by workload.
-    pub(super) levels: BTreeMap<String, Level>,
+    pub(super) levels: BTreeMap<String, SecurityLevel>,
     pub(super) storage: Storage,
-    pub(super) calls: Calls,
+    pub(super) calls: ServiceRefs,
     /// Volumes with claim templates, by the key of the unit. All units here become StatefulSets.
     pub(super) templates: BTreeMap<String, Vec<String>>,
     /// Units whose replicas have an identity.
@@ -138,9 +138,9 @@ impl Draft<'_> {
     }
 
     /// Adds a comment to the last object.
-    pub(super) fn comment(&mut self, words: impl Into<String>) {
+    pub(super) fn comment(&mut self, message: impl Into<String>) {
         if let Some(entry) = self.entries.last_mut() {
-            entry.comments.push(words.into());
+            entry.comments.push(message.into());
         }
     }
 
@@ -163,7 +163,7 @@ impl Draft<'_> {
                 self.notes.add(path, Verdict::Ignored, reason, remedy);
                 return;
             }
-            self.say_how_to_make(name, &keys);
+            self.add_secret_step(name, &keys);
             if self.options.secrets == Secrets::External {
                 self.expected.insert(format!("Secret/{name}"));
                 return;
@@ -194,12 +194,12 @@ impl Draft<'_> {
         self.add_at(owners, label, name, body, path);
     }
 
-    fn say_how_to_make(&mut self, name: &str, keys: &[String]) {
+    fn add_secret_step(&mut self, name: &str, keys: &[String]) {
         let literals: Vec<String> =
             keys.iter().map(|key| format!("--from-literal={key}=…")).collect();
         let namespace = self.options.namespace.as_ref();
         let namespace = namespace.map_or_else(String::new, |name| format!(" -n {name}"));
-        self.steps.insert(Step {
+        self.steps.insert(ManualStep {
             title: "Secrets to create",
             words: format!("`{name}` with {}", list(keys)),
             command: Some(format!(
@@ -210,7 +210,7 @@ impl Draft<'_> {
     }
 
     /// A path as it is printed: relative within the project, so that the output does not depend on its location.
-    pub(super) fn shown(&self, path: &str) -> String {
+    pub(super) fn display_path(&self, path: &str) -> String {
         let folder = self.project.working_dir.to_string_lossy();
         match path.strip_prefix(folder.as_ref()) {
             Some("") => ".".to_owned(),
@@ -220,7 +220,7 @@ impl Draft<'_> {
     }
 
     /// Returns true if the object was added.
-    pub(super) fn has(&self, kind: &'static str, name: &str) -> bool {
+    pub(super) fn contains(&self, kind: &'static str, name: &str) -> bool {
         self.places_of.contains_key(&(kind, name.to_owned()))
     }
 
@@ -230,7 +230,7 @@ impl Draft<'_> {
     }
 
     /// Adds an owner to the last object.
-    pub(super) fn own(&mut self, unit: &Unit) {
+    pub(super) fn add_owner(&mut self, unit: &Unit) {
         if let Some(entry) = self.entries.last_mut()
             && !entry.owners.contains(&unit.key)
         {
@@ -254,7 +254,7 @@ impl Draft<'_> {
         for entry in &mut self.entries {
             entry.owners.sort();
             entry.owners.dedup();
-            expect(entry, &self.expected, &expected);
+            annotate_external(entry, &self.expected, &expected);
         }
         let order =
             |entry: &Entry| (entry.object.metadata.name.clone(), entry.object.body.kind().1);
@@ -264,7 +264,7 @@ impl Draft<'_> {
     }
 
     /// Adds a note on a key of a unit.
-    pub(super) fn note(
+    pub(super) fn add_note(
         &mut self,
         unit: &Unit,
         key: &str,
@@ -275,24 +275,34 @@ impl Draft<'_> {
     }
 
     /// Notes that a key is approximated.
-    pub(super) fn nearly(
+    pub(super) fn approximated(
         &mut self,
         unit: &Unit,
         key: &str,
         reason: impl Into<String>,
         remedy: &str,
     ) {
-        self.note(unit, key, Verdict::Approximated, (reason, remedy));
+        self.add_note(unit, key, Verdict::Approximated, (reason, remedy));
     }
 
     /// Notes that a key is ignored.
-    pub(super) fn lost(&mut self, unit: &Unit, key: &str, reason: impl Into<String>, remedy: &str) {
-        self.note(unit, key, Verdict::Ignored, (reason, remedy));
+    pub(super) fn ignored(
+        &mut self,
+        unit: &Unit,
+        key: &str,
+        reason: impl Into<String>,
+        remedy: &str,
+    ) {
+        self.add_note(unit, key, Verdict::Ignored, (reason, remedy));
     }
 }
 
 /// Annotates a workload with the objects that it uses and the export does not contain.
-fn expect(entry: &mut Entry, expected: &IndexSet<String>, by_name: &BTreeMap<String, Vec<usize>>) {
+fn annotate_external(
+    entry: &mut Entry,
+    expected: &IndexSet<String>,
+    by_name: &BTreeMap<String, Vec<usize>>,
+) {
     if expected.is_empty() {
         return;
     }
@@ -304,7 +314,7 @@ fn expect(entry: &mut Entry, expected: &IndexSet<String>, by_name: &BTreeMap<Str
     let used: Vec<&str> = used.into_iter().map(|index| expected[index].as_str()).collect();
     if !used.is_empty() {
         let annotations = &mut entry.object.metadata.annotations;
-        annotations.insert(super::validate::EXPECTS.to_owned(), used.join(","));
+        annotations.insert(super::validate::EXPECTS_ANNOTATION.to_owned(), used.join(","));
     }
 }
 

@@ -18,12 +18,12 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
             unset.push(name.clone());
             continue;
         };
-        if !is_name(name) {
+        if !is_valid_name(name) {
             let reason = format!("`{name}` is not a valid variable name on Kubernetes");
-            draft.lost(unit, &format!("environment.{name}"), reason, "rename it");
+            draft.ignored(unit, &format!("environment.{name}"), reason, "rename it");
             continue;
         }
-        let value = rename::value(draft, unit, name, value);
+        let value = rename::in_value(draft, unit, name, value);
         if let Some(value) = replicas::value(draft, unit, name, &value) {
             inline.push(EnvVar { name: name.clone(), value: Some(value), value_from: None });
             continue;
@@ -33,7 +33,7 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
             && !draft.places.is_written(&path)
             && names::is_key(name);
         let is_secret = names::is_key(name)
-            && (secret_like::is_variable(name, &value) || draft.secret_values.are_in(&value));
+            && (secret_like::is_variable(name, &value) || draft.secret_values.occur_in(&value));
         match (is_secret, is_of_file) {
             (true, true) => of_file.1.push((name.clone(), value.into_bytes())),
             (false, true) => of_file.0.push((name.clone(), value.into_bytes())),
@@ -47,24 +47,24 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
     }
     if !unset.is_empty() {
         let reason = format!("not set, as they had no value during the export: {}", list(&unset));
-        draft.nearly(unit, "environment", reason, "set them for the export, or in the file");
+        draft.approximated(unit, "environment", reason, "set them for the export, or in the file");
     }
     let mut from = Vec::new();
     let path = |key: &str| format!("{}.{key}", unit.path);
     if !of_file.0.is_empty() {
-        let name = draft.names.of("ConfigMap", &format!("{}-env", unit.name));
+        let name = draft.names.unique("ConfigMap", &format!("{}-env", unit.name));
         let config = (false, path("env_file"));
         draft.add_content(vec![unit.key.clone()], &unit.name, &name, of_file.0, config);
         from.push(EnvFrom { config_map_ref: Some(LocalName { name }), secret_ref: None });
     }
     if !of_file.1.is_empty() {
-        let name = draft.names.of("Secret", &format!("{}-env", unit.name));
+        let name = draft.names.unique("Secret", &format!("{}-env", unit.name));
         let secret = (true, path("env_file"));
         draft.add_content(vec![unit.key.clone()], &unit.name, &name, of_file.1, secret);
         from.push(EnvFrom { config_map_ref: None, secret_ref: Some(LocalName { name }) });
     }
     if !hidden.is_empty() {
-        let name = draft.names.of("Secret", &unit.name);
+        let name = draft.names.unique("Secret", &unit.name);
         for (key, _) in &hidden {
             let key_ref = Some(KeyRef { name: name.clone(), key: key.clone() });
             let value_from = Some(EnvSource { secret_key_ref: key_ref, ..EnvSource::default() });
@@ -81,6 +81,6 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<
 }
 
 /// Returns true for printable ASCII without `=`, as the API requires.
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| (0x21..0x7f).contains(&byte) && byte != b'=')
 }

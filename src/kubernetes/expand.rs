@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn every_text_arrives_as_it_was() {
+    fn escaped_text_survives_kubelet_expansion() {
         let texts =
             ["a", "$HOME", "$(date)", "$$", "$$(X)", "a$", "$$$(X)", "${A} $(B) $$", "$", "$("];
         for text in texts {

@@ -4,14 +4,14 @@ use super::disk::Found;
 use super::draft::Draft;
 use super::names::path;
 use super::object::VolumeMount;
-use super::pod::{OwnedFile, Pod, of_content};
+use super::pod::{OwnedFile, Pod, content_volume};
 use super::unit::Unit;
 use super::{names, security};
 use muster_compose::project::{FileObject, FileReference};
 use muster_translate::content_of;
 
 /// Default permission bits.
-const MODE: u32 = 0o444;
+const DEFAULT_MODE: u32 = 0o444;
 
 /// The mounts of a unit's configs and secrets.
 pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<VolumeMount> {
@@ -44,10 +44,10 @@ fn mount(
         if target.starts_with('/') { target.to_owned() } else { format!("{folder}{target}") };
     let Some(mount_path) = path(&absolute) else {
         let reason = format!("`{target}` is not a valid mount path on Kubernetes");
-        draft.lost(unit, &format!("{section}.target"), reason, "");
+        draft.ignored(unit, &format!("{section}.target"), reason, "");
         return None;
     };
-    let mode = wanted.mode.unwrap_or(MODE);
+    let mode = wanted.mode.unwrap_or(DEFAULT_MODE);
     let uid = id(draft, unit, (section, "uid"), wanted.uid.as_deref());
     let gid = id(draft, unit, (section, "gid"), wanted.gid.as_deref());
     if uid > 0 || gid > 0 {
@@ -56,11 +56,11 @@ fn mount(
     }
     if mode > 0o777 {
         let reason = format!("only the last three digits of the mode {mode:o} are used");
-        draft.nearly(unit, &format!("{section}.mode"), reason, "");
+        draft.approximated(unit, &format!("{section}.mode"), reason, "");
     }
     let default_mode = Some(mode & 0o777);
     let (name, key) = object_of(draft, (&wanted.source, object, secret), unit);
-    let volume = pod.volume(&name, of_content(&name, secret, default_mode, Vec::new()));
+    let volume = pod.volume(&name, content_volume(&name, secret, default_mode, Vec::new()));
     let sub_path = Some(key);
     Some(VolumeMount {
         name: volume,
@@ -78,7 +78,7 @@ fn id(draft: &mut Draft<'_>, unit: &Unit, (section, key): (&str, &str), text: Op
         Some(id) => id,
         None => {
             let reason = format!("`{text}` is a name, but Kubernetes needs a number");
-            draft.lost(unit, &format!("{section}.{key}"), reason, "use the number");
+            draft.ignored(unit, &format!("{section}.{key}"), reason, "use the number");
             0
         }
     }
@@ -109,7 +109,7 @@ fn object_of(
         Vec::new()
     });
     // The suffix keeps the name apart from those of mounted files.
-    let name = draft.names.of(kind, &format!("{source}-{}", section.trim_end_matches('s')));
+    let name = draft.names.unique(kind, &format!("{source}-{}", section.trim_end_matches('s')));
     let owners = vec![unit.key.clone()];
     draft.add_content(owners, &unit.name, &name, vec![(key.clone(), content)], (secret, path));
     (name, key)

@@ -8,7 +8,7 @@ use super::object::{
 use muster_core::model::{Filters, PathMatch, Redirect, Route, RouteTls, Upstream};
 
 /// Returns the setting without which a route must not be exported, if there is no equivalent.
-pub(super) fn essential(route: &Route, has_gateway: bool) -> Option<&'static str> {
+pub(super) fn blocking_setting(route: &Route, has_gateway: bool) -> Option<&'static str> {
     let Filters { redirect, clients, users, forward_auth, .. } = &route.filters;
     let redirects = |to| has_gateway && redirect_filter(to).is_some();
     if !clients.is_empty() {
@@ -19,7 +19,7 @@ pub(super) fn essential(route: &Route, has_gateway: bool) -> Option<&'static str
         Some("a server that decides on requests")
     } else if route.tls == RouteTls::Passthrough {
         Some("TLS that the container terminates")
-    } else if route.matcher().is_some_and(|it| !it.is_about_hosts() || route.hosts.contains("*")) {
+    } else if route.matcher().is_some_and(|it| !it.is_host_only() || route.hosts.contains("*")) {
         Some("the conditions of its rule")
     } else if redirect.as_ref().is_some_and(|to| !redirects(to)) {
         Some("its redirect")
@@ -29,7 +29,7 @@ pub(super) fn essential(route: &Route, has_gateway: bool) -> Option<&'static str
 }
 
 /// Returns the filters of a route for one path. Adds the settings without an equivalent to `lost`.
-pub(super) fn of(
+pub(super) fn convert(
     route: &Route,
     path: &PathMatch,
     has_gateway: bool,

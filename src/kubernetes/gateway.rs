@@ -36,7 +36,7 @@ impl std::str::FromStr for Gateway {
 }
 
 /// The definition that a cluster needs for routes.
-const KIND: &str = "CustomResourceDefinition/httproutes.gateway.networking.k8s.io";
+const REQUIRED_CRD: &str = "CustomResourceDefinition/httproutes.gateway.networking.k8s.io";
 
 /// Adds the routes of a unit. Hosts with the same paths share a route.
 pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit, gateway: &Gateway, rules: &[IngressRule]) {
@@ -51,26 +51,26 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit, gateway: &Gateway, rules: 
     for (index, (hostnames, rule)) in groups.into_iter().enumerate() {
         let name = match index {
             0 => unit.name.clone(),
-            n => draft.names.of("HTTPRoute", &format!("{}-{}", unit.name, n + 1)),
+            n => draft.names.unique("HTTPRoute", &format!("{}-{}", unit.name, n + 1)),
         };
         let parent = ParentRef {
             namespace: gateway.namespace.clone(),
             name: gateway.name.clone(),
             section_name: None,
         };
-        let spec = RouteSpec { parent_refs: vec![parent], hostnames, rules: of_paths(rule) };
+        let spec = RouteSpec { parent_refs: vec![parent], hostnames, rules: route_rules(rule) };
         draft.add(unit, &name, Body::HttpRoute { spec });
     }
     let there = match &gateway.namespace {
         Some(namespace) => format!("Gateway/{namespace}/{}", gateway.name),
         None => format!("Gateway/{}", gateway.name),
     };
-    for what in [KIND.to_owned(), there] {
+    for what in [REQUIRED_CRD.to_owned(), there] {
         draft.expected.insert(what);
     }
 }
 
-fn of_paths(rule: &IngressRule) -> Vec<RouteRule> {
+fn route_rules(rule: &IngressRule) -> Vec<RouteRule> {
     let one = |path: &super::object::IngressPath| {
         let service = &path.backend.service;
         RouteRule {
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gateways_are_read() {
+    fn gateway_reference_is_parsed() {
         let gateway: Gateway = "infra/public".parse().unwrap();
         assert_eq!(
             (gateway.namespace.as_deref(), gateway.name.as_str()),

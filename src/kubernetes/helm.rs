@@ -20,17 +20,17 @@ use super::object::{Body, Container};
 use super::report::{self, Report};
 use super::{File, Objects, names, plain};
 use muster_compose::project::Project;
-use muster_translate::Places;
+use muster_translate::LocationIndex;
 use values::Values;
 
 /// The values that hold passwords, kept out of Git.
 const SECRET_VALUES: &str = "secrets/values.yaml";
 
 /// What a chart is made of.
-pub(super) struct Source<'a> {
+pub(super) struct ChartSource<'a> {
     pub(super) project: &'a Project,
     pub(super) objects: &'a Objects,
-    pub(super) places: &'a Places<'a>,
+    pub(super) places: &'a LocationIndex<'a>,
     /// The file before variables are filled in.
     pub(super) raw: Option<&'a Value>,
     /// Profiles that are on from the start.
@@ -38,20 +38,20 @@ pub(super) struct Source<'a> {
 }
 
 /// The whole chart.
-pub(super) fn files(source: &Source<'_>, report: &Report) -> Vec<File> {
+pub(super) fn files(source: &ChartSource<'_>, report: &Report) -> Vec<File> {
     let chart = names::label(&source.project.name);
-    let mut values = Values::of(source, &chart);
+    let mut values = Values::new(source, &chart);
     let mut files = Vec::new();
     for entry in &source.objects.entries {
         let (text, extra) = objects::convert(entry, &mut values, source);
         files.extend(extra);
         let (_, kind) = entry.object.body.kind();
         let name = format!("{}-{}.yaml", entry.object.metadata.name, kind.to_ascii_lowercase());
-        let head = plain::head(entry, source.places).replace("{{", "{ {");
+        let head = plain::header_comment(entry, source.places).replace("{{", "{ {");
         let text = format!("{head}{}", values.guarded((&entry.owners, &entry.unless), &text));
         files.push(File { path: format!("templates/{name}"), text });
     }
-    files.extend(optional(source, &values));
+    files.extend(optional_templates(source, &values));
     let mut add = |path: &str, text: String| {
         files.push(File { path: path.to_owned(), text });
     };
@@ -59,9 +59,9 @@ pub(super) fn files(source: &Source<'_>, report: &Report) -> Vec<File> {
     add("templates/_helpers.tpl", texts::helpers(&chart));
     add("templates/NOTES.txt", texts::notes(source));
     add("templates/tests/connection.yaml", texts::test(source, &chart, &values));
-    add(".helmignore", texts::IGNORED.to_owned());
+    add(".helmignore", texts::HELMIGNORE.to_owned());
     add(".gitignore", plain::GITIGNORE.to_owned());
-    add("values.schema.json", schema::of(&values.whole));
+    add("values.schema.json", schema::generate(&values.whole));
     let secrets = values.secret_text();
     add("values.yaml", values.text());
     let mut apply = format!("helm upgrade --install {chart} .");
@@ -76,7 +76,7 @@ pub(super) fn files(source: &Source<'_>, report: &Report) -> Vec<File> {
 
 /// Templates that are disabled by default: an autoscaler and a disruption budget for each Deployment, and an Ingress
 /// for each published service.
-fn optional(source: &Source<'_>, values: &Values) -> Vec<File> {
+fn optional_templates(source: &ChartSource<'_>, values: &Values) -> Vec<File> {
     let entries = &source.objects.entries;
     let mut files = Vec::new();
     let mut add = |entry: &Entry, kind: &str, text: String| {
@@ -92,7 +92,7 @@ fn optional(source: &Source<'_>, values: &Values) -> Vec<File> {
             add(entry, "horizontalpodautoscaler", text);
         }
         if !has(source, "PodDisruptionBudget", name) {
-            let text = texts::disruption(&values.chart, name, &key);
+            let text = texts::disruption_budget(&values.chart, name, &key);
             add(entry, "poddisruptionbudget", text);
         }
     }
@@ -104,12 +104,12 @@ fn optional(source: &Source<'_>, values: &Values) -> Vec<File> {
     files
 }
 
-fn has(source: &Source<'_>, kind: &str, name: &str) -> bool {
+fn has(source: &ChartSource<'_>, kind: &str, name: &str) -> bool {
     source.objects.find(kind, name).is_some()
 }
 
 /// Published services without an Ingress, with their first port.
-fn reachable<'a>(source: &Source<'a>) -> Vec<(&'a str, u16)> {
+fn reachable<'a>(source: &ChartSource<'a>) -> Vec<(&'a str, u16)> {
     let entries = &source.objects.entries;
     // With a Gateway, routes take the place of Ingresses.
     let has_routes = entries.iter().any(|it| matches!(it.object.body, Body::HttpRoute { .. }));
@@ -134,7 +134,7 @@ fn reachable<'a>(source: &Source<'a>) -> Vec<(&'a str, u16)> {
 }
 
 /// The parts of an image's name.
-pub(super) fn image(text: &str) -> Value {
+pub(super) fn split_image(text: &str) -> Value {
     let (rest, digest) = match text.split_once('@') {
         Some((rest, digest)) => (rest, digest),
         None => (text, ""),
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_come_apart_and_lose_nothing() {
+    fn image_reference_is_split_losslessly() {
         let cases = [
             ("nginx", "nginx", "", ""),
             ("nginx:1.25", "nginx", "1.25", ""),
@@ -174,7 +174,7 @@ mod tests {
         ];
         for (text, repository, tag, digest) in cases {
             let expected = json!({"repository": repository, "tag": tag, "digest": digest});
-            assert_eq!(image(text), expected, "{text}");
+            assert_eq!(split_image(text), expected, "{text}");
         }
     }
 }

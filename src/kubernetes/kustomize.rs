@@ -10,7 +10,7 @@ use super::object::{Body, Map, Object};
 use super::report::{self, Report};
 use super::yaml::{self, is_printable};
 use super::{File, Objects, Options, patch, plain};
-use muster_translate::Places;
+use muster_translate::LocationIndex;
 
 /// Keeps values that nobody should read out of repositories.
 const GITIGNORE: &str = "# Values that nobody should read.\n/base/secrets/\n/overlays/*/secrets/\n";
@@ -21,13 +21,13 @@ const LINE_MAX: usize = 60_000;
 pub(crate) struct Variant<'a> {
     pub(super) name: String,
     pub(super) objects: Objects,
-    pub(super) places: Places<'a>,
+    pub(super) places: LocationIndex<'a>,
 }
 
 /// The whole tree.
 pub(super) fn files(
     objects: &Objects,
-    places: &Places<'_>,
+    places: &LocationIndex<'_>,
     variants: &[Variant<'_>],
     (options, report): (&Options, &Report),
 ) -> Vec<File> {
@@ -117,14 +117,14 @@ impl Folder {
     }
 
     /// Adds an object, or a patch if it was in the base.
-    fn add(&mut self, entry: &Entry, places: &Places<'_>, before: Option<&Entry>) {
+    fn add(&mut self, entry: &Entry, places: &LocationIndex<'_>, before: Option<&Entry>) {
         let mut object = entry.object.clone();
         object.metadata.namespace = None;
         let replaces = before.is_some();
         match &object.body {
             Body::ConfigMap(config)
                 if config.binary_data.is_empty()
-                    && config.data.values().all(|text| is_generated(text)) =>
+                    && config.data.values().all(|text| can_generate(text)) =>
             {
                 let generator = self.generator(&object, &config.data, false, replaces);
                 self.config_maps.push(generator);
@@ -138,7 +138,7 @@ impl Folder {
                 None => {
                     let path = plain::path(&object);
                     let text = yaml::yaml(&yaml::value(&object));
-                    self.resource(&path, format!("{}{text}", plain::head(entry, places)));
+                    self.resource(&path, format!("{}{text}", plain::header_comment(entry, places)));
                 }
             },
         }
@@ -166,7 +166,7 @@ impl Folder {
         if secret {
             generator["type"] = json!("Opaque");
         }
-        if !data.is_empty() && data.iter().all(|(key, value)| is_line(key, value)) {
+        if !data.is_empty() && data.iter().all(|(key, value)| fits_env_line(key, value)) {
             let path = format!("{folder}/{name}.env");
             let lines = data.iter().map(|(key, value)| format!("{key}={value}\n"));
             self.file(&path, lines.collect());
@@ -217,12 +217,12 @@ impl Folder {
 
 /// Whether Kustomize can make a ConfigMap of a text. Of lines that begin with a tab it makes YAML that
 /// it cannot read itself.
-fn is_generated(text: &str) -> bool {
+fn can_generate(text: &str) -> bool {
     !(text.starts_with('\t') && text.contains('\n'))
 }
 
 /// Returns true if Kustomize reads `key=value` back unchanged.
-fn is_line(key: &str, value: &str) -> bool {
+fn fits_env_line(key: &str, value: &str) -> bool {
     let is_name = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let is_short = key.len() + value.len() <= LINE_MAX;
     is_name

@@ -21,6 +21,7 @@ mod clock;
 mod container;
 mod copy;
 mod cron;
+mod deprecated;
 mod disk;
 mod draft;
 mod env;
@@ -65,15 +66,16 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use disk::{Disk, Found, RealDisk};
 pub use gateway::Gateway;
 pub use report::Report;
-pub use routes::WantedRoute;
+pub use routes::RouteArg;
 pub use validate::{Finding, validate};
 
+pub use crate::deprecated::*;
 use draft::{Draft, Entry};
 use indexmap::IndexSet;
 use muster_compose::Loaded;
 use muster_compose::project::Project;
 use muster_translate::ingress::Reader;
-use muster_translate::{Notes, Places};
+use muster_translate::{LocationIndex, Notes};
 use secret_like::SecretValues;
 use storage::Storage;
 use unit::{Profiles, Units};
@@ -92,7 +94,7 @@ pub struct Options {
     /// How published ports can be reached.
     pub publish: Publish,
     /// Routes in addition to those of the file.
-    pub ingress: Vec<WantedRoute>,
+    pub ingress: Vec<RouteArg>,
     /// The class of Ingresses. `None` is the default of the cluster.
     pub ingress_class: Option<String>,
     /// The Gateway for routes, which replace Ingresses.
@@ -203,17 +205,21 @@ pub fn size(text: &str) -> Result<String, String> {
 
 /// Exports a project as manifests, one file per object.
 pub fn export(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Export {
-    let places = Places::of(loaded);
-    let objects = Objects::of(&loaded.project, &places, disk, options);
-    let report = report::of(loaded, &objects, options);
+    let places = LocationIndex::of(loaded);
+    let objects = Objects::from_project(&loaded.project, &places, disk, options);
+    let report = report::from_objects(loaded, &objects, options);
     let files = plain::files(&objects, &places, options, &report);
     Export { files, report }
 }
 
 /// Only returns the report of an export.
 pub fn report(loaded: &Loaded, disk: &dyn Disk, options: &Options) -> Report {
-    let places = Places::of(loaded);
-    report::of(loaded, &Objects::of(&loaded.project, &places, disk, options), options)
+    let places = LocationIndex::of(loaded);
+    report::from_objects(
+        loaded,
+        &Objects::from_project(&loaded.project, &places, disk, options),
+        options,
+    )
 }
 
 /// Exports a project as a Kustomize tree: a base, and an overlay for each of `variants`, which are the project with
@@ -224,14 +230,14 @@ pub fn kustomize(
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let places = Places::of(loaded);
-    let objects = Objects::of(&loaded.project, &places, disk, options);
-    let report = report::of(loaded, &objects, options);
+    let places = LocationIndex::of(loaded);
+    let objects = Objects::from_project(&loaded.project, &places, disk, options);
+    let report = report::from_objects(loaded, &objects, options);
     let variants: Vec<kustomize::Variant<'_>> = variants
         .iter()
         .map(|(name, loaded)| {
-            let places = Places::of(loaded);
-            let objects = Objects::of(&loaded.project, &places, disk, options);
+            let places = LocationIndex::of(loaded);
+            let objects = Objects::from_project(&loaded.project, &places, disk, options);
             kustomize::Variant { name: names::label(name), objects, places }
         })
         .collect();
@@ -247,14 +253,19 @@ pub fn helm(
     disk: &dyn Disk,
     options: &Options,
 ) -> Export {
-    let places = Places::of(loaded);
+    let places = LocationIndex::of(loaded);
     // Helm sets the namespace.
     let options = Options { namespace: None, ..options.clone() };
     let choices = (&options, Profiles::Switched);
     let objects = Objects::with(&loaded.project, &places, disk, choices);
-    let report = report::of(loaded, &objects, &options);
-    let source =
-        helm::Source { project: &loaded.project, objects: &objects, places: &places, raw, active };
+    let report = report::from_objects(loaded, &objects, &options);
+    let source = helm::ChartSource {
+        project: &loaded.project,
+        objects: &objects,
+        places: &places,
+        raw,
+        active,
+    };
     let files = helm::files(&source, &report);
     Export { files, report }
 }
@@ -263,9 +274,9 @@ pub fn helm(
 pub(crate) struct Objects {
     entries: Vec<Entry>,
     notes: Notes,
-    steps: IndexSet<draft::Step>,
+    steps: IndexSet<draft::ManualStep>,
     expected: IndexSet<String>,
-    levels: BTreeMap<String, draft::Level>,
+    levels: BTreeMap<String, draft::SecurityLevel>,
 }
 
 impl Objects {
@@ -279,18 +290,23 @@ impl Objects {
     }
 
     /// Converts a project.
-    fn of(project: &Project, places: &Places<'_>, disk: &dyn Disk, options: &Options) -> Self {
+    fn from_project(
+        project: &Project,
+        places: &LocationIndex<'_>,
+        disk: &dyn Disk,
+        options: &Options,
+    ) -> Self {
         Self::with(project, places, disk, (options, Profiles::Fixed))
     }
 
     fn with(
         project: &Project,
-        places: &Places<'_>,
+        places: &LocationIndex<'_>,
         disk: &dyn Disk,
         (options, profiles): (&Options, Profiles),
     ) -> Self {
         let mut names = names::Names::default();
-        let units = Units::of(project, &mut names, profiles);
+        let units = Units::from_project(project, &mut names, profiles);
         let renamed = units.iter().filter(|unit| unit.name != unit.key.to_ascii_lowercase());
         let renamed = renamed.map(|unit| (unit.key.clone(), unit.name.clone())).collect();
         let mut draft = Draft {
@@ -306,18 +322,18 @@ impl Objects {
             expected: IndexSet::new(),
             omitted: BTreeSet::new(),
             levels: BTreeMap::new(),
-            storage: Storage::of(&units),
+            storage: Storage::collect(&units),
             calls: calls::find(project, &units, disk),
             templates: BTreeMap::new(),
             numbered: BTreeSet::new(),
             awaited: BTreeMap::new(),
-            secret_values: SecretValues::of(project),
+            secret_values: SecretValues::collect(project),
             renamed,
         };
         let pods = units.pods();
         for own in &pods {
             let templates = claims::templates(&mut draft, own);
-            let is_numbered = replicas::are_numbered(&draft, own);
+            let is_numbered = replicas::need_ordinals(&draft, own);
             if let (Some(leader), true) = (own.first(), is_numbered || !templates.is_empty()) {
                 draft.templates.insert(leader.key.clone(), templates);
                 draft.numbered.extend(is_numbered.then(|| leader.key.clone()));
@@ -332,9 +348,9 @@ impl Objects {
             routes::add(&mut draft, leader, &reader);
         }
         policies::add(&mut draft, &units);
-        policies::note_open(&mut draft, &units);
+        policies::report_unisolated(&mut draft, &units);
         claims::add_claims(&mut draft, &units);
-        copy::of_volumes(&mut draft, &units);
+        copy::add_volume_steps(&mut draft, &units);
         draft.finish()
     }
 }

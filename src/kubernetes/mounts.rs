@@ -8,20 +8,20 @@ use super::disk::Found;
 use super::draft::Draft;
 use super::names::path;
 use super::object::{ClaimSource, EmptyDir, HostPath, ImageSource, KeyToPath, Volume, VolumeMount};
-use super::pod::{Pod, of_content};
+use super::pod::{Pod, content_volume};
 use super::service::is_database;
 use super::unit::Unit;
 use super::{claims, copy, files, names, quantity, secret_like};
 use muster_compose::project::{MountType, VolumeMount as Mount, parse_bytes};
 
 /// Permissions of a script.
-const RUNS: u32 = 0o755;
+const SCRIPT_MODE: u32 = 0o755;
 
 /// The mounts of a unit; the volumes behind them go into the pod.
 pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<VolumeMount> {
     let mut mounts = Vec::new();
     for mount in &unit.service.volumes {
-        if let Some(mount) = one(draft, unit, pod, mount) {
+        if let Some(mount) = convert_mount(draft, unit, pod, mount) {
             push(&mut mounts, mount);
         }
     }
@@ -31,7 +31,7 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Vec<
         }
     }
     if let Some(size) = unit.service.shm_size.filter(|size| *size > 0) {
-        let empty_dir = memory(Some(size));
+        let empty_dir = memory_volume(Some(size));
         let volume = Volume { empty_dir: Some(empty_dir), ..Volume::default() };
         let name = pod.volume("shm", volume);
         push(
@@ -51,10 +51,15 @@ fn push(mounts: &mut Vec<VolumeMount>, mount: VolumeMount) {
     mounts.push(mount);
 }
 
-fn one(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, mount: &Mount) -> Option<VolumeMount> {
+fn convert_mount(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+    pod: &mut Pod,
+    mount: &Mount,
+) -> Option<VolumeMount> {
     let Some(target) = path(&mount.target) else {
         let reason = format!("`{}` is no path that Kubernetes mounts at", mount.target);
-        draft.lost(unit, "volumes.target", reason, "give an absolute path");
+        draft.ignored(unit, "volumes.target", reason, "give an absolute path");
         return None;
     };
     let base = VolumeMount {
@@ -63,22 +68,22 @@ fn one(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, mount: &Mount) -> Opti
         ..VolumeMount::default()
     };
     match (mount.kind, mount.source.as_deref().filter(|source| !source.is_empty())) {
-        (MountType::Volume, Some(key)) => Some(named(draft, unit, pod, (mount, key), base)),
+        (MountType::Volume, Some(key)) => Some(named_volume(draft, unit, pod, (mount, key), base)),
         (MountType::Volume, None) => {
             let volume = Volume { empty_dir: Some(EmptyDir::default()), ..Volume::default() };
             let reason =
                 format!("the volume at `{target}` has no name: it is empty in every new pod");
-            draft.nearly(unit, "volumes", reason, "name the volume");
+            draft.approximated(unit, "volumes", reason, "name the volume");
             Some(VolumeMount { name: pod.volume(&format!("at{target}"), volume), ..base })
         }
         (MountType::Bind, Some(source)) => bind(draft, unit, pod, (mount, source), base),
         (MountType::Bind, None) => {
-            draft.lost(unit, "volumes", format!("the bind at `{target}` has no source"), "");
+            draft.ignored(unit, "volumes", format!("the bind at `{target}` has no source"), "");
             None
         }
         (MountType::Tmpfs, _) => {
             let size = mount.tmpfs.as_ref().and_then(|options| options.size);
-            let volume = Volume { empty_dir: Some(memory(size)), ..Volume::default() };
+            let volume = Volume { empty_dir: Some(memory_volume(size)), ..Volume::default() };
             Some(VolumeMount { name: pod.volume(&format!("tmp{target}"), volume), ..base })
         }
         (MountType::Image, Some(reference)) => {
@@ -90,13 +95,13 @@ fn one(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, mount: &Mount) -> Opti
         }
         (MountType::Image | MountType::Npipe | MountType::Cluster, _) => {
             let reason = format!("Kubernetes has no equivalent of the mount at `{target}`");
-            draft.lost(unit, "volumes.type", reason, "use a named volume");
+            draft.ignored(unit, "volumes.type", reason, "use a named volume");
             None
         }
     }
 }
 
-fn memory(size: Option<u64>) -> EmptyDir {
+fn memory_volume(size: Option<u64>) -> EmptyDir {
     let size_limit = size.filter(|size| *size > 0).map(quantity::bytes);
     EmptyDir { medium: Some("Memory".to_owned()), size_limit }
 }
@@ -105,7 +110,7 @@ fn memory(size: Option<u64>) -> EmptyDir {
 fn tmpfs(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, text: &str) -> Option<VolumeMount> {
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let Some(target) = path(target) else {
-        draft.lost(unit, "tmpfs", format!("`{target}` is not an absolute path"), "");
+        draft.ignored(unit, "tmpfs", format!("`{target}` is not an absolute path"), "");
         return None;
     };
     let (mut size, mut read_only, mut lost) = (None, false, Vec::new());
@@ -122,14 +127,14 @@ fn tmpfs(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, text: &str) -> Optio
             "volumes in memory do not support these options: {}",
             super::draft::list(&lost)
         );
-        draft.lost(unit, "tmpfs", reason, "");
+        draft.ignored(unit, "tmpfs", reason, "");
     }
-    let volume = Volume { empty_dir: Some(memory(size)), ..Volume::default() };
+    let volume = Volume { empty_dir: Some(memory_volume(size)), ..Volume::default() };
     let name = pod.volume(&format!("tmp{target}"), volume);
     Some(VolumeMount { name, mount_path: target, read_only, ..VolumeMount::default() })
 }
 
-fn named(
+fn named_volume(
     draft: &mut Draft<'_>,
     unit: &Unit,
     pod: &mut Pod,
@@ -143,7 +148,12 @@ fn named(
             "`{key}` starts empty: Docker would copy the files of the image at `{}` into it",
             base.mount_path
         );
-        draft.nearly(unit, "volumes", reason, "if they are needed, copy them in the entry point");
+        draft.approximated(
+            unit,
+            "volumes",
+            reason,
+            "if they are needed, copy them in the entry point",
+        );
     }
     let (name, sub_path) = match pod.template(key) {
         // A new file system may contain `lost+found`, but databases need an empty folder.
@@ -163,12 +173,12 @@ fn bind(
     let kind = binds::bind_kind(draft.disk, mount);
     if propagation(mount).is_some() && !matches!(kind, BindKind::Host(_)) {
         let reason = "only mounts of the node itself can be propagated";
-        draft.lost(unit, "volumes.bind.propagation", reason, "");
+        draft.ignored(unit, "volumes.bind.propagation", reason, "");
     }
     match kind {
         BindKind::Time => {
             let reason = format!("`{source}` of the node is not mounted: the time zone is UTC");
-            draft.nearly(unit, "volumes", reason, "set `TZ` in `environment`");
+            draft.approximated(unit, "volumes", reason, "set `TZ` in `environment`");
             None
         }
         BindKind::Host(kind) => {
@@ -181,7 +191,7 @@ fn bind(
             } else {
                 ""
             };
-            draft.nearly(unit, "volumes", reason, remedy);
+            draft.approximated(unit, "volumes", reason, remedy);
             let path = path(source)?;
             let host_path = Some(HostPath { path, kind: kind.map(str::to_owned) });
             let name = pod.volume(source, Volume { host_path, ..Volume::default() });
@@ -189,13 +199,20 @@ fn bind(
             Some(VolumeMount { name, mount_propagation, ..base })
         }
         BindKind::File => Some(file(draft, unit, pod, (mount, source), base)),
-        BindKind::Settings => settings(draft, unit, pod, (mount, source), base),
+        BindKind::Settings => config_folder(draft, unit, pod, (mount, source), base),
         BindKind::Data => {
             let name = claims::bind_claim(draft, unit, source);
-            let reason =
-                format!("`{}` becomes the claim `{name}`, which starts empty", draft.shown(source));
-            draft.nearly(unit, "volumes", reason, "copy the files into it as in MIGRATION.md");
-            copy::of_folder(draft, unit, (source, &name), &base.mount_path);
+            let reason = format!(
+                "`{}` becomes the claim `{name}`, which starts empty",
+                draft.display_path(source)
+            );
+            draft.approximated(
+                unit,
+                "volumes",
+                reason,
+                "copy the files into it as in MIGRATION.md",
+            );
+            copy::add_folder_steps(draft, unit, (source, &name), &base.mount_path);
             let claim = Some(ClaimSource { claim_name: name.clone() });
             let volume = Volume { persistent_volume_claim: claim, ..Volume::default() };
             Some(VolumeMount { name: pod.volume(&name, volume), ..base })
@@ -226,22 +243,24 @@ fn file(
         | Found::LargeFolder
         | Found::Special
         | Found::Missing => {
-            let reason =
-                format!("`{}` does not exist: the mounted file is empty", draft.shown(source));
-            draft.lost(unit, "volumes", reason, "create the file and export again");
+            let reason = format!(
+                "`{}` does not exist: the mounted file is empty",
+                draft.display_path(source)
+            );
+            draft.ignored(unit, "volumes", reason, "create the file and export again");
             Vec::new()
         }
     };
-    note_read_only(draft, unit, mount, &base);
+    report_read_only(draft, unit, mount, &base);
     let is_secret = secret_like::is_file(source, &content);
-    let mode = content.starts_with(b"#!").then_some(RUNS);
+    let mode = content.starts_with(b"#!").then_some(SCRIPT_MODE);
     let key = names::key(source.rsplit('/').next().unwrap_or(source));
     let name = pod.content(draft, unit, (is_secret, mode), (&key, content));
     VolumeMount { name, sub_path: Some(key), read_only: true, ..base }
 }
 
 /// Mounts a folder with settings from a ConfigMap or Secret.
-fn settings(
+fn config_folder(
     draft: &mut Draft<'_>,
     unit: &Unit,
     pod: &mut Pod,
@@ -249,9 +268,9 @@ fn settings(
     base: VolumeMount,
 ) -> Option<VolumeMount> {
     let Found::Folder(found) = draft.disk.look(Path::new(source)) else { return None };
-    note_read_only(draft, unit, mount, &base);
+    report_read_only(draft, unit, mount, &base);
     let is_secret = found.iter().any(|(path, content)| secret_like::is_file(path, content));
-    let mode = found.iter().any(|(_, content)| content.starts_with(b"#!")).then_some(RUNS);
+    let mode = found.iter().any(|(_, content)| content.starts_with(b"#!")).then_some(SCRIPT_MODE);
     let mut items = Vec::new();
     let mut content = Vec::new();
     for (path, bytes) in found {
@@ -268,20 +287,20 @@ fn settings(
     let items = if is_flat { Vec::new() } else { items };
     let last = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
     let kind = if is_secret { "Secret" } else { "ConfigMap" };
-    let name = draft.names.of(kind, &format!("{}-{last}", unit.name));
+    let name = draft.names.unique(kind, &format!("{}-{last}", unit.name));
     let (owners, path) = (vec![unit.key.clone()], format!("{}.volumes", unit.path));
     draft.add_content(owners, &unit.name, &name, content, (is_secret, path));
-    let volume = of_content(&name, is_secret, mode, items);
+    let volume = content_volume(&name, is_secret, mode, items);
     Some(VolumeMount { name: pod.volume(&name, volume), read_only: true, ..base })
 }
 
 /// Notes that a writable mount becomes read-only.
-fn note_read_only(draft: &mut Draft<'_>, unit: &Unit, mount: &Mount, base: &VolumeMount) {
+fn report_read_only(draft: &mut Draft<'_>, unit: &Unit, mount: &Mount, base: &VolumeMount) {
     if mount.read_only {
         return;
     }
     let reason = format!("`{}` is read-only, as it comes from a ConfigMap", base.mount_path);
-    draft.nearly(
+    draft.approximated(
         unit,
         "volumes",
         reason,

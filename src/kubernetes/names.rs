@@ -19,7 +19,7 @@ pub(super) struct Names {
 
 impl Names {
     /// Returns a name for `text` that is unique for the kind, and always the same.
-    pub(super) fn of(&mut self, kind: &'static str, text: &str) -> String {
+    pub(super) fn unique(&mut self, kind: &'static str, text: &str) -> String {
         let key = (kind, text.to_owned());
         if let Some(name) = self.given.get(&key) {
             return name.clone();
@@ -36,7 +36,7 @@ impl Names {
     /// Reserves valid names, so that other texts cannot get them.
     pub(super) fn reserve<'a>(&mut self, kind: &'static str, texts: impl Iterator<Item = &'a str>) {
         for text in texts.filter(|text| is_label(text)) {
-            self.of(kind, text);
+            self.unique(kind, text);
         }
     }
 }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_made_valid() {
+    fn names_are_sanitized() {
         check("web", "web");
         check("My_Service.One", "my-service-one");
         check("3proxy", "x3proxy");
@@ -187,25 +187,25 @@ mod tests {
     }
 
     #[test]
-    fn two_texts_never_share_a_name() {
+    fn distinct_inputs_get_distinct_names() {
         let mut names = Names::default();
         names.reserve("pod", ["a_b", "a-b"].into_iter());
-        let first = names.of("pod", "a_b");
+        let first = names.unique("pod", "a_b");
         assert_ne!(first, "a-b");
-        assert_eq!(names.of("pod", "a-b"), "a-b");
-        assert_eq!(names.of("pod", "a_b"), first);
-        assert_eq!(names.of("claim", "a_b"), "a-b");
+        assert_eq!(names.unique("pod", "a-b"), "a-b");
+        assert_eq!(names.unique("pod", "a_b"), first);
+        assert_eq!(names.unique("claim", "a_b"), "a-b");
     }
 
     #[test]
-    fn names_of_ports_have_fifteen_characters() {
+    fn port_names_are_limited_to_15_characters() {
         assert_eq!(port("http").as_deref(), Some("http"));
         assert_eq!(port("a-very-long-name-it-is").as_deref(), Some("a-very-long-nam"));
         assert_eq!(port("8080").as_deref(), Some("x8080"));
     }
 
     #[test]
-    fn keys_and_values_are_judged_as_the_api_does() {
+    fn key_and_value_validation_matches_the_api() {
         for good in ["a", "a.b/c", "traefik.enable", "com.docker/a_b.c"] {
             assert!(is_label_key(good), "{good}");
         }

@@ -1,7 +1,7 @@
 //! `--secrets omit`: removes Secrets and all references to them, for clusters where another program, such as a Vault
 //! agent, injects them.
 
-use super::draft::{self, Draft, Step};
+use super::draft::{self, Draft, ManualStep};
 use super::object::{Container, PodSpec};
 use super::unit::Unit;
 
@@ -27,7 +27,7 @@ pub(super) fn strip(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         });
         if !gone.is_empty() {
             let place = format!("the container `{}` of `{}`", container.name, unit.name);
-            steps.push(Step {
+            steps.push(ManualStep {
                 title: "Secrets to inject",
                 words: format!("into {place}: {}", draft::list(&gone)),
                 command: None,

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_as_small_as_they_can_be() {
+    fn diff_is_minimal() {
         let from = json!({"a": {"b/c": 1, "d": [1, 2]}, "e": [1], "f": 1});
         let to = json!({"a": {"b/c": 2, "d": [1, 3]}, "e": [1, 2], "g": true});
         assert_eq!(

@@ -9,8 +9,8 @@ use super::service::{is_global, replicas};
 use super::unit::Unit;
 use muster_core::model::Architecture;
 
-const HOST: &str = "kubernetes.io/hostname";
-const ARCH: &str = "kubernetes.io/arch";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+const ARCH_LABEL: &str = "kubernetes.io/arch";
 
 /// Sets node selector, affinity and spread. `selector` matches the pods of the same workload.
 pub(super) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut PodSpec) {
@@ -36,34 +36,35 @@ pub(super) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut
     };
     let per_node = placement.max_replicas_per_node.filter(|count| *count > 0);
     if per_node == Some(1) {
-        let term = PodTerm { label_selector: same.clone(), topology_key: HOST.to_owned() };
+        let term =
+            PodTerm { label_selector: same.clone(), topology_key: HOSTNAME_LABEL.to_owned() };
         affinity.pod_anti_affinity = Some(PodAntiAffinity { required: vec![term] });
     } else if let Some(count) = per_node {
         let key = "deploy.placement.max_replicas_per_node";
         let reason =
             format!("pods are spread evenly over the nodes, but a node may get more than {count}");
-        draft.nearly(unit, key, reason, "");
+        draft.approximated(unit, key, reason, "");
     }
     if !is_global(&unit.service) && replicas(&unit.service) > 1 {
         for preference in &placement.preferences {
             let Some(text) = &preference.spread else { continue };
             match label(text) {
-                Some(key) if key != HOST => {
+                Some(key) if key != HOSTNAME_LABEL => {
                     spec.topology_spread_constraints.push(spread(&key, "ScheduleAnyway"));
                 }
                 Some(_) => {}
                 None => {
                     let reason = format!("`{text}` is not a node label");
-                    draft.lost(unit, "deploy.placement.preferences", reason, "");
+                    draft.ignored(unit, "deploy.placement.preferences", reason, "");
                 }
             }
         }
         if per_node != Some(1) {
-            spec.topology_spread_constraints.push(spread(HOST, "ScheduleAnyway"));
+            spec.topology_spread_constraints.push(spread(HOSTNAME_LABEL, "ScheduleAnyway"));
         }
     } else if !placement.preferences.is_empty() {
         let reason = "it has a single pod, or one on each node";
-        draft.lost(unit, "deploy.placement.preferences", reason, "");
+        draft.ignored(unit, "deploy.placement.preferences", reason, "");
     }
     spec.affinity = (affinity != Affinity::default()).then_some(affinity);
 }
@@ -72,10 +73,10 @@ pub(super) fn set(draft: &mut Draft<'_>, unit: &Unit, selector: &Map, spec: &mut
 fn label(text: &str) -> Option<String> {
     let name = text.trim();
     let key = match name {
-        "node.hostname" => HOST,
+        "node.hostname" => HOSTNAME_LABEL,
         "node.zone" => "topology.kubernetes.io/zone",
         "node.platform.os" => "kubernetes.io/os",
-        "node.platform.arch" => ARCH,
+        "node.platform.arch" => ARCH_LABEL,
         _ => name.strip_prefix("node.labels.").or(name.strip_prefix("engine.labels."))?,
     };
     super::names::is_label_key(key).then(|| key.to_owned())
@@ -88,21 +89,21 @@ fn rule(draft: &mut Draft<'_>, unit: &Unit, text: &str) -> Option<NodeRule> {
         (Some((name, value)), _) => (name, "NotIn", value.trim()),
         (None, Some((name, value))) => (name, "In", value.trim()),
         (None, None) => {
-            draft.lost(unit, key, format!("invalid constraint `{text}`"), "");
+            draft.ignored(unit, key, format!("invalid constraint `{text}`"), "");
             return None;
         }
     };
     let Some(label) = label(name).filter(|_| super::names::is_label_value(value)) else {
         let reason = format!("Kubernetes nodes have no equivalent of `{text}`");
-        draft.lost(unit, key, reason, "label the nodes and use `node.labels.NAME == VALUE`");
+        draft.ignored(unit, key, reason, "label the nodes and use `node.labels.NAME == VALUE`");
         return None;
     };
-    if label != HOST && !label.starts_with("kubernetes.io/") {
+    if label != HOSTNAME_LABEL && !label.starts_with("kubernetes.io/") {
         let reason = format!("pods only run on nodes with the label `{label}`");
-        draft.nearly(unit, key, reason, "set it with `kubectl label node`");
+        draft.approximated(unit, key, reason, "set it with `kubectl label node`");
     }
     let value = match label.as_str() {
-        ARCH => Architecture::new(value).name().to_owned(),
+        ARCH_LABEL => Architecture::new(value).name().to_owned(),
         _ => value.to_owned(),
     };
     Some(NodeRule { key: label, operator: operator.to_owned(), values: vec![value] })
@@ -121,13 +122,13 @@ fn platform(draft: &mut Draft<'_>, unit: &Unit, selector: &mut Map) {
         None => ("linux", first),
     };
     let arch = Architecture::new(arch);
-    for (key, value) in [("kubernetes.io/os", os), (ARCH, arch.name())] {
+    for (key, value) in [("kubernetes.io/os", os), (ARCH_LABEL, arch.name())] {
         if !value.is_empty() && super::names::is_label_value(value) {
             selector.insert(key.to_owned(), value.to_owned());
         }
     }
     if let Some(variant) = parts.next() {
         let reason = format!("no node label tells the variant `{variant}`");
-        draft.nearly(unit, "platform", reason, "");
+        draft.approximated(unit, "platform", reason, "");
     }
 }

@@ -7,19 +7,19 @@ use super::object::{Body, Metadata, Object};
 use super::report::{self, Report};
 use super::yaml::{self, is_printable};
 use super::{File, Objects, Options, names};
-use muster_translate::Places;
+use muster_translate::LocationIndex;
 
 /// Digits of a content's hash in the name of its ConfigMap.
-const HASH: usize = 10;
+const HASH_LEN: usize = 10;
 
 /// All manifests, and MIGRATION.md.
 pub(super) fn files(
     objects: &Objects,
-    places: &Places<'_>,
+    places: &LocationIndex<'_>,
     options: &Options,
     report: &Report,
 ) -> Vec<File> {
-    let entries = hashed(&objects.entries);
+    let entries = add_hash_suffixes(&objects.entries);
     let mut files: Vec<File> = entries.iter().map(|entry| file(entry, places)).collect();
     files.extend(options.namespace.as_ref().map(|name| File {
         // Applied before everything that is in it.
@@ -47,13 +47,13 @@ pub(super) fn namespace(name: &str) -> Object {
 
 /// Adds a hash of its content to the name of each ConfigMap, so that a change replaces the pods. Nodes need not watch
 /// such an immutable ConfigMap.
-fn hashed(entries: &[Entry]) -> Vec<Entry> {
+fn add_hash_suffixes(entries: &[Entry]) -> Vec<Entry> {
     let mut renamed = BTreeMap::new();
     let mut entries = entries.to_vec();
     for entry in &mut entries {
         if let Body::ConfigMap(config) = &mut entry.object.body {
             let content = serde_json::to_vec(&(&config.data, &config.binary_data));
-            let hash = names::hash(&content.unwrap_or_default(), HASH);
+            let hash = names::hash(&content.unwrap_or_default(), HASH_LEN);
             let name = format!("{}-{hash}", entry.object.metadata.name);
             config.immutable = Some(true);
             renamed.insert(std::mem::replace(&mut entry.object.metadata.name, name.clone()), name);
@@ -79,23 +79,24 @@ fn hashed(entries: &[Entry]) -> Vec<Entry> {
 }
 
 /// One object as a file.
-fn file(entry: &Entry, places: &Places<'_>) -> File {
-    let text = format!("{}{}", head(entry, places), yaml::yaml(&yaml::value(&entry.object)));
+fn file(entry: &Entry, places: &LocationIndex<'_>) -> File {
+    let text =
+        format!("{}{}", header_comment(entry, places), yaml::yaml(&yaml::value(&entry.object)));
     File { path: path(&entry.object), text }
 }
 
 /// The origin of an object, as comments.
-pub(super) fn head(entry: &Entry, places: &Places<'_>) -> String {
+pub(super) fn header_comment(entry: &Entry, places: &LocationIndex<'_>) -> String {
     let place = places.find(&entry.path);
-    let place = place.map(|at| format!(" ({}:{})", report::short(&at.file), at.line));
+    let place = place.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
     let from = format!("From `{}`{}.", entry.path, place.unwrap_or_default());
-    std::iter::once(&from).chain(&entry.comments).map(|words| comment(words)).collect()
+    std::iter::once(&from).chain(&entry.comments).map(|message| comment(message)).collect()
 }
 
 /// A comment in a single line.
-fn comment(words: &str) -> String {
-    let words = words.replace(|c: char| c == '\n' || !is_printable(c), " ");
-    format!("# {words}\n")
+fn comment(message: &str) -> String {
+    let message = message.replace(|c: char| c == '\n' || !is_printable(c), " ");
+    format!("# {message}\n")
 }
 
 /// The name of an object's file.

@@ -125,8 +125,8 @@ impl Pod {
             0 => String::new(),
             n => format!("-{}", n + 1),
         };
-        let name = draft.names.of(kind, &format!("{}-{word}{number}", unit.name));
-        let volume = self.volume(&name, of_content(&name, secret, mode, Vec::new()));
+        let name = draft.names.unique(kind, &format!("{}-{word}{number}", unit.name));
+        let volume = self.volume(&name, content_volume(&name, secret, mode, Vec::new()));
         self.contents.push(Contents {
             owner: unit.key.clone(),
             label: unit.name.clone(),
@@ -152,7 +152,7 @@ impl Pod {
 }
 
 /// A volume of the files in a ConfigMap, or in a Secret.
-pub(super) fn of_content(
+pub(super) fn content_volume(
     name: &str,
     is_secret: bool,
     default_mode: Option<u32>,

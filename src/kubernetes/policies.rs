@@ -43,7 +43,7 @@ pub(super) fn add(draft: &mut Draft<'_>, units: &Units) {
 }
 
 /// Notes that several networks are not isolated without policies.
-pub(super) fn note_open(draft: &mut Draft<'_>, units: &Units) {
+pub(super) fn report_unisolated(draft: &mut Draft<'_>, units: &Units) {
     let used: std::collections::BTreeSet<String> = units.iter().flat_map(networks).collect();
     if draft.options.network_policies || used.len() < 2 {
         return;

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use super::object::{Exec, Header, HttpGet, Probe, TcpSocket};
 use muster_compose::project::Healthcheck;
-use muster_core::model::{Ask, Check};
+use muster_core::model::{Check, ProbeAction};
 
 /// Defaults of Compose.
-const INTERVAL: Duration = Duration::from_secs(30);
-const TIMEOUT: Duration = Duration::from_secs(30);
-const RETRIES: u32 = 3;
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_RETRIES: u32 = 3;
 /// Failures until a restart, as a multiple of those until a container is unready.
-const SLACK: u64 = 3;
+const LIVENESS_FACTOR: u64 = 3;
 /// Minimum seconds for a start after its start period, as Compose does not restart slow containers.
-const START_LEAST: u64 = 60;
+const STARTUP_SECONDS_MIN: u64 = 60;
 /// Maximum failures of a probe, a 32-bit number.
 const FAILURES_MAX: u64 = i32::MAX as u64;
 
@@ -38,10 +38,10 @@ pub(super) fn convert(check: &Healthcheck) -> Probes {
     let Some(test) = check.test.as_deref().filter(|_| !check.disable) else {
         return Probes::default();
     };
-    let Some(how) = How::of(test) else { return Probes::default() };
-    let interval = check.interval.filter(|time| !time.is_zero()).unwrap_or(INTERVAL);
-    let timeout = check.timeout.filter(|time| !time.is_zero()).unwrap_or(TIMEOUT);
-    let retries = u64::from(check.retries.filter(|count| *count > 0).unwrap_or(RETRIES));
+    let Some(how) = ProbeHandler::from_test(test) else { return Probes::default() };
+    let interval = check.interval.filter(|time| !time.is_zero()).unwrap_or(DEFAULT_INTERVAL);
+    let timeout = check.timeout.filter(|time| !time.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
+    let retries = u64::from(check.retries.filter(|count| *count > 0).unwrap_or(DEFAULT_RETRIES));
     let probe = |period: u64, failures: u64| {
         let (exec, http_get, tcp_socket) = how.clone().fields();
         Some(Probe {
@@ -58,39 +58,39 @@ pub(super) fn convert(check: &Healthcheck) -> Probes {
     let start_interval = check.start_interval.filter(|time| !time.is_zero());
     let start_period = start_interval.map_or(period.min(5), seconds);
     // Time until the first success: the start period, and that until it is unready.
-    let patience = seconds_or_zero(start) + (period * retries).max(START_LEAST);
+    let patience = seconds_or_zero(start) + (period * retries).max(STARTUP_SECONDS_MIN);
     Probes {
         startup: probe(start_period, patience.div_ceil(start_period)),
         readiness: probe(period, retries),
-        liveness: how.light().map_or_else(
-            || probe(period, retries * SLACK),
+        liveness: how.database_port().map_or_else(
+            || probe(period, retries * LIVENESS_FACTOR),
             |port| {
-                let mut light = probe(period, retries * SLACK)?;
+                let mut light = probe(period, retries * LIVENESS_FACTOR)?;
                 (light.exec, light.tcp_socket) = (None, Some(TcpSocket { port }));
                 Some(light)
             },
         ),
-        is_asked_from_outside: !matches!(how, How::Run(_)),
+        is_asked_from_outside: !matches!(how, ProbeHandler::Run(_)),
     }
 }
 
 /// HTTP statuses that the kubelet accepts.
-pub(super) const GOOD: (u16, u16) = (200, 399);
+pub(super) const SUCCESS_STATUSES: (u16, u16) = (200, 399);
 
 /// One check of `x-health`.
-pub(super) fn of_check(check: &Check) -> Probe {
+pub(super) fn from_check(check: &Check) -> Probe {
     let millis = Duration::from_millis;
     Probe {
         period_seconds: Some(seconds(millis(check.interval_ms))),
         timeout_seconds: Some(seconds(millis(check.timeout_ms))),
         failure_threshold: Some(u64::from(check.retries).clamp(1, FAILURES_MAX)),
-        ..of_ask(&check.ask)
+        ..from_action(&check.ask)
     }
 }
 
 /// The startup probe of a check. It allows for the start period and all retries.
-pub(super) fn of_start(check: &Check) -> Probe {
-    let probe = of_check(check);
+pub(super) fn startup_probe(check: &Check) -> Probe {
+    let probe = from_check(check);
     let period = seconds(Duration::from_millis(check.start_interval_ms));
     let tries = probe.period_seconds.unwrap_or(1) * u64::from(check.retries);
     let patience = seconds(Duration::from_millis(check.start_period_ms)) + tries;
@@ -98,11 +98,11 @@ pub(super) fn of_start(check: &Check) -> Probe {
     Probe { period_seconds: Some(period), failure_threshold: Some(failures), ..probe }
 }
 
-fn of_ask(ask: &Ask) -> Probe {
+fn from_action(ask: &ProbeAction) -> Probe {
     let (exec, http_get, tcp_socket) = match ask {
-        Ask::Exec { command } => (Some(Exec { command: command.clone() }), None, None),
-        Ask::Tcp { port } => (None, None, Some(TcpSocket { port: *port })),
-        Ask::Http { port, path, tls, status: _, headers } => {
+        ProbeAction::Exec { command } => (Some(Exec { command: command.clone() }), None, None),
+        ProbeAction::Tcp { port } => (None, None, Some(TcpSocket { port: *port })),
+        ProbeAction::Http { port, path, tls, status: _, headers } => {
             let header = |(name, value): (&String, &String)| Header {
                 name: name.clone(),
                 value: value.clone(),
@@ -137,33 +137,33 @@ fn seconds_or_zero(time: Duration) -> u64 {
 
 /// What a probe does.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum How {
+pub(super) enum ProbeHandler {
     Run(Vec<String>),
     Get(HttpGet),
     Connect(u16),
 }
 
-impl How {
+impl ProbeHandler {
     /// Converts a `test` of Compose. `None` for `NONE` and an empty test.
-    pub(super) fn of(test: &[String]) -> Option<Self> {
+    pub(super) fn from_test(test: &[String]) -> Option<Self> {
         let (kind, rest) = test.split_first()?;
         match (kind.as_str(), rest) {
             ("NONE", _) | (_, []) => None,
             ("CMD-SHELL", words) => {
                 let line = words.join(" ");
-                Some(Self::of_line(&line).unwrap_or_else(|| {
+                Some(Self::from_shell(&line).unwrap_or_else(|| {
                     Self::Run(vec!["/bin/sh".to_owned(), "-c".to_owned(), line.clone()])
                 }))
             }
             ("CMD", words) => {
-                Some(Self::of_words(words).unwrap_or_else(|| Self::Run(words.to_vec())))
+                Some(Self::from_args(words).unwrap_or_else(|| Self::Run(words.to_vec())))
             }
             _ => None,
         }
     }
 
     /// Converts a shell command that needs no shell.
-    fn of_line(line: &str) -> Option<Self> {
+    fn from_shell(line: &str) -> Option<Self> {
         let mut line = line.trim();
         // All exit codes other than 0 mean the same.
         for end in ["exit 1", "exit -1", "false", "kill 1"] {
@@ -181,28 +181,28 @@ impl How {
         }
         let words = shell_words::split(line).ok()?;
         if words.first().is_some_and(|word| is_python(word)) && !line.contains(['$', '`', '\\']) {
-            return Self::of_words(&words);
+            return Self::from_args(&words);
         }
         if line.contains(['|', '&', ';', '>', '<', '`', '$', '(', ')', '*', '\n', '!']) {
             return None;
         }
-        Self::of_words(&words)
+        Self::from_args(&words)
     }
 
-    fn of_words(words: &[String]) -> Option<Self> {
+    fn from_args(words: &[String]) -> Option<Self> {
         let (program, rest) = words.split_first()?;
         match program.rsplit('/').next()? {
-            "curl" => curl(rest).map(Self::Get),
-            "wget" => wget(rest).map(Self::Get),
-            "nc" => connect(rest).map(Self::Connect),
-            _ if is_python(program) => urlopen(rest).map(Self::Get),
+            "curl" => parse_curl(rest).map(Self::Get),
+            "wget" => parse_wget(rest).map(Self::Get),
+            "nc" => parse_netcat(rest).map(Self::Connect),
+            _ if is_python(program) => parse_urlopen(rest).map(Self::Get),
             _ => None,
         }
     }
 
     /// The port of a database that its own client checks. For the liveness probe, it is enough that the port accepts
     /// connections: the client may be slow while the database is busy.
-    fn light(&self) -> Option<u16> {
+    fn database_port(&self) -> Option<u16> {
         const CLIENTS: [(&str, u16); 4] =
             [("pg_isready", 5432), ("redis-cli", 6379), ("valkey-cli", 6379), ("mysqladmin", 3306)];
         let Self::Run(words) = self else { return None };
@@ -230,7 +230,7 @@ impl How {
 }
 
 /// Only with `--fail`, as other requests succeed with any status.
-fn curl(words: &[String]) -> Option<HttpGet> {
+fn parse_curl(words: &[String]) -> Option<HttpGet> {
     let (mut fails, mut url) = (false, None);
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -255,10 +255,10 @@ fn curl(words: &[String]) -> Option<HttpGet> {
         }
     }
     fails.then_some(())?;
-    get(url?)
+    parse_url(url?)
 }
 
-fn wget(words: &[String]) -> Option<HttpGet> {
+fn parse_wget(words: &[String]) -> Option<HttpGet> {
     let mut url = None;
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -285,7 +285,7 @@ fn wget(words: &[String]) -> Option<HttpGet> {
             word => url = Some(word),
         }
     }
-    get(url?)
+    parse_url(url?)
 }
 
 fn is_python(program: &str) -> bool {
@@ -294,7 +294,7 @@ fn is_python(program: &str) -> bool {
 
 /// `-c "import urllib.request; urllib.request.urlopen('http://localhost:8000/health')"`, which fails
 /// with a status that is no good one. What does more than that is left alone.
-fn urlopen(words: &[String]) -> Option<HttpGet> {
+fn parse_urlopen(words: &[String]) -> Option<HttpGet> {
     let [flag, code] = words else { return None };
     let (import, call) = code.split_once(';').filter(|_| flag == "-c")?;
     let name = match import.trim() {
@@ -309,11 +309,11 @@ fn urlopen(words: &[String]) -> Option<HttpGet> {
     let option = rest.strip_suffix(')')?.trim();
     let is_time = |text: &str| text.chars().all(|c| c.is_ascii_digit() || c == '.');
     let time = option.strip_prefix(',').map(|text| text.trim().strip_prefix("timeout="));
-    if option.is_empty() || time.flatten().is_some_and(is_time) { get(url) } else { None }
+    if option.is_empty() || time.flatten().is_some_and(is_time) { parse_url(url) } else { None }
 }
 
 /// `nc -z localhost 5432`.
-fn connect(words: &[String]) -> Option<u16> {
+fn parse_netcat(words: &[String]) -> Option<u16> {
     let mut plain = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
@@ -328,16 +328,16 @@ fn connect(words: &[String]) -> Option<u16> {
         }
     }
     match plain.as_slice() {
-        [host, port] if is_here(host) => port.parse().ok().filter(|port| *port > 0),
+        [host, port] if is_localhost(host) => port.parse().ok().filter(|port| *port > 0),
         _ => None,
     }
 }
 
-fn is_here(host: &str) -> bool {
+fn is_localhost(host: &str) -> bool {
     matches!(host, "localhost" | "127.0.0.1" | "0.0.0.0" | "[::1]" | "::1")
 }
 
-fn get(url: &str) -> Option<HttpGet> {
+fn parse_url(url: &str) -> Option<HttpGet> {
     let (scheme, rest) = match url.split_once("://") {
         Some(("http", rest)) => (None, rest),
         Some(("https", rest)) => (Some("HTTPS".to_owned()), rest),
@@ -350,7 +350,7 @@ fn get(url: &str) -> Option<HttpGet> {
         Some((host, port)) if !port.ends_with(']') => (host, port.parse::<u16>().ok()?),
         Some(_) | None => (authority, if scheme.is_some() { 443 } else { 80 }),
     };
-    if !is_here(host) || port == 0 {
+    if !is_localhost(host) || port == 0 {
         return None;
     }
     let path = path.split('#').next().unwrap_or(path);
@@ -365,11 +365,11 @@ mod tests {
     #[track_caller]
     fn check(test: &[&str], expected: &str) {
         let test: Vec<String> = test.iter().map(|word| (*word).to_owned()).collect();
-        let found = match How::of(&test) {
+        let found = match ProbeHandler::from_test(&test) {
             None => "none".to_owned(),
-            Some(How::Run(words)) => format!("run {}", words.join(" ")),
-            Some(How::Connect(port)) => format!("connect {port}"),
-            Some(How::Get(get)) => {
+            Some(ProbeHandler::Run(words)) => format!("run {}", words.join(" ")),
+            Some(ProbeHandler::Connect(port)) => format!("connect {port}"),
+            Some(ProbeHandler::Get(get)) => {
                 let scheme = get.scheme.unwrap_or_else(|| "HTTP".to_owned());
                 format!("{scheme} {}{}", get.port, get.path)
             }
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_over_http_are_recognised() {
+    fn http_checks_become_http_probes() {
         check(&["CMD", "curl", "-f", "http://localhost:8080/health"], "HTTP 8080/health");
         check(&["CMD-SHELL", "curl -fsS http://127.0.0.1/ || exit 1"], "HTTP 80/");
         check(
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_to_the_container_runs_there() {
+    fn other_commands_become_exec_probes() {
         check(&["CMD", "pg_isready", "-U", "me"], "run pg_isready -U me");
         check(
             &["CMD-SHELL", "redis-cli ping | grep PONG"],
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_lives_while_it_takes_connections() {
+    fn database_liveness_uses_a_tcp_probe() {
         let cases = [
             ("pg_isready -U $POSTGRES_USER || exit 1", Some(5432)),
             ("redis-cli -a x ping | grep PONG", Some(6379)),
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn times_become_whole_numbers_of_at_least_one() {
+    fn durations_round_up_to_at_least_one_second() {
         let check = Healthcheck {
             test: Some(vec!["CMD".into(), "true".into()]),
             interval: Some(Duration::from_millis(500)),
@@ -472,13 +472,13 @@ mod tests {
     }
 
     #[test]
-    fn checks_of_our_own_become_probes_as_they_are() {
+    fn x_health_checks_map_directly_to_probes() {
         let check = Check {
-            ask: Ask::Http {
+            ask: ProbeAction::Http {
                 port: 8443,
                 path: "/ok".to_owned(),
                 tls: true,
-                status: GOOD,
+                status: SUCCESS_STATUSES,
                 headers: [("Host".to_owned(), "a".to_owned())].into(),
             },
             interval_ms: 2_500,
@@ -487,13 +487,13 @@ mod tests {
             start_period_ms: 30_000,
             start_interval_ms: 2_000,
         };
-        let probe = of_check(&check);
+        let probe = from_check(&check);
         assert_eq!((probe.period_seconds, probe.timeout_seconds), (Some(3), Some(1)));
         assert_eq!(probe.failure_threshold, Some(4));
         let get = probe.http_get.clone().unwrap();
         assert_eq!((get.port, get.scheme.as_deref()), (8443, Some("HTTPS")));
         assert_eq!((get.http_headers[0].name.as_str(), get.path.as_str()), ("Host", "/ok"));
-        let start = of_start(&check);
+        let start = startup_probe(&check);
         assert_eq!((start.period_seconds, start.failure_threshold), (Some(2), Some(21)));
         assert_eq!(start.http_get, probe.http_get);
     }

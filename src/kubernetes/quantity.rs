@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_exact_and_short() {
+    fn quantities_use_the_shortest_exact_form() {
         assert_eq!(bytes(512 << 20), "512Mi");
         assert_eq!(bytes(3 << 29), "1536Mi");
         assert_eq!(bytes(1000), "1000");
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn quantities_are_read_as_the_api_does() {
+    fn quantity_parsing_matches_the_api() {
         assert_eq!(parse("250m"), Some(0.25));
         assert_eq!(parse("1Gi"), Some(1_073_741_824.0));
         assert_eq!(parse("5"), Some(5.0));

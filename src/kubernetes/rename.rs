@@ -7,34 +7,36 @@ use super::draft::Draft;
 use super::unit::Unit;
 
 /// Words in the name of a variable whose value may be nothing but a host.
-const HOSTS: [&str; 8] = ["HOST", "SERVER", "ADDR", "NODE", "BROKER", "ENDPOINT", "URL", "URI"];
+const HOST_KEYWORDS: [&str; 8] =
+    ["HOST", "SERVER", "ADDR", "NODE", "BROKER", "ENDPOINT", "URL", "URI"];
 
 /// The value of a variable with the names that hold on Kubernetes.
-pub(super) fn value(draft: &mut Draft<'_>, unit: &Unit, variable: &str, text: &str) -> String {
-    let is_host = HOSTS.iter().any(|word| variable.to_ascii_uppercase().contains(word));
-    changed(draft, unit, "environment", text, is_host)
+pub(super) fn in_value(draft: &mut Draft<'_>, unit: &Unit, variable: &str, text: &str) -> String {
+    let is_host = HOST_KEYWORDS.iter().any(|word| variable.to_ascii_uppercase().contains(word));
+    rewrite(draft, unit, "environment", text, is_host)
 }
 
 /// A word of a command with the names that hold on Kubernetes.
-pub(super) fn word(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str) -> String {
-    changed(draft, unit, key, text, false)
+pub(super) fn in_arg(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str) -> String {
+    rewrite(draft, unit, key, text, false)
 }
 
-fn changed(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str, is_host: bool) -> String {
+fn rewrite(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str, is_host: bool) -> String {
     let mut text = text.to_owned();
     // Put back below: a note needs the draft while the names are looked at.
     let renamed = std::mem::take(&mut draft.renamed);
     let words: BTreeSet<String> = match renamed.is_empty() {
         true => BTreeSet::new(),
-        false => text.split(|c| !is_part(c)).map(str::to_owned).collect(),
+        false => text.split(|c| !is_name_char(c)).map(str::to_owned).collect(),
     };
     for old in &words {
         let Some(new) = renamed.get(old) else { continue };
-        let found = if is_host && text == *old { new.clone() } else { replaced(&text, old, new) };
+        let found =
+            if is_host && text == *old { new.clone() } else { replace_host(&text, old, new) };
         if found != text {
             let reason =
                 format!("`{old}` is called `{new}` on Kubernetes, so the value was changed");
-            draft.nearly(unit, key, reason, "rename the service, with a-z, 0-9 and `-` only");
+            draft.approximated(unit, key, reason, "rename the service, with a-z, 0-9 and `-` only");
             text = found;
         }
     }
@@ -43,17 +45,17 @@ fn changed(draft: &mut Draft<'_>, unit: &Unit, key: &str, text: &str, is_host: b
 }
 
 /// Whether a character can be part of a name.
-fn is_part(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '.')
 }
 
 /// Puts `new` in place of `old` where it stands as a host: behind `//` or `@`, or before a port.
-fn replaced(text: &str, old: &str, new: &str) -> String {
+fn replace_host(text: &str, old: &str, new: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(old) {
         let (before, after) = (&rest[..at], &rest[at + old.len()..]);
-        let whole = !before.ends_with(is_part) && !after.starts_with(is_part);
+        let whole = !before.ends_with(is_name_char) && !after.starts_with(is_name_char);
         let is_behind = before.ends_with("//") || before.ends_with('@');
         let port = after.strip_prefix(':').unwrap_or_default();
         let is_host = is_behind || port.starts_with(|c: char| c.is_ascii_digit());
@@ -70,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_change_only_where_a_host_stands() {
+    fn names_are_replaced_only_in_host_position() {
         let cases = [
             ("postgres://u:p@my_db:5432/my_db", "postgres://u:p@my-db:5432/my_db"),
             ("http://my_db/", "http://my-db/"),
@@ -80,7 +82,7 @@ mod tests {
             ("my_db_2:5432", "my_db_2:5432"),
         ];
         for (text, expected) in cases {
-            assert_eq!(replaced(text, "my_db", "my-db"), expected);
+            assert_eq!(replace_host(text, "my_db", "my-db"), expected);
         }
     }
 }

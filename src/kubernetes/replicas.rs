@@ -21,12 +21,12 @@ const FIELDS: [(&str, &str); 4] = [
 ];
 
 /// Returns true if a pod has a unit whose texts or volumes depend on the number of the replica.
-pub(super) fn are_numbered(draft: &Draft<'_>, units: &[&Unit]) -> bool {
+pub(super) fn need_ordinals(draft: &Draft<'_>, units: &[&Unit]) -> bool {
     let Some(leader) = units.first() else { return false };
     let is_numbered = |unit: &&Unit| {
         let mut texts = unit.service.environment.values().flatten().chain(&unit.service.hostname);
-        texts.any(|text| has_number(text))
-            || named_volumes(&unit.service).any(|key| is_own(draft, key))
+        texts.any(|text| uses_ordinal(text))
+            || named_volumes(&unit.service).any(|key| is_per_replica(draft, key))
     };
     leader.task == Task::Keep && !is_global(&leader.service) && units.iter().any(is_numbered)
 }
@@ -36,13 +36,13 @@ fn named_volumes(service: &Service) -> impl Iterator<Item = &String> {
     named.filter_map(|mount| mount.source.as_ref())
 }
 
-fn has_number(text: &str) -> bool {
+fn uses_ordinal(text: &str) -> bool {
     placeholders(text).iter().any(|template| template.contains(".Task"))
 }
 
 /// Returns true if each replica has a volume of its own.
-pub(super) fn is_own(draft: &Draft<'_>, key: &str) -> bool {
-    draft.project.volumes.get(key).is_some_and(|volume| has_number(&volume.name))
+pub(super) fn is_per_replica(draft: &Draft<'_>, key: &str) -> bool {
+    draft.project.volumes.get(key).is_some_and(|volume| uses_ordinal(&volume.name))
 }
 
 /// Returns the value of a variable with references to [`FIELDS`] instead of templates, or `None` if it has none.
@@ -77,7 +77,7 @@ pub(super) fn value(draft: &mut Draft<'_>, unit: &Unit, name: &str, text: &str) 
     });
     if !is_plain || filled.contains("<host>") {
         let reason = "Kubernetes cannot calculate with the number or host of a pod";
-        draft.lost(unit, &format!("environment.{name}"), reason, "let the program do this");
+        draft.ignored(unit, &format!("environment.{name}"), reason, "let the program do this");
         return None;
     }
     let escaped = filled.replace('$', "$$");
@@ -105,10 +105,10 @@ pub(super) fn fields(variables: &[EnvVar]) -> Vec<EnvVar> {
 }
 
 /// Adds a Service for each pod, so that the members of a cluster find one another before they are ready.
-pub(super) fn add_names(draft: &mut Draft<'_>, unit: &Unit) {
+pub(super) fn add_pod_services(draft: &mut Draft<'_>, unit: &Unit) {
     for index in 1..=replicas(&unit.service) {
         let name = format!("{}-{index}", unit.name);
-        if draft.has("Service", &name) {
+        if draft.contains("Service", &name) {
             continue;
         }
         let mut selector: BTreeMap<String, String> = draft::selector(&draft.instance(), &unit.name);

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::draft::{self, Step};
+use super::draft::{self, ManualStep};
 use super::object::{Container, Resources};
 use super::{Objects, Options, Publish};
 use muster_compose::Loaded;
@@ -19,7 +19,7 @@ pub struct Report {
 }
 
 /// The report on a file that became these objects.
-pub(super) fn of(loaded: &Loaded, objects: &Objects, options: &Options) -> Report {
+pub(super) fn from_objects(loaded: &Loaded, objects: &Objects, options: &Options) -> Report {
     let mut but_for = Vec::new();
     if options.publish != Publish::Inside {
         but_for.push("services.*.ports.published");
@@ -45,7 +45,7 @@ pub(super) fn page(objects: &Objects, report: &Report, apply: &str) -> String {
     titles.sort_unstable();
     titles.dedup();
     let (before, after): (Vec<&str>, Vec<&str>) =
-        titles.into_iter().partition(|title| BEFORE.contains(title));
+        titles.into_iter().partition(|title| PRE_APPLY_STEPS.contains(title));
     steps(objects, &before, &mut page);
     if !objects.expected.is_empty() {
         page.push_str("\n## Needed in the cluster\n\n");
@@ -63,13 +63,15 @@ pub(super) fn page(objects: &Objects, report: &Report, apply: &str) -> String {
 }
 
 /// Steps that come before `kubectl apply`.
-const BEFORE: [&str; 3] = ["Images to build", "Secrets to create", "Secrets to inject"];
+const PRE_APPLY_STEPS: [&str; 3] = ["Images to build", "Secrets to create", "Secrets to inject"];
 
 /// Manual steps, by title.
 fn steps(objects: &Objects, titles: &[&str], page: &mut String) {
     for title in titles {
         let _ = write!(page, "\n## {title}\n\n");
-        for Step { words, command, .. } in objects.steps.iter().filter(|it| it.title == *title) {
+        for ManualStep { words, command, .. } in
+            objects.steps.iter().filter(|it| it.title == *title)
+        {
             let _ = writeln!(page, "- {words}");
             if let Some(command) = command {
                 let _ = write!(page, "\n  ```\n  {}\n  ```\n", command.replace('\n', "\n  "));
@@ -125,7 +127,8 @@ fn differences(report: &Report, page: &mut String) {
     page.push_str("| line | key | | why | what to do |\n|---|---|---|---|---|\n");
     for row in report.rows.iter().filter(|row| row.note.verdict != Verdict::Done) {
         let place = row.location.as_ref();
-        let place = place.map_or_else(String::new, |at| format!("{}:{}", short(&at.file), at.line));
+        let place =
+            place.map_or_else(String::new, |at| format!("{}:{}", base_name(&at.file), at.line));
         let remedy = row.note.remedy.as_deref().unwrap_or_default();
         let _ = writeln!(
             page,
@@ -139,7 +142,7 @@ fn differences(report: &Report, page: &mut String) {
 }
 
 /// The name of a file without its folders: the page is the same wherever the project is.
-pub(super) fn short(file: &str) -> &str {
+pub(super) fn base_name(file: &str) -> &str {
     file.rsplit('/').next().unwrap_or(file)
 }
 

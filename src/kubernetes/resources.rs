@@ -7,9 +7,9 @@ use super::unit::Unit;
 use muster_compose::project::{DeployResource, DeviceRequest};
 
 /// The default CPU request of a service with an autoscaler, which needs one.
-const REQUEST: &str = "100m";
+const DEFAULT_CPU_REQUEST: &str = "100m";
 /// CPU shares that stand for one CPU.
-const SHARES_OF_A_CPU: f64 = 1024.0;
+const SHARES_PER_CPU: f64 = 1024.0;
 
 /// Requests and limits of a unit.
 pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
@@ -19,22 +19,28 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
     let kept = deploy.and_then(|resources| resources.reservations.as_ref());
     let positive = |number: f64| (number > 0.0 && number.is_finite()).then_some(number);
     let cpu_limit =
-        of(limits, |it| it.cpus).or(service.cpus).or_else(|| quota(unit)).and_then(positive);
+        field(limits, |it| it.cpus).or(service.cpus).or_else(|| quota(unit)).and_then(positive);
     let shares = service.cpu_shares.filter(|shares| *shares > 0);
-    let shares = shares.map(|shares| shares as f64 / SHARES_OF_A_CPU);
-    let cpu_kept = of(kept, |it| it.cpus).or(shares).and_then(positive);
-    let memory_limit = of(limits, |it| it.memory).or(service.mem_limit).filter(|size| *size > 0);
-    let memory_kept = of(kept, |it| it.memory).or(service.mem_reservation).filter(|size| *size > 0);
+    let shares = shares.map(|shares| shares as f64 / SHARES_PER_CPU);
+    let cpu_kept = field(kept, |it| it.cpus).or(shares).and_then(positive);
+    let memory_limit = field(limits, |it| it.memory).or(service.mem_limit).filter(|size| *size > 0);
+    let memory_kept =
+        field(kept, |it| it.memory).or(service.mem_reservation).filter(|size| *size > 0);
     let cpu_kept = match (cpu_kept, cpu_limit) {
         (Some(kept), Some(limit)) if kept > limit => {
-            draft.nearly(unit, "cpus", "the request exceeds the limit and is lowered to it", "");
+            draft.approximated(
+                unit,
+                "cpus",
+                "the request exceeds the limit and is lowered to it",
+                "",
+            );
             Some(limit)
         }
         (kept, _) => kept,
     };
     let memory_kept = match (memory_kept, memory_limit) {
         (Some(kept), Some(limit)) if kept > limit => {
-            draft.nearly(
+            draft.approximated(
                 unit,
                 "mem_limit",
                 "the request exceeds the limit and is lowered to it",
@@ -52,7 +58,7 @@ pub(super) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> Resources {
     devices(draft, unit, &mut resources);
     if unit.is_autoscaled() && !resources.limits.contains_key("cpu") {
         let request = resources.requests.entry("cpu".to_owned());
-        request.or_insert_with(|| REQUEST.to_owned());
+        request.or_insert_with(|| DEFAULT_CPU_REQUEST.to_owned());
     }
     resources
 }
@@ -63,7 +69,7 @@ fn put(amounts: &mut Map, name: &str, amount: Option<String>) {
     }
 }
 
-fn of<T>(
+fn field<T>(
     amount: Option<&DeployResource>,
     part: impl Fn(&DeployResource) -> Option<T>,
 ) -> Option<T> {
@@ -92,7 +98,7 @@ fn devices(draft: &mut Draft<'_>, unit: &Unit, resources: &mut Resources) {
         let is_gpu = key == "gpus" || request.capabilities.iter().any(|word| word == "gpu");
         if !is_gpu || !matches!(driver, "nvidia" | "amd" | "") {
             let reason = format!("devices of `{driver}` need a device plugin or a DRA driver");
-            draft.lost(unit, key, reason, "add its resource to `resources.limits`");
+            draft.ignored(unit, key, reason, "add its resource to `resources.limits`");
             continue;
         }
         let n_named = i64::try_from(request.device_ids.len()).unwrap_or(i64::MAX);
@@ -105,7 +111,7 @@ fn devices(draft: &mut Draft<'_>, unit: &Unit, resources: &mut Resources) {
             let reason = format!(
                 "it requests {count} of any GPU, as Kubernetes cannot select certain ones or all"
             );
-            draft.nearly(unit, key, reason, "set the number under `resources.limits`");
+            draft.approximated(unit, key, reason, "set the number under `resources.limits`");
         }
         let resource = if driver == "amd" { "amd.com/gpu" } else { "nvidia.com/gpu" };
         resources.limits.insert(resource.to_owned(), count.to_string());

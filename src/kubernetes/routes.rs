@@ -18,11 +18,11 @@ use muster_translate::ingress::{Address, Reader, is_host};
 use muster_translate::{Notes, Verdict};
 
 /// What to do about settings that neither an Ingress nor a Gateway has.
-const CONTROLLER: &str = "add it with the annotations or policies of your controller";
+const CONTROLLER_HINT: &str = "add it with the annotations or policies of your controller";
 
 /// A route of the command line: `host=service` or `host/path=service:port`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WantedRoute {
+pub struct RouteArg {
     /// The host name.
     pub host: String,
     /// The prefix of paths.
@@ -33,7 +33,7 @@ pub struct WantedRoute {
     pub port: Option<u16>,
 }
 
-impl std::str::FromStr for WantedRoute {
+impl std::str::FromStr for RouteArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -60,11 +60,11 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) {
     if unit.task != Task::Keep {
         return;
     }
-    let mut found = of_file(draft, unit, reader);
-    found.extend(of_nginx_proxy(&unit.service));
-    leave_out(draft, unit, &mut found);
+    let mut found = from_file(draft, unit, reader);
+    found.extend(from_nginx_proxy(&unit.service));
+    drop_unsupported(draft, unit, &mut found);
     // Routes of the command line are wanted as they are.
-    let mut addresses = of_options(draft, unit);
+    let mut addresses = from_options(draft, unit);
     addresses.extend(found);
     let ports = traffic::ports(draft, unit);
     let mut spec = IngressSpec {
@@ -84,16 +84,16 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) {
 }
 
 /// Removes the addresses that would be wrong or unprotected, and those that would serve the same pages.
-fn leave_out(draft: &mut Draft<'_>, unit: &Unit, addresses: &mut Vec<Address>) {
+fn drop_unsupported(draft: &mut Draft<'_>, unit: &Unit, addresses: &mut Vec<Address>) {
     let has_gateway = draft.options.gateway.is_some();
     let mut note = |route: &Route, reason: &str| {
         let hosts: Vec<String> = route.hosts.iter().cloned().collect();
         let reason = format!("{}: left out, because {reason}", list(&hosts));
-        draft.lost(unit, "labels", reason, CONTROLLER);
+        draft.ignored(unit, "labels", reason, CONTROLLER_HINT);
     };
     let mut protected: Vec<Route> = Vec::new();
     addresses.retain(|Address { route, .. }| {
-        let Some(key) = filters::essential(route, has_gateway) else { return true };
+        let Some(key) = filters::blocking_setting(route, has_gateway) else { return true };
         match route.is_closed() {
             true => note(route, "its requests are refused"),
             false => note(route, &format!("the export has no equivalent of {key}")),
@@ -123,7 +123,7 @@ fn add_address(
     let port = route.port.filter(|port| known(*port)).or(first);
     let Some(number) = port else {
         let reason = "it has no port that an Ingress could use";
-        draft.lost(unit, "labels", reason, "add the port under `expose`");
+        draft.ignored(unit, "labels", reason, "add the port under `expose`");
         return;
     };
     let service = BackendService { name: unit.name.clone(), port: BackendPort { number } };
@@ -139,7 +139,7 @@ fn add_address(
         }
         .to_owned(),
         backend: Backend { service: service.clone() },
-        filters: filters::of(route, path, has_gateway, &mut lost),
+        filters: filters::convert(route, path, has_gateway, &mut lost),
     });
     let paths: Vec<IngressPath> = paths.collect();
     if route.matcher().is_some() {
@@ -151,13 +151,13 @@ fn add_address(
     if !lost.is_empty() {
         let lost: Vec<&str> = lost.into_iter().collect();
         let reason = format!("the export has no equivalent of {}", lost.join(", "));
-        draft.lost(unit, "labels", reason, CONTROLLER);
+        draft.ignored(unit, "labels", reason, CONTROLLER_HINT);
     }
     let mut hosts = Vec::new();
     for host in &route.hosts {
         if host == "*" || !is_host(host) {
             let reason = format!("`{host}` is not a valid host name of an Ingress");
-            draft.lost(unit, "labels", reason, "");
+            draft.ignored(unit, "labels", reason, "");
             continue;
         }
         hosts.push(host.clone());
@@ -182,7 +182,7 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
     if draft.options.gateway.is_some() {
         let reason = "the Gateway terminates TLS, so one of its listeners needs the certificate";
         let hosts = list(&hosts);
-        draft.nearly(unit, "labels", reason, &format!("add a listener for {hosts}"));
+        draft.approximated(unit, "labels", reason, &format!("add a listener for {hosts}"));
         return;
     }
     let secret_name = format!("{}-tls", unit.name);
@@ -196,7 +196,12 @@ fn add_tls(draft: &mut Draft<'_>, unit: &Unit, hosts: Vec<String>, spec: &mut In
         None => spec.tls.push(IngressTls { hosts, secret_name: Some(secret_name) }),
     }
     let reason = "the cluster needs the certificate as a Secret";
-    draft.nearly(unit, "labels", reason, "create it, or annotate the Ingress for cert-manager");
+    draft.approximated(
+        unit,
+        "labels",
+        reason,
+        "create it, or annotate the Ingress for cert-manager",
+    );
 }
 
 fn address(hosts: impl Iterator<Item = String>, port: Option<u16>, asks_for_tls: bool) -> Address {
@@ -204,9 +209,9 @@ fn address(hosts: impl Iterator<Item = String>, port: Option<u16>, asks_for_tls:
     Address { route: Route { hosts: hosts.collect(), port, tls, ..Route::default() }, asks_for_tls }
 }
 
-fn of_options(draft: &Draft<'_>, unit: &Unit) -> Vec<Address> {
+fn from_options(draft: &Draft<'_>, unit: &Unit) -> Vec<Address> {
     let wanted = draft.options.ingress.iter().filter(|route| route.service == unit.key);
-    let one = |wanted: &WantedRoute| {
+    let one = |wanted: &RouteArg| {
         let mut address = address([wanted.host.clone()].into_iter(), wanted.port, false);
         address.route.paths.push(PathMatch::Prefix(wanted.path.clone()));
         address
@@ -215,7 +220,7 @@ fn of_options(draft: &Draft<'_>, unit: &Unit) -> Vec<Address> {
 }
 
 /// Returns the addresses in `x-ingress` or labels. An export refuses nothing, so mistakes are only reported.
-fn of_file(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) -> Vec<Address> {
+fn from_file(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) -> Vec<Address> {
     let mut notes = Notes::default();
     let found = reader.read(&unit.path, &unit.service, &mut notes);
     for note in notes.all() {
@@ -226,7 +231,7 @@ fn of_file(draft: &mut Draft<'_>, unit: &Unit, reader: &Reader<'_>) -> Vec<Addre
     found
 }
 
-fn of_nginx_proxy(service: &Service) -> Option<Address> {
+fn from_nginx_proxy(service: &Service) -> Option<Address> {
     let get = |key: &str| service.environment.get(key).and_then(Option::as_deref);
     let hosts = get("VIRTUAL_HOST").filter(|hosts| !hosts.is_empty())?;
     let hosts = hosts.split(',').map(|host| host.trim().to_ascii_lowercase());
@@ -239,11 +244,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn routes_of_the_command_line_are_read() {
-        let route: WantedRoute = "a.b/c=web:80".parse().unwrap();
+    fn route_arguments_are_parsed() {
+        let route: RouteArg = "a.b/c=web:80".parse().unwrap();
         assert_eq!((route.host.as_str(), route.path.as_str(), route.port), ("a.b", "/c", Some(80)));
         for wrong in ["a.b", "=web", "a.b=", "a.b=web:x", "A b=web", "1.2.3.4=web"] {
-            assert!(wrong.parse::<WantedRoute>().is_err(), "{wrong}");
+            assert!(wrong.parse::<RouteArg>().is_err(), "{wrong}");
         }
     }
 }

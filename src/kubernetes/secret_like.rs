@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_compose::project::Project;
 
 /// Words of names. They are looked for as whole words between `_`, `-` and `.`, or at the end.
-const WORDS: &[&str] = &[
+const SECRET_WORDS: &[&str] = &[
     "PASSWORD",
     "PASSWD",
     "PASSWORDS",
@@ -31,8 +31,8 @@ const WORDS: &[&str] = &[
     "PAT",
     "HTPASSWD",
 ];
-/// Words that make one of [`KEYS`] a secret.
-const KEYS: &[&str] = &[
+/// Words that make one of [`KEY_QUALIFIERS`] a secret.
+const KEY_QUALIFIERS: &[&str] = &[
     "API",
     "PRIVATE",
     "ACCESS",
@@ -63,7 +63,7 @@ const KEYS: &[&str] = &[
     "ROLE",
 ];
 /// Words behind which the name says where or how, not what.
-const NOT_AFTER: &[&str] = &[
+const NON_SECRET_SUFFIXES: &[&str] = &[
     "FILE",
     "PATH",
     "DIR",
@@ -95,7 +95,7 @@ const NOT_AFTER: &[&str] = &[
     "ROUNDS",
 ];
 /// Words at the end of a value's file name.
-const FILES: &[&str] = &[".pem", ".key", ".p12", ".pfx", ".jks", ".htpasswd", ".keystore"];
+const FILE_SUFFIXES: &[&str] = &[".pem", ".key", ".p12", ".pfx", ".jks", ".htpasswd", ".keystore"];
 
 /// Whether a variable is a secret.
 pub(super) fn is_variable(name: &str, value: &str) -> bool {
@@ -105,19 +105,19 @@ pub(super) fn is_variable(name: &str, value: &str) -> bool {
     if has_password(value) || value.contains("PRIVATE KEY-----") {
         return true;
     }
-    says_secret(name) && can_be_secret(value)
+    is_secret_name(name) && can_be_secret(value)
 }
 
 /// Secrets of a project that are long and odd enough to be looked for inside other values, by the
 /// bytes that they begin with.
 #[derive(Debug, Default)]
-pub(super) struct SecretValues(BTreeMap<[u8; BEGIN], BTreeSet<String>>);
+pub(super) struct SecretValues(BTreeMap<[u8; SECRET_LEN_MIN], BTreeSet<String>>);
 
 /// The fewest bytes of such a secret.
-const BEGIN: usize = 8;
+const SECRET_LEN_MIN: usize = 8;
 
 impl SecretValues {
-    pub(super) fn of(project: &Project) -> Self {
+    pub(super) fn collect(project: &Project) -> Self {
         let services = project.services.values();
         let of_services = services.flat_map(|service| {
             let set = service.environment.iter();
@@ -127,11 +127,11 @@ impl SecretValues {
             .environment
             .iter()
             .chain(of_services)
-            .filter(|(name, value)| says_secret(name) && can_be_secret(value))
+            .filter(|(name, value)| is_secret_name(name) && can_be_secret(value))
             .filter(|(_, value)| !value.chars().all(|c| c.is_ascii_lowercase()));
         let mut found = Self::default();
         for (_, value) in secrets {
-            if let Some(begin) = value.as_bytes().first_chunk::<BEGIN>() {
+            if let Some(begin) = value.as_bytes().first_chunk::<SECRET_LEN_MIN>() {
                 found.0.entry(*begin).or_default().insert(value.clone());
             }
         }
@@ -139,38 +139,39 @@ impl SecretValues {
     }
 
     /// Whether a text has one in it.
-    pub(super) fn are_in(&self, text: &str) -> bool {
+    pub(super) fn occur_in(&self, text: &str) -> bool {
         let text = text.as_bytes();
         !self.0.is_empty()
             && (0..text.len()).any(|at| {
                 let rest = &text[at..];
-                let found = rest.first_chunk::<BEGIN>().and_then(|begin| self.0.get(begin));
+                let found =
+                    rest.first_chunk::<SECRET_LEN_MIN>().and_then(|begin| self.0.get(begin));
                 found.is_some_and(|all| all.iter().any(|one| rest.starts_with(one.as_bytes())))
             })
     }
 }
 
-fn says_secret(name: &str) -> bool {
-    let words = words(name);
+fn is_secret_name(name: &str) -> bool {
+    let words = split_words(name);
     let Some(last) = words.last() else { return false };
-    if NOT_AFTER.contains(&last.as_str()) {
+    if NON_SECRET_SUFFIXES.contains(&last.as_str()) {
         return false;
     }
     let is_word = |word: &String| {
         let one = word.as_str();
         let ends = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "APIKEY"];
-        WORDS.contains(&one) || ends.iter().any(|end| one.ends_with(end))
+        SECRET_WORDS.contains(&one) || ends.iter().any(|end| one.ends_with(end))
     };
     let is_key = |pair: &[String]| {
         let key = pair.get(1).is_some_and(|key| matches!(key.as_str(), "KEY" | "KEYS"));
-        let kind = pair.first().is_some_and(|kind| KEYS.contains(&kind.as_str()));
+        let kind = pair.first().is_some_and(|kind| KEY_QUALIFIERS.contains(&kind.as_str()));
         key && kind
     };
     words.iter().any(is_word) || words.windows(2).any(is_key)
 }
 
 /// `DB_PASSWORD`, `dbPassword` and `db-password` in capitals, cut into words.
-fn words(name: &str) -> Vec<String> {
+fn split_words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut was_lower = false;
     for c in name.chars() {
@@ -214,10 +215,10 @@ pub(super) fn is_file(path: &str, content: &[u8]) -> bool {
     let lower = name.to_ascii_lowercase();
     let text = String::from_utf8_lossy(content);
     let is_public = lower.ends_with(".pub") || lower.contains("example");
-    let by_name = FILES.iter().any(|end| lower.ends_with(end))
+    let by_name = FILE_SUFFIXES.iter().any(|end| lower.ends_with(end))
         || lower == ".env"
         || lower.starts_with(".env.")
-        || says_secret(name.split('.').find(|part| !part.is_empty()).unwrap_or(name));
+        || is_secret_name(name.split('.').find(|part| !part.is_empty()).unwrap_or(name));
     (by_name && !is_public) || text.contains("PRIVATE KEY-----")
 }
 
@@ -226,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_told_by_name_and_form() {
+    fn secret_variables_are_detected_by_name_and_value() {
         let secrets = [
             ("POSTGRES_PASSWORD", "change-me"),
             ("JWT_SECRET", "x"),
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_told_by_name_and_content() {
+    fn secret_files_are_detected_by_name_and_content() {
         assert!(
             is_file("/a/tls.key", b"")
                 && is_file("./.env", b"")

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::draft::{Draft, Level, list};
+use super::draft::{Draft, SecurityLevel, list};
 use super::object::{
     Capabilities, NameValue, PodSecurityContext, PodSpec, Profile, SeLinux, SecurityContext,
 };
@@ -14,7 +14,7 @@ use super::unit::Unit;
 use muster_translate::Verdict;
 
 /// Capabilities that the level `baseline` lets a container have.
-const BASELINE: [&str; 14] = [
+const BASELINE_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -47,7 +47,7 @@ const SAFE_SYSCTLS: [&str; 10] = [
 /// The highest number of a user or group that the API takes.
 pub(super) const ID_MAX: u64 = 0x7fff_ffff;
 /// Permission of the group to read.
-const GROUP_READS: u32 = 0o040;
+const GROUP_READ: u32 = 0o040;
 
 /// The context of one container.
 pub(super) fn container(draft: &mut Draft<'_>, unit: &Unit) -> Option<SecurityContext> {
@@ -72,7 +72,7 @@ pub(super) fn container(draft: &mut Draft<'_>, unit: &Unit) -> Option<SecurityCo
         // The API refuses the two together.
         context.allow_privilege_escalation = None;
         let reason = "Kubernetes refuses `no-new-privileges` with `privileged` or `SYS_ADMIN`";
-        draft.lost(unit, "security_opt", reason, "");
+        draft.ignored(unit, "security_opt", reason, "");
     }
     (context != SecurityContext::default()).then_some(context)
 }
@@ -102,7 +102,7 @@ fn set_user(draft: &mut Draft<'_>, unit: &Unit, text: &str, context: &mut Securi
         }
         None => {
             let reason = format!("`{user}` is a name, but Kubernetes needs a number");
-            draft.lost(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
+            draft.ignored(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
         }
     }
     if !group.is_empty() {
@@ -110,7 +110,7 @@ fn set_user(draft: &mut Draft<'_>, unit: &Unit, text: &str, context: &mut Securi
             Some(id) => context.run_as_group = Some(id),
             None => {
                 let reason = format!("`{group}` is a name, but Kubernetes needs a number");
-                draft.lost(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
+                draft.ignored(unit, "user", reason, "use numbers, as in `user: \"1000:1000\"`");
             }
         }
     }
@@ -130,7 +130,7 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
             ("seccomp" | "apparmor", name) => {
                 let name = name.rsplit('/').next().unwrap_or(name).to_owned();
                 let reason = format!("the nodes need the profile `{name}`");
-                draft.nearly(unit, "security_opt", reason, "load it on every node");
+                draft.approximated(unit, "security_opt", reason, "load it on every node");
                 let kind = "Localhost".to_owned();
                 let local = Some(Profile { kind, localhost_profile: Some(name) });
                 let is_seccomp = key == "seccomp";
@@ -141,7 +141,7 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
                 };
                 *slot = local;
             }
-            ("label", label) if is_se_linux(label) => {
+            ("label", label) if is_selinux_label(label) => {
                 let (part, value) = label.split_once(':').unwrap_or((label, ""));
                 let linux = context.se_linux_options.get_or_insert_with(SeLinux::default);
                 match part {
@@ -155,14 +155,14 @@ fn options(draft: &mut Draft<'_>, unit: &Unit, context: &mut SecurityContext) {
             }
             _ => {
                 let reason = format!("Kubernetes has no equivalent of `{option}`");
-                draft.lost(unit, "security_opt", reason, "");
+                draft.ignored(unit, "security_opt", reason, "");
             }
         }
     }
 }
 
 /// What Docker knows as a label of SELinux.
-fn is_se_linux(label: &str) -> bool {
+fn is_selinux_label(label: &str) -> bool {
     let part = label.split_once(':').map(|(part, _)| part);
     label == "disable" || part.is_some_and(|part| ["user", "role", "type", "level"].contains(&part))
 }
@@ -187,7 +187,7 @@ pub(super) fn pod(
                 }
                 Ok(_) | Err(_) => {
                     let reason = format!("`{group}` is a name, but Kubernetes needs a number");
-                    draft.lost(unit, "group_add", reason, "use the number");
+                    draft.ignored(unit, "group_add", reason, "use the number");
                 }
             }
         }
@@ -212,17 +212,17 @@ pub(super) fn pod(
         // A claim would get the group as well, which can break a service without `user`.
         context.fs_group = owned.first().map(OwnedFile::group);
     }
-    note_owners(draft, context.fs_group, owned);
+    report_owners(draft, context.fs_group, owned);
     context
 }
 
 /// Notes files with a different owner: those of a volume belong to root and a single group.
-fn note_owners(draft: &mut Draft<'_>, group: Option<u64>, owned: &[OwnedFile]) {
+fn report_owners(draft: &mut Draft<'_>, group: Option<u64>, owned: &[OwnedFile]) {
     for file in owned {
         let target = &file.target;
         let (reason, remedy) = match group {
             Some(group) if group == file.group() => {
-                if file.uid == 0 && file.mode & GROUP_READS != 0 {
+                if file.uid == 0 && file.mode & GROUP_READ != 0 {
                     continue;
                 }
                 let reason =
@@ -248,7 +248,7 @@ fn sysctls(draft: &mut Draft<'_>, unit: &Unit, spec: &PodSpec, context: &mut Pod
         let is_taken = context.sysctls.iter().any(|other| other.name == *name);
         if is_taken || (spec.host_network && name.starts_with("net.")) {
             let reason = format!("the node or another container already sets `{name}`");
-            draft.lost(unit, "sysctls", reason, "");
+            draft.ignored(unit, "sysctls", reason, "");
             continue;
         }
         if !SAFE_SYSCTLS.contains(&name.as_str()) {
@@ -260,7 +260,7 @@ fn sysctls(draft: &mut Draft<'_>, unit: &Unit, spec: &PodSpec, context: &mut Pod
     if !unsafe_ones.is_empty() {
         let reason =
             format!("the pod only runs on nodes that allow these sysctls: {}", list(&unsafe_ones));
-        draft.nearly(
+        draft.approximated(
             unit,
             "sysctls",
             reason,
@@ -270,7 +270,7 @@ fn sysctls(draft: &mut Draft<'_>, unit: &Unit, spec: &PodSpec, context: &mut Pod
 }
 
 /// The Pod Security level of a pod, with the reasons why it is not at a stricter one.
-pub(super) fn level(spec: &PodSpec) -> Level {
+pub(super) fn level(spec: &PodSpec) -> SecurityLevel {
     let (mut above_baseline, mut above_restricted) = (BTreeSet::new(), BTreeSet::new());
     let mut privileged = |reason: String| above_baseline.insert(reason);
     for (is_set, word) in
@@ -297,8 +297,10 @@ pub(super) fn level(spec: &PodSpec) -> Level {
         if own.privileged == Some(true) {
             privileged(format!("`{name}` is privileged"));
         }
-        for capability in
-            added.add.iter().filter(|it| !BASELINE.contains(&it.as_str()) || *it == "NET_RAW")
+        for capability in added
+            .add
+            .iter()
+            .filter(|it| !BASELINE_CAPABILITIES.contains(&it.as_str()) || *it == "NET_RAW")
         {
             privileged(format!("`{name}` has `{capability}`"));
         }
@@ -325,5 +327,5 @@ pub(super) fn level(spec: &PodSpec) -> Level {
         (true, false) => ("baseline", above_restricted),
         (true, true) => ("restricted", BTreeSet::new()),
     };
-    Level { name, reasons: reasons.into_iter().collect() }
+    SecurityLevel { name, reasons: reasons.into_iter().collect() }
 }

@@ -64,7 +64,7 @@ pub(super) fn replicas(service: &Service) -> u32 {
 }
 
 /// Returns true if several pods can run at the same time.
-pub(super) fn is_several(service: &Service) -> bool {
+pub(super) fn has_multiple_pods(service: &Service) -> bool {
     is_global(service) || replicas(service) > 1
 }
 
@@ -84,7 +84,7 @@ pub(super) fn is_database(service: &Service) -> bool {
 }
 
 /// The service whose namespace this one shares, as with `network_mode: service:db`.
-pub(super) fn shared(service: &Service) -> Option<&str> {
+pub(super) fn namespace_owner(service: &Service) -> Option<&str> {
     [&service.network_mode, &service.ipc, &service.pid]
         .into_iter()
         .find_map(|mode| mode.as_deref()?.strip_prefix("service:"))

@@ -7,7 +7,7 @@ use super::draft::Draft;
 use super::names;
 use super::object::{HostAlias, NameValue, Os, PodSpec};
 use super::pod::Pod;
-use super::service::shared;
+use super::service::namespace_owner;
 use super::unit::Unit;
 use muster_core::model::placeholders;
 
@@ -31,7 +31,7 @@ pub(super) fn set(draft: &mut Draft<'_>, units: &[&Unit], spec: &mut PodSpec, po
         }
         if unit.service.volumes_from.iter().any(|text| text.starts_with("container:")) {
             let reason = "containers outside the project do not exist on Kubernetes";
-            draft.lost(unit, "volumes_from", reason, "");
+            draft.ignored(unit, "volumes_from", reason, "");
         }
         networks(draft, unit, pod);
     }
@@ -56,12 +56,12 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         Some(mode) if mode.starts_with("container:") => {
             let reason =
                 format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.lost(unit, "network_mode", reason, "");
+            draft.ignored(unit, "network_mode", reason, "");
         }
         Some("none" | "bridge" | "default") | None => {}
-        Some(_) if shared(service).is_some() => {}
+        Some(_) if namespace_owner(service).is_some() => {}
         Some(mode) => {
-            draft.lost(unit, "network_mode", format!("there is no network `{mode}`"), "");
+            draft.ignored(unit, "network_mode", format!("there is no network `{mode}`"), "");
         }
     }
     match service.pid.as_deref() {
@@ -70,7 +70,7 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         Some(mode) if mode.starts_with("container:") => {
             let reason =
                 format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.lost(unit, "pid", reason, "");
+            draft.ignored(unit, "pid", reason, "");
         }
         Some(_) | None => {}
     }
@@ -79,7 +79,7 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         Some(mode) if mode.starts_with("container:") => {
             let reason =
                 format!("`{mode}`: containers outside the project do not exist on Kubernetes");
-            draft.lost(unit, "ipc", reason, "");
+            draft.ignored(unit, "ipc", reason, "");
         }
         Some(_) | None => {}
     }
@@ -87,7 +87,7 @@ fn namespaces(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     spec.share_process_namespace |= service.init == Some(true);
     match service.uts.as_deref() {
         Some("host") if service.network_mode.as_deref() == Some("host") => {}
-        Some(_) => draft.lost(unit, "uts", "a pod always has its own host name", ""),
+        Some(_) => draft.ignored(unit, "uts", "a pod always has its own host name", ""),
         None => {}
     }
 }
@@ -108,7 +108,7 @@ fn hosts(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
                 "host-gateway" => format!("`{host}`: pods have no fixed name for their node"),
                 _ => format!("Kubernetes cannot write `{line}` to /etc/hosts"),
             };
-            draft.lost(unit, "extra_hosts", reason, "use an address, or a Service");
+            draft.ignored(unit, "extra_hosts", reason, "use an address, or a Service");
         }
     }
     for (ip, hostnames) in by_address {
@@ -137,14 +137,14 @@ fn name_servers(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
         } else {
             let reason =
                 format!("`{address}` is not an address, or exceeds the limit of name servers");
-            draft.lost(unit, "dns", reason, "");
+            draft.ignored(unit, "dns", reason, "");
         }
     }
     for name in &service.dns_search {
         if names::is_domain(name.trim_end_matches('.')) && !config.searches.contains(name) {
             config.searches.push(name.clone());
         } else if name != "." {
-            draft.lost(unit, "dns_search", format!("`{name}` is not a domain name"), "");
+            draft.ignored(unit, "dns_search", format!("`{name}` is not a domain name"), "");
         }
     }
     for option in &service.dns_opt {
@@ -171,13 +171,13 @@ fn runtime(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
 fn hostname(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     let Some(hostname) = unit.service.hostname.as_deref() else { return };
     if spec.host_network {
-        draft.lost(unit, "hostname", "a pod on the host network has the name of its node", "");
+        draft.ignored(unit, "hostname", "a pod on the host network has the name of its node", "");
         return;
     }
     if !placeholders(hostname).is_empty() {
         if hostname != format!("{}-{{{{.Task.Slot}}}}", unit.name) {
             let reason = format!("pods have the names `{0}-1`, `{0}-2` and so on", unit.name);
-            draft.lost(unit, "hostname", reason, "");
+            draft.ignored(unit, "hostname", reason, "");
         }
         return;
     }
@@ -185,7 +185,7 @@ fn hostname(draft: &mut Draft<'_>, unit: &Unit, spec: &mut PodSpec) {
     let name = names::label(&first);
     if name != hostname {
         let reason = format!("the host name is shortened to `{name}`, a single DNS label");
-        draft.nearly(unit, "hostname", reason, "");
+        draft.approximated(unit, "hostname", reason, "");
     }
     spec.hostname = Some(name);
 }

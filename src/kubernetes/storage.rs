@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::service::is_several;
+use super::service::has_multiple_pods;
 use super::unit::Units;
 use muster_compose::project::MountType;
 
@@ -24,11 +24,15 @@ pub(super) struct Storage {
 
 impl Storage {
     /// Reads all mounts.
-    pub(super) fn of(units: &Units) -> Self {
+    pub(super) fn collect(units: &Units) -> Self {
         let mut storage = Self::default();
         for unit in units.iter() {
-            let pods: Vec<&str> = if units.is_folded(&unit.key) {
-                units.waiting_for_end(&unit.key).iter().map(|it| units.leader(&it.key)).collect()
+            let pods: Vec<&str> = if units.is_init_container(&unit.key) {
+                units
+                    .completion_dependents(&unit.key)
+                    .iter()
+                    .map(|it| units.leader(&it.key))
+                    .collect()
             } else {
                 vec![units.leader(&unit.key)]
             };
@@ -39,12 +43,12 @@ impl Storage {
                 }
                 let users = storage.users.entry(source.clone()).or_default();
                 users.extend(pods.iter().map(|pod| (*pod).to_owned()));
-                if units.is_beside(&unit.key) {
+                if units.also_has_workload(&unit.key) {
                     let beside = storage.beside.entry(source.clone()).or_default();
                     beside.insert(unit.key.clone());
                 }
                 let leader = units.get(units.leader(&unit.key)).unwrap_or(unit);
-                if is_several(&leader.service) {
+                if has_multiple_pods(&leader.service) {
                     storage.several.insert(source.clone());
                 }
             }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::service::shared;
+use super::service::namespace_owner;
 use muster_compose::project::{DependsOnCondition, Project, Service};
 
 /// Key with which users choose `job` or `service` themselves.
 pub(super) const KEY: &str = "x-workload";
 /// Words in the name or command of a service that runs to completion.
-const ENDING: [&str; 12] = [
+const JOB_KEYWORDS: [&str; 12] = [
     "bootstrap",
     "init",
     "install",
@@ -25,7 +25,7 @@ const ENDING: [&str; 12] = [
     "upgrade",
 ];
 /// Programs that always exit.
-const SHORT: [&str; 11] =
+const ONE_SHOT_PROGRAMS: [&str; 11] =
     ["chmod", "chown", "cp", "echo", "false", "ln", "mkdir", "mv", "rm", "touch", "true"];
 
 /// How long a unit runs.
@@ -41,19 +41,19 @@ pub(super) enum Task {
 
 /// Relations between services.
 #[derive(Debug, Default)]
-pub(super) struct Wanted<'a> {
+pub(super) struct Dependencies<'a> {
     /// Services that others wait for to complete.
     ends: BTreeSet<&'a str>,
     /// Services that others need, or share a network with.
     serving: BTreeSet<&'a str>,
 }
 
-impl<'a> Wanted<'a> {
-    pub(super) fn of(project: &'a Project) -> Self {
+impl<'a> Dependencies<'a> {
+    pub(super) fn collect(project: &'a Project) -> Self {
         let mut wanted = Self::default();
         for service in project.services.values() {
             wanted.serving.extend(service.depends_on.keys().map(String::as_str));
-            wanted.serving.extend(shared(service));
+            wanted.serving.extend(namespace_owner(service));
         }
         // Disabled services tell as well.
         for service in project.services.values().chain(project.disabled_services.values()) {
@@ -81,12 +81,12 @@ impl<'a> Wanted<'a> {
             || !service.expose.is_empty()
             || service.healthcheck.as_ref().is_some_and(|check| !check.disable)
             || self.serving.contains(key)
-            || shared(service).is_some()
+            || namespace_owner(service).is_some()
             || mode == Some("global");
-        let ends = match Again::of(service) {
-            Again::Always => false,
-            Again::AfterFailure => has_ending_word(key) || is_short(service),
-            Again::Never => true,
+        let ends = match RestartMode::from_service(service) {
+            RestartMode::Always => false,
+            RestartMode::AfterFailure => has_job_keyword(key) || is_one_shot(service),
+            RestartMode::Never => true,
         };
         if ends && !serves { Task::Once } else { Task::Keep }
     }
@@ -94,15 +94,15 @@ impl<'a> Wanted<'a> {
 
 /// When a service is restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Again {
+pub(super) enum RestartMode {
     /// Includes services without a policy. The default of Compose is never, but few mean that.
     Always,
     AfterFailure,
     Never,
 }
 
-impl Again {
-    pub(super) fn of(service: &Service) -> Self {
+impl RestartMode {
+    pub(super) fn from_service(service: &Service) -> Self {
         let policy = service.deploy.as_ref().and_then(|deploy| deploy.restart_policy.as_ref());
         let condition = policy.and_then(|policy| policy.condition.as_deref());
         match condition.or(service.restart.as_deref()) {
@@ -113,13 +113,13 @@ impl Again {
     }
 }
 
-fn has_ending_word(text: &str) -> bool {
+fn has_job_keyword(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric())
-        .any(|word| ENDING.contains(&word.to_ascii_lowercase().as_str()))
+        .any(|word| JOB_KEYWORDS.contains(&word.to_ascii_lowercase().as_str()))
 }
 
 /// Returns true if the last command of a container is known to exit.
-fn is_short(service: &Service) -> bool {
+fn is_one_shot(service: &Service) -> bool {
     let words = service.entrypoint.iter().chain(&service.command).flatten();
     let words: Vec<&str> = words.map(String::as_str).collect();
     let name = |word: &str| word.rsplit('/').next().unwrap_or_default().to_owned();
@@ -141,9 +141,9 @@ fn is_short(service: &Service) -> bool {
         !is_value && !is_flag(word)
     });
     let Some(program) = plain.next().map(name) else { return false };
-    SHORT.contains(&program.as_str())
-        || has_ending_word(&program)
-        || plain.any(|word| has_ending_word(&name(word)))
+    ONE_SHOT_PROGRAMS.contains(&program.as_str())
+        || has_job_keyword(&program)
+        || plain.any(|word| has_job_keyword(&name(word)))
 }
 
 #[cfg(test)]
@@ -159,11 +159,11 @@ mod tests {
         own.extend(service.as_object().unwrap().clone());
         let project = Project::from_canonical(value).unwrap();
         let service = &project.services[name];
-        assert_eq!(Wanted::of(&project).task(name, service), expected, "{name}");
+        assert_eq!(Dependencies::collect(&project).task(name, service), expected, "{name}");
     }
 
     #[test]
-    fn only_what_ends_is_a_job() {
+    fn only_services_that_exit_become_jobs() {
         let on_failure = |command: &[&str]| json!({"restart": "on-failure", "command": command});
         for command in [
             &["celery", "-A", "shop", "worker"][..],
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_decides_where_nothing_else_does() {
+    fn explicit_key_selects_job_or_service() {
         check("a", json!({"restart": "on-failure", KEY: "job"}), Task::Once);
         check("a", json!({KEY: "job"}), Task::Once);
         check("a", json!({"restart": "no", KEY: "service"}), Task::Keep);

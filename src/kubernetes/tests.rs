@@ -19,9 +19,9 @@ use muster_translate::check::add_kubernetes_notes;
 
 /// Files that tests make up.
 #[derive(Debug, Default)]
-struct Files(BTreeMap<&'static str, Found>);
+struct FakeDisk(BTreeMap<&'static str, Found>);
 
-impl Disk for Files {
+impl Disk for FakeDisk {
     fn look(&self, path: &Path) -> Found {
         let text = path.to_string_lossy();
         self.0.get(text.as_ref()).cloned().unwrap_or(Found::Missing)
@@ -35,17 +35,17 @@ fn loaded(project: &Project) -> Loaded {
 
 /// The objects of a project by kind and name, and all that is said of it.
 fn objects(project: &Project) -> (BTreeMap<String, Value>, Vec<Note>) {
-    with(project, &Files::default(), &Options::default())
+    objects_with(project, &FakeDisk::default(), &Options::default())
 }
 
-fn with(
+fn objects_with(
     project: &Project,
-    files: &Files,
+    files: &FakeDisk,
     options: &Options,
 ) -> (BTreeMap<String, Value>, Vec<Note>) {
     let loaded = loaded(project);
-    let places = Places::of(&loaded);
-    let objects = Objects::of(project, &places, files, options);
+    let places = LocationIndex::of(&loaded);
+    let objects = Objects::from_project(project, &places, files, options);
     let mut notes = Notes::default();
     add_kubernetes_notes(project, &[], &mut notes);
     let notes = objects.notes.all().iter().chain(notes.all()).cloned().collect();
@@ -69,7 +69,7 @@ fn project(value: Value) -> Project {
 
 /// Fails when the API would not take the objects of a project.
 #[track_caller]
-fn assert_valid(project: &Project, files: &Files, options: &Options) {
+fn assert_valid(project: &Project, files: &FakeDisk, options: &Options) {
     assert_eq!(validate(&manifests(export(&loaded(project), files, options))), []);
 }
 

@@ -14,7 +14,7 @@ use super::unit::{Unit, Units};
 use super::{Publish, calls, replicas};
 
 /// Default ports of common images.
-const KNOWN: &[(&str, u16)] = &[
+const DEFAULT_PORTS: &[(&str, u16)] = &[
     ("postgres", 5432),
     ("postgis", 5432),
     ("pgvector", 5432),
@@ -48,7 +48,7 @@ pub(super) fn ready_name(
     if is_headless(draft, &leader) {
         return leader.name;
     }
-    let name = draft.names.of("pod", &format!("{}-ready", leader.name));
+    let name = draft.names.unique("pod", &format!("{}-ready", leader.name));
     let awaited = draft.awaited.entry(leader.key).or_insert_with(|| (name.clone(), Vec::new()));
     awaited.1.extend(waiting);
     name
@@ -88,7 +88,7 @@ pub(super) fn add(draft: &mut Draft<'_>, units: &Units, unit: &Unit) {
     draft.add(unit, &unit.name.clone(), Body::Service { spec: spec.clone() });
     aliases(draft, units, unit, &spec);
     if draft.numbered.contains(&unit.key) {
-        replicas::add_names(draft, unit);
+        replicas::add_pod_services(draft, unit);
     }
     if let Some((name, waiting)) = draft.awaited.get(&unit.key).cloned() {
         let spec = ServiceSpec { cluster_ip: none(), ports: Vec::new(), ..spec.clone() };
@@ -119,10 +119,10 @@ fn aliases(draft: &mut Draft<'_>, units: &Units, unit: &Unit, spec: &ServiceSpec
         let lower = name.to_ascii_lowercase();
         if !names::is_label(&lower) {
             let reason = format!("`{name}` is not a valid Service name, so it does not resolve");
-            draft.lost(unit, "networks", reason, "call the service by its own name");
+            draft.ignored(unit, "networks", reason, "call the service by its own name");
             continue;
         }
-        if units.has_name(&lower) || units.has_name(&name) || draft.has("Service", &lower) {
+        if units.has_name(&lower) || units.has_name(&name) || draft.contains("Service", &lower) {
             continue;
         }
         draft.add(unit, &lower, Body::Service { spec: spec.clone() });
@@ -169,7 +169,7 @@ pub(super) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
         }
     }
     if found.is_empty()
-        && let Some(port) = known_port(unit)
+        && let Some(port) = default_port(unit)
     {
         found.push(ServicePort {
             name: Some(port_name(port, None)),
@@ -180,10 +180,10 @@ pub(super) fn ports(draft: &Draft<'_>, unit: &Unit) -> Vec<ServicePort> {
     found
 }
 
-fn known_port(unit: &Unit) -> Option<u16> {
+fn default_port(unit: &Unit) -> Option<u16> {
     let image = unit.service.image.as_deref()?;
     let name = image.split('@').next()?.rsplit('/').next()?.split(':').next()?;
-    KNOWN.iter().find(|(known, _)| *known == name).map(|(_, port)| *port)
+    DEFAULT_PORTS.iter().find(|(known, _)| *known == name).map(|(_, port)| *port)
 }
 
 fn port_name(port: u16, protocol: Option<&str>) -> String {
@@ -227,7 +227,7 @@ fn published(draft: &mut Draft<'_>, unit: &Unit, spec: &ServiceSpec) {
     if ports.is_empty() {
         return;
     }
-    let name = draft.names.of("pod", &format!("{}-published", unit.name));
+    let name = draft.names.unique("pod", &format!("{}-published", unit.name));
     let kind = Some(kind.to_owned());
     let spec = ServiceSpec { kind, cluster_ip: None, ports, ..spec.clone() };
     draft.add(unit, &name, Body::Service { spec });

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use indexmap::IndexMap;
 
 use super::names::Names;
-use super::service::shared;
-use super::task::{Task, Wanted};
+use super::service::namespace_owner;
+use super::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
 use muster_core::model::{ScaleMetric, ScaleRule, ScaleTarget};
-use muster_translate::autoscale::{Asked, read};
+use muster_translate::autoscale::{AutoscaleConfig, read};
 
 /// One service or job.
 #[derive(Debug, Clone)]
@@ -29,12 +29,12 @@ pub(super) struct Unit {
 impl Unit {
     /// Returns true if an autoscaler sets its number of pods, by CPU or memory.
     pub(super) fn is_autoscaled(&self) -> bool {
-        let Asked { rules, vertical: _, problems } = read(&self.key, &self.service);
-        problems.is_empty() && rules.is_some_and(|rules| rules.rules.iter().any(is_of_pods))
+        let AutoscaleConfig { rules, vertical: _, problems } = read(&self.key, &self.service);
+        problems.is_empty() && rules.is_some_and(|rules| rules.rules.iter().any(is_resource_rule))
     }
 }
 
-fn is_of_pods(rule: &ScaleRule) -> bool {
+fn is_resource_rule(rule: &ScaleRule) -> bool {
     let is_part = matches!(rule.target, ScaleTarget::Utilization(_));
     is_part && matches!(rule.metric, ScaleMetric::Cpu | ScaleMetric::Memory)
 }
@@ -64,10 +64,10 @@ pub(super) enum Profiles {
 
 impl Units {
     /// The services and jobs of a project.
-    pub(super) fn of(project: &Project, names: &mut Names, profiles: Profiles) -> Self {
+    pub(super) fn from_project(project: &Project, names: &mut Names, profiles: Profiles) -> Self {
         let keys = project.services.keys().chain(project.jobs.keys());
         names.reserve("pod", keys.map(String::as_str));
-        let wanted = Wanted::of(project);
+        let wanted = Dependencies::collect(project);
         let mut all = IndexMap::new();
         for (key, service) in &project.services {
             if service.other.contains_key("provider") {
@@ -76,14 +76,14 @@ impl Units {
             let mut service = service.clone();
             service.volumes = project.mounts_of(&service);
             let task = wanted.task(key, &service);
-            let (path, name) = (format!("services.{key}"), names.of("pod", key));
+            let (path, name) = (format!("services.{key}"), names.unique("pod", key));
             let key = key.clone();
             all.insert(key.clone(), Unit { key, path, name, service, task });
         }
         for (key, value) in &project.jobs {
             let Ok(service) = serde_json::from_value::<Service>(value.clone()) else { continue };
             let triggers = value.get("triggers").cloned().unwrap_or_default();
-            let (path, name) = (format!("jobs.{key}"), names.of("pod", key));
+            let (path, name) = (format!("jobs.{key}"), names.unique("pod", key));
             let (key, task) = (key.clone(), Task::Job(triggers));
             all.insert(key.clone(), Unit { key, path, name, service, task });
         }
@@ -102,7 +102,7 @@ impl Units {
             if let Some(waiting) = waiting.get(&unit.key).filter(|_| is_alone) {
                 folded.insert(unit.key.clone());
                 let waiting: Vec<&Unit> = waiting.iter().filter_map(|key| all.get(key)).collect();
-                if profiles == Profiles::Switched && may_be_alone(&waiting, unit) {
+                if profiles == Profiles::Switched && can_run_alone(&waiting, unit) {
                     beside.insert(unit.key.clone());
                 }
             }
@@ -138,7 +138,8 @@ impl Units {
     /// The units of each pod, its leader first.
     pub(super) fn pods(&self) -> Vec<Vec<&Unit>> {
         let mut pods: IndexMap<&str, Vec<&Unit>> = IndexMap::new();
-        let has_own = |unit: &&Unit| !self.is_folded(&unit.key) || self.is_beside(&unit.key);
+        let has_own =
+            |unit: &&Unit| !self.is_init_container(&unit.key) || self.also_has_workload(&unit.key);
         for unit in self.all.values().filter(has_own) {
             pods.entry(self.leader(&unit.key)).or_default().push(unit);
         }
@@ -154,17 +155,17 @@ impl Units {
     }
 
     /// Returns true if it runs as an init container of the units that wait for it.
-    pub(super) fn is_folded(&self, key: &str) -> bool {
+    pub(super) fn is_init_container(&self, key: &str) -> bool {
         self.folded.contains(key)
     }
 
     /// Returns true if a folded unit also has a workload, for profiles without any unit that waits for it.
-    pub(super) fn is_beside(&self, key: &str) -> bool {
+    pub(super) fn also_has_workload(&self, key: &str) -> bool {
         self.beside.contains(key)
     }
 
     /// The units that wait for the completion of another.
-    pub(super) fn waiting_for_end(&self, key: &str) -> Vec<&Unit> {
+    pub(super) fn completion_dependents(&self, key: &str) -> Vec<&Unit> {
         self.waiting.get(key).into_iter().flatten().filter_map(|key| self.all.get(key)).collect()
     }
 }
@@ -177,7 +178,7 @@ fn leaders(all: &IndexMap<String, Unit>) -> BTreeMap<String, String> {
         // The loader refuses cycles; the bound is for projects from other sources.
         while let Some(last) = chain.last().filter(|_| chain.len() <= all.len())
             && !leaders.contains_key(&last.key)
-            && let Some(next) = shared(&last.service).and_then(|key| all.get(key))
+            && let Some(next) = namespace_owner(&last.service).and_then(|key| all.get(key))
         {
             chain.push(next);
         }
@@ -189,7 +190,7 @@ fn leaders(all: &IndexMap<String, Unit>) -> BTreeMap<String, String> {
 }
 
 /// Returns true if a choice of profiles can enable a unit without any that waits for it.
-fn may_be_alone(waiting: &[&Unit], unit: &Unit) -> bool {
+fn can_run_alone(waiting: &[&Unit], unit: &Unit) -> bool {
     if waiting.iter().any(|other| other.service.profiles.is_empty()) {
         return false;
     }

@@ -12,7 +12,7 @@ use super::names;
 use muster_compose::print;
 
 /// Kinds whose name becomes a DNS label.
-const LABEL_NAMES: [&str; 2] = ["Service", "Namespace"];
+const DNS_LABEL_KINDS: [&str; 2] = ["Service", "Namespace"];
 /// Workloads, with the path of their pod template.
 pub(super) const WORKLOADS: [(&str, &str); 7] = [
     ("Deployment", "/spec/template"),
@@ -24,7 +24,7 @@ pub(super) const WORKLOADS: [(&str, &str); 7] = [
     ("Pod", ""),
 ];
 /// Annotation of a workload with objects that exist in the cluster, as `kind/name`.
-pub(super) const EXPECTS: &str = "muster.dev/expects";
+pub(super) const EXPECTS_ANNOTATION: &str = "muster.dev/expects";
 /// Label that Kubernetes adds to the pods of a StatefulSet.
 pub(super) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
@@ -95,12 +95,12 @@ pub fn validate(files: &[(String, String)]) -> Vec<Finding> {
         }
     }
     for manifest in &manifests {
-        metadata(manifest, &mut findings);
-        quantities(manifest, &manifest.value, "", &mut findings);
+        check_metadata(manifest, &mut findings);
+        check_quantities(manifest, &manifest.value, "", &mut findings);
         pods::check(manifest, &mut findings);
-        specific(manifest, &mut findings);
+        check_kind(manifest, &mut findings);
     }
-    twice(&manifests, &mut findings);
+    check_duplicates(&manifests, &mut findings);
     references::check(&manifests, &mut findings);
     findings.0.sort();
     findings.0.dedup();
@@ -123,11 +123,11 @@ fn read(file: &str, value: Value, manifests: &mut Vec<Manifest>) {
     manifests.push(Manifest { file: file.to_owned(), kind, name, namespace, value });
 }
 
-fn metadata(manifest: &Manifest, findings: &mut Findings) {
+fn check_metadata(manifest: &Manifest, findings: &mut Findings) {
     let name = &manifest.name;
     let is_label = |name: &str| name.len() <= 63 && !name.contains('.') && names::is_domain(name);
     let fits = match manifest.kind.as_str() {
-        kind if LABEL_NAMES.contains(&kind) => {
+        kind if DNS_LABEL_KINDS.contains(&kind) => {
             is_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase())
         }
         "CronJob" => is_label(name) && name.len() <= 52,
@@ -138,13 +138,13 @@ fn metadata(manifest: &Manifest, findings: &mut Findings) {
     if !fits {
         findings.add(manifest, format!("`{name}` is not a valid name for this kind"));
     }
-    labels(manifest, manifest.at("/metadata"), findings);
+    check_labels(manifest, manifest.at("/metadata"), findings);
     if let Some(template) = manifest.template().filter(|_| manifest.kind != "Pod") {
-        labels(manifest, template.get("metadata"), findings);
+        check_labels(manifest, template.get("metadata"), findings);
     }
 }
 
-fn labels(manifest: &Manifest, metadata: Option<&Value>, findings: &mut Findings) {
+fn check_labels(manifest: &Manifest, metadata: Option<&Value>, findings: &mut Findings) {
     let pairs = |key: &str| object(metadata.and_then(|it| it.get(key)));
     for (key, value) in pairs("labels") {
         if !names::is_label_key(key) {
@@ -183,28 +183,30 @@ pub(super) fn items(value: Option<&Value>) -> impl Iterator<Item = &Value> {
 }
 
 /// Checks amounts at any depth.
-fn quantities(manifest: &Manifest, value: &Value, path: &str, findings: &mut Findings) {
+fn check_quantities(manifest: &Manifest, value: &Value, path: &str, findings: &mut Findings) {
     let is_amounts = |key: &str| matches!(key, "requests" | "limits" | "capacity");
     match value {
         Value::Object(map) => {
             let both = map.get("requests").zip(map.get("limits"));
             if let Some((requests, limits)) = both {
-                requests_fit(manifest, requests, limits, findings);
+                check_requests(manifest, requests, limits, findings);
             }
             for (key, value) in map {
                 let below = format!("{path}/{key}");
                 if is_amounts(key) && value.is_object() {
                     for (name, amount) in object(Some(value)) {
-                        amount_fits(manifest, name, amount, findings);
+                        check_amount(manifest, name, amount, findings);
                     }
                 } else if key == "sizeLimit" {
-                    amount_fits(manifest, key, value, findings);
+                    check_amount(manifest, key, value, findings);
                 } else if key != "data" && key != "stringData" {
-                    quantities(manifest, value, &below, findings);
+                    check_quantities(manifest, value, &below, findings);
                 }
             }
         }
-        Value::Array(all) => all.iter().for_each(|it| quantities(manifest, it, path, findings)),
+        Value::Array(all) => {
+            all.iter().for_each(|it| check_quantities(manifest, it, path, findings))
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
@@ -217,13 +219,13 @@ fn amount(value: &Value) -> Option<f64> {
     }
 }
 
-fn amount_fits(manifest: &Manifest, name: &str, value: &Value, findings: &mut Findings) {
+fn check_amount(manifest: &Manifest, name: &str, value: &Value, findings: &mut Findings) {
     if amount(value).is_none_or(|amount| amount < 0.0) {
         findings.add(manifest, format!("`{value}` is not a valid amount of `{name}`"));
     }
 }
 
-fn requests_fit(manifest: &Manifest, requests: &Value, limits: &Value, findings: &mut Findings) {
+fn check_requests(manifest: &Manifest, requests: &Value, limits: &Value, findings: &mut Findings) {
     for (name, request) in object(Some(requests)) {
         let limit = limits.get(name).and_then(amount);
         if let (Some(request), Some(limit)) = (amount(request), limit) {
@@ -238,10 +240,10 @@ fn requests_fit(manifest: &Manifest, requests: &Value, limits: &Value, findings:
 }
 
 /// Rules of single kinds.
-fn specific(manifest: &Manifest, findings: &mut Findings) {
+fn check_kind(manifest: &Manifest, findings: &mut Findings) {
     match manifest.kind.as_str() {
-        "Service" => service(manifest, findings),
-        "ConfigMap" | "Secret" => content(manifest, findings),
+        "Service" => check_service(manifest, findings),
+        "ConfigMap" | "Secret" => check_content(manifest, findings),
         "PersistentVolumeClaim" => {
             if manifest.at("/spec/resources/requests/storage").is_none() {
                 findings.add(manifest, "a claim has to say how much storage it wants");
@@ -301,7 +303,7 @@ fn specific(manifest: &Manifest, findings: &mut Findings) {
     }
 }
 
-fn service(manifest: &Manifest, findings: &mut Findings) {
+fn check_service(manifest: &Manifest, findings: &mut Findings) {
     let is_headless = manifest.text("/spec/clusterIP") == Some("None");
     let is_external = manifest.text("/spec/type") == Some("ExternalName");
     let ports: Vec<&Value> = items(manifest.at("/spec/ports")).collect();
@@ -337,7 +339,7 @@ fn service(manifest: &Manifest, findings: &mut Findings) {
 }
 
 /// Keys, and not more than etcd takes.
-fn content(manifest: &Manifest, findings: &mut Findings) {
+fn check_content(manifest: &Manifest, findings: &mut Findings) {
     let mut size = 0;
     let mut seen: Vec<&String> = Vec::new();
     for section in ["data", "binaryData", "stringData"] {
@@ -369,7 +371,7 @@ fn content(manifest: &Manifest, findings: &mut Findings) {
 }
 
 /// Two objects of one kind and name.
-fn twice(manifests: &[Manifest], findings: &mut Findings) {
+fn check_duplicates(manifests: &[Manifest], findings: &mut Findings) {
     let mut seen = std::collections::BTreeMap::new();
     for manifest in manifests {
         let key = (&manifest.kind, &manifest.namespace, &manifest.name);
@@ -380,7 +382,7 @@ fn twice(manifests: &[Manifest], findings: &mut Findings) {
 }
 
 /// An object without content, for lookups that fail.
-pub(super) fn nothing() -> &'static Map<String, Value> {
-    static NOTHING: std::sync::LazyLock<Map<String, Value>> = std::sync::LazyLock::new(Map::new);
-    &NOTHING
+pub(super) fn empty_object() -> &'static Map<String, Value> {
+    static EMPTY: std::sync::LazyLock<Map<String, Value>> = std::sync::LazyLock::new(Map::new);
+    &EMPTY
 }

@@ -14,26 +14,26 @@ use muster_core::model::{Bounds, Vertical};
 use muster_translate::autoscale::{self, vertical};
 
 /// The definition that the cluster needs.
-const KIND: &str = "CustomResourceDefinition/verticalpodautoscalers.autoscaling.k8s.io";
+const REQUIRED_CRD: &str = "CustomResourceDefinition/verticalpodautoscalers.autoscaling.k8s.io";
 /// Resources that it can change.
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
 /// Adds the autoscaler of a unit with `--vpa`.
 pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit) {
     let Some(wanted) = draft.options.vpa else { return };
-    let scaled = scaled(draft, unit);
+    let scaled = hpa_resources(draft, unit);
     let asked = autoscale::read(&unit.key, &unit.service).vertical;
-    let wanted = if asked.is_none() && is_only_watched(unit) { Vpa::Recommend } else { wanted };
+    let wanted = if asked.is_none() && is_recommend_only(unit) { Vpa::Recommend } else { wanted };
     if asked.is_some() {
         let reason = "the autoscaler ignores `window`: it decides itself when to change requests";
-        draft.nearly(unit, vertical::PATH, reason, "");
+        draft.approximated(unit, vertical::PATH, reason, "");
     }
     let free: Vec<&str> =
         RESOURCES.into_iter().filter(|name| scaled.iter().all(|it| it != name)).collect();
     let wanted = if free.is_empty() && wanted != Vpa::Recommend {
         let reason =
             "CPU and memory already control the number of pods, so requests are only recommended";
-        draft.nearly(
+        draft.approximated(
             unit,
             autoscale::KEY,
             reason,
@@ -64,11 +64,11 @@ pub(super) fn add(draft: &mut Draft<'_>, unit: &Unit) {
         resource_policy: ResourcePolicy { container_policies },
     };
     draft.add(unit, &unit.name.clone(), Body::VerticalPodAutoscaler { spec });
-    draft.expected.insert(KIND.to_owned());
+    draft.expected.insert(REQUIRED_CRD.to_owned());
 }
 
 /// Resources that the HorizontalPodAutoscaler of the unit scales by.
-fn scaled(draft: &Draft<'_>, unit: &Unit) -> Vec<String> {
+fn hpa_resources(draft: &Draft<'_>, unit: &Unit) -> Vec<String> {
     let entry = draft.entry("HorizontalPodAutoscaler", &unit.name);
     let Some(Body::HorizontalPodAutoscaler { spec }) = entry.map(|entry| &entry.object.body) else {
         return Vec::new();
@@ -77,7 +77,7 @@ fn scaled(draft: &Draft<'_>, unit: &Unit) -> Vec<String> {
 }
 
 /// Returns true for `vertical` without `apply: true`.
-fn is_only_watched(unit: &Unit) -> bool {
+fn is_recommend_only(unit: &Unit) -> bool {
     let said = unit.service.other.get(autoscale::KEY);
     said.is_some_and(|said| said.get("vertical").is_some())
 }
@@ -118,7 +118,7 @@ fn target(
         min_allowed: least.clone(),
         max_allowed: match asked {
             Some(_) => most.clone(),
-            None => only(&container.resources.limits, controlled),
+            None => filter_keys(&container.resources.limits, controlled),
         },
     };
     let target = Target {
@@ -129,7 +129,7 @@ fn target(
     Some((target, template.spec.containers.iter().map(policy).collect()))
 }
 
-fn only(amounts: &Map, names: &[&str]) -> Map {
+fn filter_keys(amounts: &Map, names: &[&str]) -> Map {
     let mut amounts = amounts.clone();
     amounts.retain(|name, _| names.contains(&name.as_str()));
     amounts

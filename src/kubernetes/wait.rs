@@ -21,7 +21,7 @@ use super::{container, traffic};
 use muster_compose::project::{DependsOnCondition, Deploy, Service};
 
 /// The id of the user `nobody`.
-const NOBODY: u64 = 65_534;
+const NOBODY_UID: u64 = 65_534;
 /// Databases whose images have no shell.
 const WITHOUT_SHELL: [&str; 4] = ["etcd", "nats", "loki", "surrealdb"];
 /// Programs that come with a shell, in every image that has them.
@@ -35,7 +35,7 @@ pub(super) fn convert(
     own: &[&Unit],
     pod: &mut Pod,
 ) -> Vec<Container> {
-    let mut work = Work {
+    let mut work = InitBuilder {
         units,
         own,
         made: BTreeMap::new(),
@@ -46,7 +46,7 @@ pub(super) fn convert(
     for unit in own {
         work.owner.clone_from(&unit.key);
         work.passed.clear();
-        work.before(draft, unit, pod);
+        work.add_dependencies(draft, unit, pod);
     }
     for unit in own {
         let first = work.containers.len();
@@ -58,7 +58,7 @@ pub(super) fn convert(
     work.containers
 }
 
-struct Work<'a> {
+struct InitBuilder<'a> {
     units: &'a Units,
     own: &'a [&'a Unit],
     /// Names of the containers that wait for a unit, or run it, by its key.
@@ -70,12 +70,12 @@ struct Work<'a> {
     containers: Vec<Container>,
 }
 
-impl Work<'_> {
-    fn before(&mut self, draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) {
+impl InitBuilder<'_> {
+    fn add_dependencies(&mut self, draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) {
         for (key, wanted) in &unit.service.depends_on {
             let path = format!("depends_on.{key}.condition");
             let Some(other) = self.units.get(key).cloned() else {
-                draft.lost(
+                draft.ignored(
                     unit,
                     &path,
                     format!("nothing waits for `{key}`, as it is not exported"),
@@ -87,14 +87,14 @@ impl Work<'_> {
             match wanted.condition {
                 // Containers of a pod start together.
                 DependsOnCondition::Started if is_own => {}
-                DependsOnCondition::Started => note_started(draft, unit, key),
+                DependsOnCondition::Started => report_started(draft, unit, key),
                 DependsOnCondition::Healthy if is_own => {
                     let reason = format!("`{key}` is in the same pod: both start together");
-                    draft.lost(unit, &path, reason, "");
+                    draft.ignored(unit, &path, reason, "");
                 }
-                DependsOnCondition::Healthy => self.healthy(draft, unit, &other, pod),
+                DependsOnCondition::Healthy => self.wait_for_healthy(draft, unit, &other, pod),
                 DependsOnCondition::CompletedSuccessfully => {
-                    self.completed(draft, unit, &other, pod)
+                    self.wait_for_completed(draft, unit, &other, pod)
                 }
             }
         }
@@ -112,13 +112,19 @@ impl Work<'_> {
     }
 
     /// Records that the containers from `first` on belong to another unit.
-    fn remember(&mut self, other: &Unit, first: usize, pod: &mut Pod) {
+    fn record_containers(&mut self, other: &Unit, first: usize, pod: &mut Pod) {
         let names = self.containers[first..].iter().map(|it| it.name.clone());
         self.made.insert(other.key.clone(), names.collect());
         self.is_new(other, pod);
     }
 
-    fn healthy(&mut self, draft: &mut Draft<'_>, unit: &Unit, other: &Unit, pod: &mut Pod) {
+    fn wait_for_healthy(
+        &mut self,
+        draft: &mut Draft<'_>,
+        unit: &Unit,
+        other: &Unit,
+        pod: &mut Pod,
+    ) {
         if !self.passed.insert(other.key.clone()) || !self.is_new(other, pod) {
             return;
         }
@@ -135,7 +141,12 @@ impl Work<'_> {
                  once, and is restarted until it works",
                 other.key
             );
-            draft.lost(unit, &path, reason, "add a `healthcheck` with `CMD-SHELL` if it has one");
+            draft.ignored(
+                unit,
+                &path,
+                reason,
+                "add a `healthcheck` with `CMD-SHELL` if it has one",
+            );
             return;
         };
         let waiting = self.own.iter().map(|unit| unit.key.clone());
@@ -148,26 +159,32 @@ impl Work<'_> {
              until $look {name} >/dev/null 2>&1; do echo 'waiting for {name}'; sleep 2; done\n"
         );
         self.containers.push(Container {
-            name: short(&format!("wait-for-{}", other.name)),
+            name: truncate_name(&format!("wait-for-{}", other.name)),
             image,
             image_pull_policy: container::pull_policy(draft, other),
             command: Some(["/bin/sh", "-c", &script].map(str::to_owned).into()),
-            security_context: Some(nobody()),
+            security_context: Some(unprivileged_context()),
             ..Container::default()
         });
-        self.remember(other, self.containers.len() - 1, pod);
+        self.record_containers(other, self.containers.len() - 1, pod);
     }
 
-    fn completed(&mut self, draft: &mut Draft<'_>, unit: &Unit, other: &Unit, pod: &mut Pod) {
-        if !self.units.is_folded(&other.key) {
+    fn wait_for_completed(
+        &mut self,
+        draft: &mut Draft<'_>,
+        unit: &Unit,
+        other: &Unit,
+        pod: &mut Pod,
+    ) {
+        if !self.units.is_init_container(&other.key) {
             let reason = format!("nothing waits for `{}`, as it is part of another pod", other.key);
-            draft.lost(unit, &format!("depends_on.{}.condition", other.key), reason, "");
+            draft.ignored(unit, &format!("depends_on.{}.condition", other.key), reason, "");
             return;
         }
         if !self.passed.insert(other.key.clone()) {
             return;
         }
-        self.before(draft, other, pod);
+        self.add_dependencies(draft, other, pod);
         if !self.is_new(other, pod) {
             return;
         }
@@ -176,9 +193,9 @@ impl Work<'_> {
         let mut container = container::convert(draft, other, pod);
         container.ports.clear();
         self.containers.push(container);
-        self.remember(other, first, pod);
+        self.record_containers(other, first, pod);
         let waiting: Vec<String> =
-            self.units.waiting_for_end(&other.key).iter().map(|it| it.key.clone()).collect();
+            self.units.completion_dependents(&other.key).iter().map(|it| it.key.clone()).collect();
         let reason = format!(
             "it runs as an init container before every start of {}, so it must be safe to repeat{}",
             super::draft::list(&waiting),
@@ -188,26 +205,26 @@ impl Work<'_> {
         draft.notes.add(path, muster_translate::Verdict::Approximated, reason, "");
         let deploy = other.service.deploy.as_ref();
         let of_deploy = |is_said: fn(&Deploy) -> bool| deploy.is_some_and(is_said);
-        const AGAIN: &str = "it is repeated until it succeeds";
-        const OFTEN: &str = "it runs once before every start of a pod that waits for it";
+        const RESTART_REASON: &str = "it is repeated until it succeeds";
+        const REPLICAS_REASON: &str = "it runs once before every start of a pod that waits for it";
         for (is_said, key, reason) in [
-            (of_deploy(|it| it.restart_policy.is_some()), "deploy.restart_policy", AGAIN),
-            (other.service.restart.is_some(), "restart", AGAIN),
-            (of_deploy(|it| it.mode.is_some()), "deploy.mode", OFTEN),
-            (of_deploy(|it| it.replicas.is_some()), "deploy.replicas", OFTEN),
-            (other.service.scale.is_some(), "scale", OFTEN),
+            (of_deploy(|it| it.restart_policy.is_some()), "deploy.restart_policy", RESTART_REASON),
+            (other.service.restart.is_some(), "restart", RESTART_REASON),
+            (of_deploy(|it| it.mode.is_some()), "deploy.mode", REPLICAS_REASON),
+            (of_deploy(|it| it.replicas.is_some()), "deploy.replicas", REPLICAS_REASON),
+            (other.service.scale.is_some(), "scale", REPLICAS_REASON),
         ] {
             if is_said {
-                draft.nearly(other, key, reason, "");
+                draft.approximated(other, key, reason, "");
             }
         }
     }
 }
 
 /// The context of a container that only looks up names, whatever its image.
-fn nobody() -> SecurityContext {
+fn unprivileged_context() -> SecurityContext {
     SecurityContext {
-        run_as_user: Some(NOBODY),
+        run_as_user: Some(NOBODY_UID),
         run_as_non_root: Some(true),
         read_only_root_filesystem: Some(true),
         allow_privilege_escalation: Some(false),
@@ -219,15 +236,15 @@ fn nobody() -> SecurityContext {
     }
 }
 
-fn note_started(draft: &mut Draft<'_>, unit: &Unit, key: &str) {
+fn report_started(draft: &mut Draft<'_>, unit: &Unit, key: &str) {
     let reason =
         format!("all pods start at once, and `{}` is restarted until it finds `{key}`", unit.key);
     let remedy = "use `condition: service_healthy` if the order matters";
-    draft.nearly(unit, &format!("depends_on.{key}.condition"), reason, remedy);
+    draft.approximated(unit, &format!("depends_on.{key}.condition"), reason, remedy);
 }
 
 /// A name of a container: at most 63 characters.
-fn short(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     super::names::label(name)
 }
 
@@ -265,13 +282,18 @@ fn steps(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod, containers: &mut Vec
         let step = Unit {
             key: unit.key.clone(),
             path: format!("{}.pre_start[{index}]", unit.path),
-            name: short(&format!("{}-pre-start-{}", unit.name, index + 1)),
+            name: truncate_name(&format!("{}-pre-start-{}", unit.name, index + 1)),
             service,
             task: Task::Once,
         };
         if value.get("per_replica").and_then(Value::as_bool) != Some(true) {
             let reason = "the step runs in every pod instead of once";
-            draft.nearly(unit, "pre_start", reason, "set `per_replica: true`, or make it a job");
+            draft.approximated(
+                unit,
+                "pre_start",
+                reason,
+                "set `per_replica: true`, or make it a job",
+            );
         }
         let mut container = container::convert(draft, &step, pod);
         container.ports.clear();

@@ -7,7 +7,7 @@ use super::object::{
 };
 use super::pod::Pod;
 use super::service::replicas;
-use super::task::{Again, KEY, Task};
+use super::task::{KEY, RestartMode, Task};
 use super::unit::{Unit, Units};
 use super::{
     autoscale, claims, clock, container, omit, placement, security, settings, vertical, wait,
@@ -52,7 +52,7 @@ pub(super) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
     draft.levels.insert(leader.name.clone(), security::level(&spec));
     metadata.namespace = None;
     let template = PodTemplate { metadata, spec };
-    let kind = Kind::of(leader, is_stateful);
+    let kind = Kind::select(leader, is_stateful);
     let bodies = match kind {
         Kind::CronJob => clock::convert(draft, leader, &job(&leader.service, template)),
         _ => {
@@ -68,15 +68,20 @@ pub(super) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         }
     }
     for unit in own {
-        note_restart(draft, unit, kind);
+        report_restart(draft, unit, kind);
     }
     if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
         let reason =
             "pods start independently, and get no rank, world size or address of the first";
-        draft.lost(leader, GANG, reason, "use an Indexed Job or a JobSet, and set these variables");
+        draft.ignored(
+            leader,
+            GANG,
+            reason,
+            "use an Indexed Job or a JobSet, and set these variables",
+        );
     }
     if matches!(kind, Kind::Deployment | Kind::StatefulSet) {
-        disruption(draft, leader, selector);
+        add_disruption_budget(draft, leader, selector);
         autoscale::add(draft, leader);
     }
     if leader.task == Task::Keep {
@@ -92,11 +97,11 @@ fn finish(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
         let pairs = valid.map(|(key, value)| (key.clone(), value.clone()));
         entry.object.metadata.annotations.extend(pairs);
     }
-    if units.is_beside(&leader.key) {
-        let waiting = units.waiting_for_end(&leader.key);
+    if units.also_has_workload(&leader.key) {
+        let waiting = units.completion_dependents(&leader.key);
         entry.unless = waiting.iter().map(|unit| unit.key.clone()).collect();
     }
-    own.iter().for_each(|unit| draft.own(unit));
+    own.iter().for_each(|unit| draft.add_owner(unit));
 }
 
 /// The kind of a workload.
@@ -110,7 +115,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(unit: &Unit, is_stateful: bool) -> Self {
+    fn select(unit: &Unit, is_stateful: bool) -> Self {
         let mode = unit.service.deploy.as_ref().and_then(|deploy| deploy.mode.as_deref());
         match &unit.task {
             Task::Once => Self::Job,
@@ -129,14 +134,14 @@ fn body(
     (labels, template): (Map, PodTemplate),
 ) -> Body {
     let selector = LabelSelector { match_labels: labels };
-    let update = Update::of(&unit.service);
+    let update = UpdatePolicy::from_service(&unit.service);
     let replicas = Some(replicas(&unit.service)).filter(|_| !unit.is_autoscaled());
     match kind {
         Kind::Deployment => {
             let shared = has_single_writer(draft, &template.spec);
             let strategy = update.strategy(shared);
             if shared && strategy.as_ref().is_some_and(|it| it.rolling_update.is_none()) {
-                update.note(draft, unit);
+                update.report_ignored(draft, unit);
             }
             let min_ready_seconds = update.min_ready_seconds();
             let progress_deadline_seconds =
@@ -152,7 +157,7 @@ fn body(
             Body::Deployment { spec: Box::new(spec) }
         }
         Kind::StatefulSet => {
-            update.note(draft, unit);
+            update.report_ignored(draft, unit);
             let is_numbered = draft.numbered.contains(&unit.key);
             let spec = StatefulSetSpec {
                 service_name: unit.name.clone(),
@@ -170,7 +175,7 @@ fn body(
         }
         Kind::DaemonSet => {
             let min_ready_seconds = update.min_ready_seconds();
-            let update_strategy = update.of_daemons();
+            let update_strategy = update.daemon_set_strategy();
             let spec = DaemonSetSpec { min_ready_seconds, update_strategy, selector, template };
             Body::DaemonSet { spec: Box::new(spec) }
         }
@@ -220,10 +225,10 @@ fn has_single_writer(draft: &Draft<'_>, spec: &PodSpec) -> bool {
 }
 
 /// How pods are replaced.
-struct Update<'a>(Option<&'a UpdateConfig>);
+struct UpdatePolicy<'a>(Option<&'a UpdateConfig>);
 
-impl<'a> Update<'a> {
-    fn of(service: &'a Service) -> Self {
+impl<'a> UpdatePolicy<'a> {
+    fn from_service(service: &'a Service) -> Self {
         Self(service.deploy.as_ref().and_then(|deploy| deploy.update_config.as_ref()))
     }
 
@@ -243,15 +248,15 @@ impl<'a> Update<'a> {
     }
 
     /// Notes that `update_config` has no effect if only one pod can use the volume.
-    fn note(&self, draft: &mut Draft<'_>, unit: &Unit) {
+    fn report_ignored(&self, draft: &mut Draft<'_>, unit: &Unit) {
         if self.0.is_some_and(|it| it.parallelism.is_some() || it.order.is_some()) {
             let reason = "only one pod can use its volume or port: the old pod stops before \
                           the new one starts";
-            draft.nearly(unit, "deploy.update_config", reason, "");
+            draft.approximated(unit, "deploy.update_config", reason, "");
         }
     }
 
-    fn of_daemons(&self) -> Option<Strategy> {
+    fn daemon_set_strategy(&self) -> Option<Strategy> {
         let config = self.0.filter(|it| it.parallelism.is_some())?;
         let max_unavailable = Some(amount(config));
         let rolling_update = Some(RollingUpdate { max_surge: None, max_unavailable });
@@ -277,7 +282,7 @@ fn amount(config: &UpdateConfig) -> Amount {
 }
 
 /// Adds a disruption budget: draining nodes stops one pod at a time.
-fn disruption(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
+fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
     if replicas(&unit.service) < 2 && !unit.is_autoscaled() {
         return;
     }
@@ -286,28 +291,28 @@ fn disruption(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
     draft.add(unit, &unit.name.clone(), Body::PodDisruptionBudget { spec });
 }
 
-fn note_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
+fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
     let is_kept = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet);
     let wish = unit.service.other.get(KEY);
     if let Some(wish) = wish.filter(|it| !matches!(it.as_str(), Some("job" | "service"))) {
         let reason = format!("invalid value `{wish}`");
-        draft.lost(unit, KEY, reason, "use `job` or `service`");
+        draft.ignored(unit, KEY, reason, "use `job` or `service`");
     } else if wish.is_some_and(|it| it == "service") && !is_kept {
-        draft.lost(
+        draft.ignored(
             unit,
             KEY,
             "it is a job: others wait for its completion, or its `mode` says so",
             "",
         );
     }
-    let again = Again::of(&unit.service);
-    if is_kept && again != Again::Always && wish.is_none() {
+    let again = RestartMode::from_service(&unit.service);
+    if is_kept && again != RestartMode::Always && wish.is_none() {
         let key = if unit.service.restart.is_some() { "restart" } else { "deploy.restart_policy" };
         let reason = match again {
-            Again::Never => "other services use it, so it is always restarted",
+            RestartMode::Never => "other services use it, so it is always restarted",
             _ => "it may not be meant to end, so it is always restarted",
         };
-        draft.nearly(unit, key, reason, "add `x-workload: job` if it runs to completion");
+        draft.approximated(unit, key, reason, "add `x-workload: job` if it runs to completion");
     }
     if !is_kept
         && unit
@@ -317,6 +322,6 @@ fn note_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
             .is_some_and(|it| matches!(it, "always" | "unless-stopped"))
     {
         let reason = "it runs to completion, so it is not restarted after success";
-        draft.nearly(unit, "restart", reason, "");
+        draft.approximated(unit, "restart", reason, "");
     }
 }

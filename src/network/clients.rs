@@ -1,7 +1,7 @@
 //! Lets clients outside the cluster keep their address when they connect through one host to a container
 //! of another: `H1:8080` to a container on H2, for example. Only where tunnels connect the hosts.
 //!
-//! - H1 translates the destination and leaves the source as it is ([`keep_sources`]).
+//! - H1 translates the destination and leaves the source as it is ([`preserve_sources`]).
 //! - H2 marks the connection when its first packet leaves the tunnel ([`accept`]). Marked packets use a separate
 //!   routing table, [`super::routes::REPLIES`], whose default route leads into the tunnels. [`crate::overlay`] finds
 //!   the host that the reply has to go to.
@@ -22,7 +22,7 @@ use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Handle, IpVersion};
 
 use super::netlink::{failed, with_handle};
-use super::nft::{self, CLIENTS};
+use super::nft::{self, CLIENTS_TABLE};
 use super::table::{Ruleset, Table};
 use super::{NetworkError, routes, sysctl};
 use crate::overlay::DEVICE as TUN;
@@ -38,7 +38,7 @@ const POSTROUTING: &str = "type nat hook postrouting priority 85";
 
 /// Adds H1's rules to the main table. Every agent version replaces that table as a whole. So an older agent, which
 /// cannot route the replies, removes these rules when it starts.
-pub(super) fn keep_sources(table: &mut Table, intent: &NetworkIntent) {
+pub(super) fn preserve_sources(table: &mut Table, intent: &NetworkIntent) {
     let pool = intent.pool;
     let able = || {
         let hops = intent.routes.iter();
@@ -49,7 +49,7 @@ pub(super) fn keep_sources(table: &mut Table, intent: &NetworkIntent) {
     let own = able()
         .flat_map(|(subnet, own)| own.iter().map(move |address| format!("{address} . {subnet}")));
     table.set("set own_addresses", "type ipv4_addr . ipv4_addr\n  flags interval", own);
-    table.chain("keep_source", None, &unchanged_source());
+    table.chain("keep_source", None, &identity_snat());
     let clients = format!(
         "ip saddr != {{ {pool}, 127.0.0.0/8 }} ct original ip daddr != {pool} ip daddr @able_hosts \
          ip saddr . ip daddr != @own_addresses jump keep_source"
@@ -68,13 +68,13 @@ pub(super) fn docker_bridges(table: &mut Table, names: &BTreeSet<String>) {
 
 /// Returns H2's rules, and H1's exception for containers on `bridges`, in a table of their own.
 pub(super) fn accept(intent: &NetworkIntent, bridges: &BTreeSet<String>) -> Ruleset {
-    let mut table = Table::new(CLIENTS);
+    let mut table = Table::new(CLIENTS_TABLE);
     docker_bridges(&mut table, bridges);
     let resolver = resolver_address(intent.subnet);
     let masquerade = format!("iifname @docker_bridges oifname \"{TUN}\" snat to {resolver}");
     table.chain("nat_containers", Some("type nat hook postrouting priority 80"), &[masquerade]);
     mark(&mut table, (intent.pool.into(), intent.subnet.into()));
-    table.chain("keep_source", None, &unchanged_source());
+    table.chain("keep_source", None, &identity_snat());
     let marked = format!("ct mark & {MARK:#x} == {MARK:#x} jump keep_source");
     table.chain("nat_clients", Some(POSTROUTING), &[marked]);
     table.finish()
@@ -104,7 +104,7 @@ pub(super) fn mark(table: &mut Table, (pool, subnet): (IpNet, IpNet)) {
 
 /// Source NAT to the unchanged address, so that later masquerade rules do not apply. The port changes only if another
 /// connection uses it, and privileged ports stay privileged.
-fn unchanged_source() -> Vec<String> {
+fn identity_snat() -> Vec<String> {
     let rules = ["tcp", "udp"].into_iter().flat_map(|protocol| {
         [
             format!("meta l4proto {protocol} th sport < 1024 snat to :1-1023"),
@@ -116,7 +116,7 @@ fn unchanged_source() -> Vec<String> {
 
 /// Returns the intent without preserved client addresses, for an agent that is about to stop. The next one may be too
 /// old to route the replies.
-pub(super) fn hidden(mut intent: NetworkIntent) -> NetworkIntent {
+pub(super) fn masqueraded(mut intent: NetworkIntent) -> NetworkIntent {
     for hop in intent.routes.values_mut() {
         hop.own_addresses = None;
     }
@@ -128,7 +128,7 @@ pub(super) async fn ensure(handle: &Handle, version: IpVersion) -> Result<(), Ne
     let family = if version == IpVersion::V4 { AddressFamily::Inet } else { AddressFamily::Inet6 };
     if rules(handle, version).await?.is_empty() {
         let mut rule = handle.rule().add().action(RuleAction::ToTable).priority(PRIORITY);
-        rule = rule.table_id(routes::REPLIES.into()).fw_mark(MARK);
+        rule = rule.table_id(routes::REPLY_TABLE.into()).fw_mark(MARK);
         rule.message_mut().header.family = family;
         rule.message_mut().attributes.push(RuleAttribute::FwMask(MARK));
         let added = rule.execute().await;
@@ -144,7 +144,7 @@ pub(super) async fn admit(
 ) -> Result<BTreeSet<Ipv4Addr>, NetworkError> {
     // Strict `rp_filter` requires the route back to a client to use the device its packets arrived on, which is only
     // true with the mark.
-    sysctl::valid_mark_from(TUN)?;
+    sysctl::enable_src_valid_mark(TUN)?;
     let addresses = handle.address().get().execute();
     let addresses: Vec<_> = addresses.try_collect().await.map_err(failed("list the addresses"))?;
     let addresses = addresses.iter().flat_map(|message| &message.attributes);
@@ -157,7 +157,7 @@ pub(super) async fn admit(
 
 /// Removes the table and the routing rule.
 pub(super) async fn remove() -> Result<(), NetworkError> {
-    let table = nft::remove(CLIENTS).await;
+    let table = nft::remove(CLIENTS_TABLE).await;
     let rule = with_handle(|handle| async move { remove_rule(&handle, IpVersion::V4).await });
     table.and(rule.await)
 }
@@ -191,7 +191,7 @@ mod tests {
     use muster_core::model::{HostId, NextHop};
 
     #[test]
-    fn clients_keep_their_address_towards_hosts_that_accept_it() {
+    fn client_address_is_preserved_for_hosts_that_accept_it() {
         let hop = |own: Option<&str>| NextHop {
             host: HostId::new("b"),
             address: "192.0.2.2:7400".parse().unwrap(),
@@ -207,7 +207,7 @@ mod tests {
         };
         let elements = |intent: &NetworkIntent| {
             let mut table = Table::new(nft::TABLE);
-            keep_sources(&mut table, intent);
+            preserve_sources(&mut table, intent);
             let text = table.finish().text;
             let lines = text.lines().map(str::trim).filter(|line| line.starts_with("elements"));
             lines.map(str::to_owned).collect::<Vec<_>>()
@@ -215,6 +215,6 @@ mod tests {
         let expected =
             ["elements = { 10.208.16.0/20 }", "elements = { 192.0.2.2 . 10.208.16.0/20 }"];
         assert_eq!(elements(&intent), expected);
-        assert!(elements(&hidden(intent)).is_empty(), "not while the agent stops");
+        assert!(elements(&masqueraded(intent)).is_empty(), "not while the agent stops");
     }
 }

@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netlink::{ACKNOWLEDGE, DUMP, Plain, attributes};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes};
 use super::{NetworkError, ruleset};
 use muster_core::logic::addresses::service_range;
 use muster_core::model::{NetworkIntent, Protocol, ipv4_origin};
@@ -36,7 +36,7 @@ const IPV6_DESTINATION: u16 = 4;
 const PROTO_NUMBER: u16 = 1;
 const PROTO_SOURCE: u16 = 2;
 const PROTO_DESTINATION: u16 = 3;
-const OF_TCP: u16 = 1;
+const PROTOINFO_TCP: u16 = 1;
 const TCP_STATE: u16 = 1;
 /// TCP states (`enum tcp_conntrack`): SYN sent, and closed by a reset.
 const TCP_SYN_SENT: u8 = 1;
@@ -50,7 +50,7 @@ const UDP: u8 = 17;
 const SCTP: u8 = 132;
 
 /// Maps the IPv6 addresses of containers and services to their IPv4 addresses.
-type Twins = BTreeMap<Ipv6Addr, Ipv4Addr>;
+type Ipv6ToIpv4 = BTreeMap<Ipv6Addr, Ipv4Addr>;
 
 /// An entry of the conntrack table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -71,21 +71,22 @@ struct Flow {
 
 /// Deletes every entry that contradicts the intent. Returns the number of deleted entries.
 pub(super) fn purge(intent: &NetworkIntent) -> Result<usize, NetworkError> {
-    let twins: Twins = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
+    let twins: Ipv6ToIpv4 = intent.ipv6.iter().map(|(ipv4, ipv6)| (*ipv6, *ipv4)).collect();
     let n_ipv6 = if twins.is_empty() { 0 } else { purge_family(intent, &twins, HEADER_IPV6)? };
     Ok(purge_family(intent, &twins, HEADER)? + n_ipv6)
 }
 
 fn purge_family(
     intent: &NetworkIntent,
-    twins: &Twins,
+    twins: &Ipv6ToIpv4,
     header: [u8; 4],
 ) -> Result<usize, NetworkError> {
     let failed =
         |cause| NetworkError::Kernel { action: "delete stale conntrack entries".to_owned(), cause };
-    let socket = Plain::new(NETLINK_NETFILTER).map_err(failed)?;
+    let socket = BlockingSocket::new(NETLINK_NETFILTER).map_err(failed)?;
     let mut stale = Vec::new();
-    let take = |body: &[u8]| stale.extend(flow(body, twins).filter(|flow| is_stale(intent, flow)));
+    let take =
+        |body: &[u8]| stale.extend(parse_flow(body, twins).filter(|flow| is_stale(intent, flow)));
     socket.request(GET, DUMP, &header, take).map_err(failed)?;
     let mut n_deleted = 0;
     for old in &stale {
@@ -94,7 +95,7 @@ fn purge_family(
         // connection. The kernel has no conditional delete, so check again right before.
         let mut is_still_stale = false;
         let check = |body: &[u8]| {
-            is_still_stale = flow(body, twins).is_some_and(|now| is_stale(intent, &now));
+            is_still_stale = parse_flow(body, twins).is_some_and(|now| is_stale(intent, &now));
         };
         let mut result = socket.request(GET, ACKNOWLEDGE, &body, check);
         if result.is_ok() && is_still_stale {
@@ -144,18 +145,18 @@ fn is_stale(intent: &NetworkIntent, flow: &Flow) -> bool {
     !item.is_some_and(|item| item.endpoints.contains(&answers))
 }
 
-fn flow(body: &[u8], twins: &Twins) -> Option<Flow> {
+fn parse_flow(body: &[u8], twins: &Ipv6ToIpv4) -> Option<Flow> {
     let mut flow = Flow::default();
     for (kind, value, whole) in attributes(body.get(HEADER.len()..)?) {
         match kind {
             ORIGINAL => {
-                let tuple = tuple(value, twins)?;
+                let tuple = parse_tuple(value, twins)?;
                 flow.protocol = tuple.protocol;
                 flow.client = Some(tuple.source.0);
                 flow.asked = Some(tuple.destination);
                 flow.name.extend(whole);
             }
-            REPLY => flow.answers = Some(tuple(value, twins)?.source),
+            REPLY => flow.answers = Some(parse_tuple(value, twins)?.source),
             STATUS => flow.status = u32::from_be_bytes(value.try_into().ok()?),
             PROTOCOL_STATE => {
                 flow.is_closed = matches!(tcp_state(value), Some(TCP_SYN_SENT | TCP_CLOSE));
@@ -169,7 +170,7 @@ fn flow(body: &[u8], twins: &Twins) -> Option<Flow> {
 
 /// Returns the TCP state of an entry, or `None` for other protocols.
 fn tcp_state(bytes: &[u8]) -> Option<u8> {
-    let (_, of_tcp, _) = attributes(bytes).find(|(kind, ..)| *kind == OF_TCP)?;
+    let (_, of_tcp, _) = attributes(bytes).find(|(kind, ..)| *kind == PROTOINFO_TCP)?;
     let (_, state, _) = attributes(of_tcp).find(|(kind, ..)| *kind == TCP_STATE)?;
     state.first().copied()
 }
@@ -181,7 +182,7 @@ struct Tuple {
 }
 
 /// For protocols without ports, such as ICMP, the ports are 0.
-fn tuple(bytes: &[u8], twins: &Twins) -> Option<Tuple> {
+fn parse_tuple(bytes: &[u8], twins: &Ipv6ToIpv4) -> Option<Tuple> {
     let (mut protocol, mut source, mut destination) = (None, None, None);
     let mut ports = (0, 0);
     for (kind, value, _) in attributes(bytes) {
@@ -208,7 +209,7 @@ fn tuple(bytes: &[u8], twins: &Twins) -> Option<Tuple> {
 }
 
 /// Parses an address. IPv6 addresses are mapped to IPv4 so that the same checks apply; external ones map to 0.0.0.0.
-fn address(bytes: &[u8], twins: &Twins) -> Option<Ipv4Addr> {
+fn address(bytes: &[u8], twins: &Ipv6ToIpv4) -> Option<Ipv4Addr> {
     let Ok(ipv6) = <[u8; 16]>::try_from(bytes).map(Ipv6Addr::from) else {
         return <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from);
     };
@@ -260,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_flow_to_an_endpoint_that_left_is_stale() {
+    fn unanswered_flow_to_a_removed_endpoint_is_stale() {
         check("10.223.0.1:80", "10.208.0.67:80", TCP, DESTINATION_TRANSLATED, true);
         check("10.223.0.9:80", "10.208.0.66:80", TCP, DESTINATION_TRANSLATED, true);
         check("192.0.2.1:8053", "10.208.0.66:54", UDP, DESTINATION_TRANSLATED, true);
@@ -268,20 +269,20 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_to_an_address_that_a_file_fixes_follows_the_service() {
+    fn flow_to_a_static_address_follows_the_service() {
         check("172.20.0.5:80", "10.208.0.66:80", UDP, DESTINATION_TRANSLATED, false);
         check("172.20.0.5:80", "10.208.0.67:80", UDP, DESTINATION_TRANSLATED, true);
         check("172.20.0.6:80", "10.208.0.66:80", UDP, DESTINATION_TRANSLATED, true);
     }
 
     #[test]
-    fn a_udp_flow_is_stale_even_when_it_was_answered() {
+    fn udp_flow_is_stale_even_when_it_was_answered() {
         let status = DESTINATION_TRANSLATED | SEEN_REPLY;
         check("10.223.0.1:53", "10.208.0.67:53", UDP, status, true);
     }
 
     #[test]
-    fn a_connection_that_stands_is_kept() {
+    fn established_connection_is_kept() {
         let status = DESTINATION_TRANSLATED | SEEN_REPLY;
         check("10.223.0.1:80", "10.208.0.67:80", SCTP, status, false);
         check("192.0.2.1:3868", "10.208.0.67:3868", SCTP, DESTINATION_TRANSLATED, true);
@@ -289,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_was_reset_is_stale() {
+    fn reset_connection_is_stale() {
         let status = DESTINATION_TRANSLATED | SEEN_REPLY;
         let closed = || Flow { protocol: TCP, status, is_closed: true, ..Flow::default() };
         check_flow("10.223.0.1:80", "10.208.0.67:80", closed(), true);
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn flows_to_live_endpoints_and_of_others_are_kept() {
+    fn live_and_unrelated_flows_are_kept() {
         let status = DESTINATION_TRANSLATED;
         check("10.223.0.1:53", "10.208.0.66:53", UDP, status, false);
         check("192.0.2.1:8053", "10.208.0.66:53", UDP, status, false);

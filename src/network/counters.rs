@@ -12,8 +12,8 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netlink::{DUMP, Plain, attributes};
-use super::nft::COUNTERS;
+use super::netlink::{BlockingSocket, DUMP, attributes};
+use super::nft::COUNTERS_TABLE;
 use super::table::Ruleset;
 
 /// Name of the set: requested address and chosen endpoint.
@@ -24,7 +24,7 @@ const CHAIN: &str = "count_handed";
 /// Maximum number of counted pairs. Each takes about 200 bytes of kernel memory.
 const PAIRS_MAX: u32 = 65_536;
 /// A pair without new connections is deleted after this time. The agent reads the counters far more often.
-const FORGOTTEN_AFTER: &str = "1d";
+const ENTRY_TTL: &str = "1d";
 
 /// nf_tables message type: subsystem, then get-elements.
 const GET_ELEMENTS: u16 = 0xa0d;
@@ -42,7 +42,7 @@ const COUNTER_PACKETS: u16 = 2;
 
 /// Number of connections from one requested address to one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HandedOut {
+pub struct ConnectionCount {
     /// Address of a service, or an address of this host with a published port.
     pub asked: Ipv4Addr,
     /// The container that received the connections.
@@ -54,17 +54,17 @@ pub struct HandedOut {
 
 /// Returns the script for the table. Applying it again keeps the counts.
 pub(super) fn table(pool: Ipv4Net) -> Ruleset {
-    let [family, name] = COUNTERS;
+    let [family, name] = COUNTERS_TABLE;
     let text = format!(
         "add table {family} {name}\n\
          add set {family} {name} {SET} {{ type ipv4_addr . ipv4_addr; flags dynamic,timeout; \
-         timeout {FORGOTTEN_AFTER}; size {PAIRS_MAX}; }}\n\
+         timeout {ENTRY_TTL}; size {PAIRS_MAX}; }}\n\
          add chain {family} {name} {CHAIN} {{ type nat hook postrouting priority 80; policy accept; }}\n\
          flush chain {family} {name} {CHAIN}\n\
          add rule {family} {name} {CHAIN} ct status dnat ip daddr {pool} \
          update @{SET} {{ ct original ip daddr . ip daddr counter }}\n"
     );
-    Ruleset { table: COUNTERS, text, n_rules: 1 }
+    Ruleset { table: COUNTERS_TABLE, text, n_rules: 1 }
 }
 
 /// Reads the counters. Blocks for a few milliseconds.
@@ -72,12 +72,12 @@ pub(super) fn table(pool: Ipv4Net) -> Ruleset {
 /// # Errors
 ///
 /// Any kernel error, such as `NotFound` if the table does not exist.
-pub fn handed_out() -> io::Result<Vec<HandedOut>> {
+pub fn connection_counts() -> io::Result<Vec<ConnectionCount>> {
     let mut body = HEADER.to_vec();
-    push_name(&mut body, LIST_TABLE, COUNTERS[1]);
+    push_name(&mut body, LIST_TABLE, COUNTERS_TABLE[1]);
     push_name(&mut body, LIST_SET, SET);
     let mut all = Vec::new();
-    let socket = Plain::new(NETLINK_NETFILTER)?;
+    let socket = BlockingSocket::new(NETLINK_NETFILTER)?;
     socket.request(GET_ELEMENTS, DUMP, &body, |message| all.extend(elements(message)))?;
     Ok(all)
 }
@@ -91,27 +91,29 @@ fn push_name(body: &mut Vec<u8>, kind: u16, name: &str) {
     body.resize(body.len() + 1 + (length.next_multiple_of(4) - length), 0);
 }
 
-fn elements(message: &[u8]) -> Vec<HandedOut> {
+fn elements(message: &[u8]) -> Vec<ConnectionCount> {
     let lists = attributes(message.get(HEADER.len()..).unwrap_or_default());
     let lists = lists.filter(|(kind, ..)| *kind == LIST_ELEMENTS);
     lists.flat_map(|(_, list, _)| attributes(list)).filter_map(|(_, one, _)| element(one)).collect()
 }
 
-fn element(bytes: &[u8]) -> Option<HandedOut> {
+fn element(bytes: &[u8]) -> Option<ConnectionCount> {
     let (mut pair, mut connections) = (None, None);
     for (kind, value, _) in attributes(bytes) {
         match kind {
             // Its only attribute is the value.
             KEY => pair = attributes(value).next().map(|(_, value, _)| value),
-            EXPRESSION => connections = counted(value),
-            EXPRESSIONS => connections = attributes(value).find_map(|(_, one, _)| counted(one)),
+            EXPRESSION => connections = packet_count(value),
+            EXPRESSIONS => {
+                connections = attributes(value).find_map(|(_, one, _)| packet_count(one))
+            }
             // Timeouts and flags.
             _ => {}
         }
     }
     let address = |bytes: &[u8]| <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from);
     let pair = pair?;
-    Some(HandedOut {
+    Some(ConnectionCount {
         asked: address(pair.get(..4)?)?,
         endpoint: address(pair.get(4..8)?)?,
         connections: connections?,
@@ -119,7 +121,7 @@ fn element(bytes: &[u8]) -> Option<HandedOut> {
 }
 
 /// Returns the packet count of a counter.
-fn counted(expression: &[u8]) -> Option<u64> {
+fn packet_count(expression: &[u8]) -> Option<u64> {
     let find = |bytes, wanted| attributes(bytes).find(|(kind, ..)| *kind == wanted);
     let (_, data, _) = find(expression, EXPRESSION_DATA)?;
     let (_, packets, _) = find(data, COUNTER_PACKETS)?;
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_read_as_the_kernel_tells_of_them() {
+    fn set_elements_are_parsed_from_netlink() {
         let one = element_of([10, 223, 0, 7, 10, 208, 0, 66], (EXPRESSION, counter(5)));
         let several = attribute(1, &counter(1 << 40));
         let other = element_of([192, 0, 2, 1, 10, 208, 0, 67], (EXPRESSIONS, several));
@@ -159,7 +161,7 @@ mod tests {
         let message = [HEADER.to_vec(), attribute(LIST_SET, b"handed\0"), list].concat();
         let expected =
             [([10, 223, 0, 7], [10, 208, 0, 66], 5), ([192, 0, 2, 1], [10, 208, 0, 67], 1 << 40)];
-        let expected = expected.map(|(asked, endpoint, connections)| HandedOut {
+        let expected = expected.map(|(asked, endpoint, connections)| ConnectionCount {
             asked: asked.into(),
             endpoint: endpoint.into(),
             connections,
@@ -182,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_added_to_and_never_taken_away() {
+    fn script_never_deletes_the_table() {
         let text = table("10.208.0.0/12".parse().unwrap()).text;
         assert!(!text.contains("delete"), "{text}");
         assert!(text.contains("ip daddr 10.208.0.0/12 update @handed"), "{text}");

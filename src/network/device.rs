@@ -49,11 +49,11 @@ impl Link {
 
 /// Returns all devices of this host.
 pub(super) async fn links(handle: &Handle) -> Result<Vec<Link>, NetworkError> {
-    let messages = handle.link().get().execute().map_ok(|message| link(&message));
+    let messages = handle.link().get().execute().map_ok(|message| parse_link(&message));
     messages.try_collect().await.map_err(failed("list the devices"))
 }
 
-fn link(message: &LinkMessage) -> Link {
+fn parse_link(message: &LinkMessage) -> Link {
     let mut link = Link {
         index: message.header.index,
         name: String::new(),
@@ -68,7 +68,7 @@ fn link(message: &LinkMessage) -> Link {
             LinkAttribute::Controller(controller) => link.controller = Some(*controller),
             LinkAttribute::LinkInfo(infos) => {
                 link.hairpin = infos.iter().find_map(hairpin);
-                link.filtered = infos.iter().find_map(filtered);
+                link.filtered = infos.iter().find_map(calls_iptables);
             }
             _ => {}
         }
@@ -84,7 +84,7 @@ fn hairpin(info: &LinkInfo) -> Option<bool> {
     })
 }
 
-fn filtered(info: &LinkInfo) -> Option<bool> {
+fn calls_iptables(info: &LinkInfo) -> Option<bool> {
     let LinkInfo::Data(InfoData::Bridge(bridge)) = info else { return None };
     bridge.iter().find_map(|info| match info {
         InfoBridge::NfCallIpTables(on) => Some(*on),
@@ -100,7 +100,7 @@ pub(super) async fn ensure(
 ) -> Result<u32, NetworkError> {
     let device = match links.iter().find(|link| link.name == DEVICE) {
         Some(link) => link.clone(),
-        None => make(handle, links).await?,
+        None => create(handle, links).await?,
     };
     if !device.up {
         let message = LinkUnspec::new_with_index(device.index).up().build();
@@ -108,7 +108,7 @@ pub(super) async fn ensure(
         set.map_err(failed(format!("bring `{}` up", device.name)))?;
     }
     let mut is_there = false;
-    for message in ours(handle, &device).await? {
+    for message in managed_addresses(handle, &device).await? {
         if v4(&message) == Some(address) {
             is_there = true;
             continue;
@@ -127,11 +127,11 @@ pub(super) async fn ensure(
 }
 
 /// Creates the device. Without dummy devices, returns `lo`.
-async fn make(handle: &Handle, links: &[Link]) -> Result<Link, NetworkError> {
+async fn create(handle: &Handle, links: &[Link]) -> Result<Link, NetworkError> {
     let loopback = links.iter().find(|link| link.name == LOOPBACK);
     // Try only once: the kernel searches for the missing module each time.
     if let Some(loopback) = loopback
-        && !ours(handle, loopback).await?.is_empty()
+        && !managed_addresses(handle, loopback).await?.is_empty()
     {
         return Ok(loopback.clone());
     }
@@ -153,7 +153,10 @@ fn is_not_supported(cause: &io::Error) -> bool {
 }
 
 /// Returns the IPv4 addresses that we assigned to `device`.
-async fn ours(handle: &Handle, device: &Link) -> Result<Vec<AddressMessage>, NetworkError> {
+async fn managed_addresses(
+    handle: &Handle,
+    device: &Link,
+) -> Result<Vec<AddressMessage>, NetworkError> {
     let request = handle.address().get().set_link_index_filter(device.index);
     let found: Result<Vec<_>, _> = request.execute().try_collect().await;
     let found = found.map_err(failed("list the addresses"))?;
@@ -183,7 +186,7 @@ pub(super) async fn ensure_bridges(handle: &Handle, links: &[Link]) -> Result<()
             let set = handle.link().change(message).execute().await;
             set.map_err(failed(format!("enable filtering of frames on `{}`", bridge.name)))?;
         }
-        sysctl::any_way_back(&bridge.name)?;
+        sysctl::loosen_rp_filter(&bridge.name)?;
     }
     let is_ours = |controller| links.iter().any(|l| l.index == controller && l.is_bridge());
     for port in links.iter().filter(|link| link.controller.is_some_and(is_ours)) {
@@ -198,7 +201,7 @@ pub(super) async fn ensure_bridges(handle: &Handle, links: &[Link]) -> Result<()
 
 /// Configures new bridges and ports as soon as they appear, because their containers start right afterwards. Returns
 /// when the kernel sends no more notifications.
-pub(super) async fn follow_bridges() -> Result<(), NetworkError> {
+pub(super) async fn watch_bridges() -> Result<(), NetworkError> {
     let failed =
         |cause| NetworkError::Kernel { action: "watch for device changes".to_owned(), cause };
     let (connection, handle, mut messages) =
@@ -212,7 +215,7 @@ pub(super) async fn follow_bridges() -> Result<(), NetworkError> {
             else {
                 continue;
             };
-            let link = link(&message);
+            let link = parse_link(&message);
             if link.filtered == Some(false) && link.is_bridge() || link.hairpin == Some(false) {
                 ensure().await?;
             }
@@ -235,12 +238,12 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
                 let deleted = handle.link().del(link.index).execute().await;
                 deleted.map_err(failed(format!("remove the device `{}`", link.name)))?;
             } else if link.name == LOOPBACK {
-                for message in ours(&handle, link).await? {
+                for message in managed_addresses(&handle, link).await? {
                     let deleted = handle.address().del(message).execute().await;
                     deleted.map_err(failed("remove our address from `lo`"))?;
                 }
             } else if link.is_bridge() || ways_out.contains(&link.index) {
-                sysctl::no_loopback_through(&link.name)?;
+                sysctl::disable_route_localnet(&link.name)?;
             }
         }
         Ok(())

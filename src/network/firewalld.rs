@@ -42,7 +42,7 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
 
 /// Returns whether the device is in a zone, or `None` without firewalld. Reads nftables, as `firewall-cmd` is slow.
 async fn has_zone() -> Result<Option<bool>, NetworkError> {
-    if !program::installed(PROGRAM) {
+    if !program::is_installed(PROGRAM) {
         return Ok(None);
     }
     Ok(nft::listing(TABLE).await?.map(|table| table.contains(&format!("\"{TUN}\""))))

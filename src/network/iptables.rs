@@ -14,10 +14,10 @@ use muster_core::logic::addresses::resolver_address;
 use muster_core::model::{NetworkIntent, ipv6_range};
 
 /// Wait up to 5 seconds for the lock of iptables.
-const WAIT: [&str; 2] = ["-w", "5"];
+const WAIT_ARGS: [&str; 2] = ["-w", "5"];
 /// Our chains.
-const OWN_FORWARD: &str = "MUSTER-FORWARD";
-const OWN_INPUT: &str = "MUSTER-INPUT";
+const MUSTER_FORWARD: &str = "MUSTER-FORWARD";
+const MUSTER_INPUT: &str = "MUSTER-INPUT";
 /// Docker's chain for user rules.
 const DOCKER_CHAIN: &str = "DOCKER-USER";
 /// Parent chain if something other than Docker drops forwarded packets.
@@ -41,7 +41,7 @@ impl Family {
     }
 
     fn is_installed(self) -> bool {
-        program::installed(self.programs().0)
+        program::is_installed(self.programs().0)
     }
 
     /// Returns a number that changes with its rules. Legacy iptables has none.
@@ -51,7 +51,7 @@ impl Family {
     }
 
     async fn run(self, arguments: &[&str]) -> Result<String, NetworkError> {
-        program::run(self.programs().0, &[WAIT.as_slice(), arguments].concat(), None).await
+        program::run(self.programs().0, &[WAIT_ARGS.as_slice(), arguments].concat(), None).await
     }
 }
 
@@ -94,16 +94,16 @@ impl Chains {
             None if nft::docker_uses_nftables().await? => Some(FORWARD_CHAIN),
             parent => parent,
         };
-        let forward = parent.map(|parent| (parent, OWN_FORWARD));
+        let forward = parent.map(|parent| (parent, MUSTER_FORWARD));
         let filters_input = family == Family::Ipv4 && filter.filters_input();
-        let input = filters_input.then_some((INPUT_CHAIN, OWN_INPUT));
-        let found = filter.own_rules();
+        let input = filters_input.then_some((INPUT_CHAIN, MUSTER_INPUT));
+        let found = filter.managed_rules();
         let is_right =
             matches!(&self.made, Some((made, rules)) if *made == text && *rules == found);
         if !is_right && forward.or(input).is_some() {
-            let arguments = [WAIT.as_slice(), &["--noflush"]].concat();
+            let arguments = [WAIT_ARGS.as_slice(), &["--noflush"]].concat();
             program::run(family.programs().1, &arguments, Some(&text)).await?;
-            self.made = Some((text, Filter::read(family).await?.own_rules()));
+            self.made = Some((text, Filter::read(family).await?.managed_rules()));
         }
         for (parent, chain) in forward.into_iter().chain(input) {
             if !filter.jumps(parent, chain) {
@@ -136,14 +136,17 @@ pub(super) async fn remove(family: Family) -> Result<(), NetworkError> {
         return Ok(());
     }
     let filter = Filter::read(family).await?;
-    let jumps =
-        [(DOCKER_CHAIN, OWN_FORWARD), (FORWARD_CHAIN, OWN_FORWARD), (INPUT_CHAIN, OWN_INPUT)];
+    let jumps = [
+        (DOCKER_CHAIN, MUSTER_FORWARD),
+        (FORWARD_CHAIN, MUSTER_FORWARD),
+        (INPUT_CHAIN, MUSTER_INPUT),
+    ];
     for (parent, chain) in jumps {
         if filter.jumps(parent, chain) {
             family.run(&["-D", parent, "-j", chain]).await?;
         }
     }
-    for chain in [OWN_FORWARD, OWN_INPUT] {
+    for chain in [MUSTER_FORWARD, MUSTER_INPUT] {
         if filter.has(chain) {
             family.run(&["-F", chain]).await?;
             family.run(&["-X", chain]).await?;
@@ -169,19 +172,19 @@ fn chains(intent: &NetworkIntent, family: Family) -> String {
         format!("-d {subnet} -i {TUN} -o {bridge}"),
         format!("-s {subnet} -i {bridge} -o {TUN}"),
     ];
-    let mut text = format!("*filter\n:{OWN_FORWARD} - [0:0]\n");
+    let mut text = format!("*filter\n:{MUSTER_FORWARD} - [0:0]\n");
     for rule in rules {
-        text.push_str(&format!("-A {OWN_FORWARD} {rule} -j ACCEPT\n"));
+        text.push_str(&format!("-A {MUSTER_FORWARD} {rule} -j ACCEPT\n"));
     }
     text.push_str(&format!(
-        "-A {OWN_FORWARD} ! -i {bridge} -o {bridge} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP\n"
+        "-A {MUSTER_FORWARD} ! -i {bridge} -o {bridge} -m conntrack ! --ctstate RELATED,ESTABLISHED -j DROP\n"
     ));
     if family == Family::Ipv4 {
         let resolver = resolver_address(intent.subnet);
-        text.push_str(&format!(":{OWN_INPUT} - [0:0]\n"));
+        text.push_str(&format!(":{MUSTER_INPUT} - [0:0]\n"));
         for protocol in ["udp", "tcp"] {
             let queries = format!("-s {subnet} -d {resolver} -i {bridge} -p {protocol} --dport 53");
-            text.push_str(&format!("-A {OWN_INPUT} {queries} -j ACCEPT\n"));
+            text.push_str(&format!("-A {MUSTER_INPUT} {queries} -j ACCEPT\n"));
         }
     }
     text.push_str("COMMIT\n");
@@ -200,8 +203,9 @@ impl Filter {
         self.0.lines().any(|line| line.strip_prefix("-N ") == Some(chain))
     }
 
-    fn own_rules(&self) -> Vec<String> {
-        let is_own = |line: &&str| matches!(line.split(' ').nth(1), Some(OWN_FORWARD | OWN_INPUT));
+    fn managed_rules(&self) -> Vec<String> {
+        let is_own =
+            |line: &&str| matches!(line.split(' ').nth(1), Some(MUSTER_FORWARD | MUSTER_INPUT));
         self.0.lines().filter(is_own).map(str::to_owned).collect()
     }
 
@@ -236,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn docker_s_chain_comes_first_and_an_open_firewall_needs_nothing() {
+    fn docker_chain_is_preferred_and_open_firewall_needs_no_jump() {
         check_parent("-P FORWARD DROP\n-N DOCKER-USER\n", Some("DOCKER-USER"));
         check_parent("-P FORWARD ACCEPT\n-N DOCKER-USER\n", Some("DOCKER-USER"));
         check_parent("-P FORWARD DROP\n", Some("FORWARD"));
@@ -246,8 +250,8 @@ mod tests {
     #[test]
     fn only_a_jump_to_our_chain_counts() {
         let filter = Filter("-A DOCKER-USER -j RETURN\n-A FORWARD -j MUSTER-FORWARD\n".to_owned());
-        assert!(!filter.jumps(DOCKER_CHAIN, OWN_FORWARD));
-        assert!(filter.jumps(FORWARD_CHAIN, OWN_FORWARD));
+        assert!(!filter.jumps(DOCKER_CHAIN, MUSTER_FORWARD));
+        assert!(filter.jumps(FORWARD_CHAIN, MUSTER_FORWARD));
     }
 
     #[test]

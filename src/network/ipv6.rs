@@ -15,7 +15,7 @@ use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 
 use super::iptables::{self, Family};
 use super::netlink::{failed, with_handle};
-use super::routes::{self, Kind, PROTOCOL, REPLIES};
+use super::routes::{self, Kind, PROTOCOL, REPLY_TABLE};
 use super::{NetworkError, clients, device, nft, sysctl};
 use crate::overlay::DEVICE as TUN;
 use muster_core::model::{NetworkIntent, ipv6_range};
@@ -33,22 +33,24 @@ pub(super) async fn ensure(intent: &NetworkIntent) -> Result<(), NetworkError> {
     with_handle(|handle| async move {
         let links = device::links(&handle).await?;
         let tun = links.iter().find(|link| link.name == TUN).ok_or(NetworkError::NoDevice)?;
-        sysctl::ipv6_forwarding(links.iter().map(|link| link.name.as_str()))?;
+        sysctl::enable_ipv6_forwarding(links.iter().map(|link| link.name.as_str()))?;
         // The kernel turns IPv6 off on a device whose MTU is below 1280.
-        sysctl::ipv6_on(TUN).map_err(|_| NetworkError::TooNarrow)?;
+        sysctl::enable_ipv6(TUN).map_err(|_| NetworkError::TooNarrow)?;
         clients::ensure(&handle, IpVersion::V6).await?;
-        set_routes(&handle, wanted(intent, tun.index)).await
+        set_routes(&handle, desired_routes(intent, tun.index)).await
     })
     .await
 }
 
 /// Removes the routes and rules. Does nothing if there are no routes.
 pub(super) async fn remove() -> Result<(), NetworkError> {
-    if !has_ipv6() || with_handle(|handle| async move { ours(&handle).await }).await?.is_empty() {
+    if !has_ipv6()
+        || with_handle(|handle| async move { managed_routes(&handle).await }).await?.is_empty()
+    {
         return Ok(());
     }
     iptables::remove(Family::Ipv6).await?;
-    nft::remove(nft::IPV6).await?;
+    nft::remove(nft::IPV6_TABLE).await?;
     with_handle(|handle| async move {
         clients::remove_rule(&handle, IpVersion::V6).await?;
         set_routes(&handle, BTreeSet::new()).await
@@ -56,22 +58,22 @@ pub(super) async fn remove() -> Result<(), NetworkError> {
     .await
 }
 
-fn wanted(intent: &NetworkIntent, tun: u32) -> BTreeSet<Route> {
+fn desired_routes(intent: &NetworkIntent, tun: u32) -> BTreeSet<Route> {
     let (main, pool) = (RouteHeader::RT_TABLE_MAIN, ipv6_range(intent.pool));
     let hosts = intent.routes.keys().map(|subnet| (main, ipv6_range(*subnet), Kind::Device(tun)));
     // As for IPv4, the route that rejects replies remains if the device is deleted.
     let halves = Ipv6Net::default().subnets(1).into_iter().flatten();
-    let replies = halves.map(|half| (REPLIES, half, Kind::Device(tun)));
+    let replies = halves.map(|half| (REPLY_TABLE, half, Kind::Device(tun)));
     let others = [
         (main, pool, Kind::Stopped),
-        (REPLIES, pool, Kind::Passed),
-        (REPLIES, Ipv6Net::default(), Kind::Stopped),
+        (REPLY_TABLE, pool, Kind::Passed),
+        (REPLY_TABLE, Ipv6Net::default(), Kind::Stopped),
     ];
     hosts.chain(replies).chain(others).collect()
 }
 
 async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(), NetworkError> {
-    for message in ours(handle).await? {
+    for message in managed_routes(handle).await? {
         if !parse(&message).is_some_and(|route| missing.remove(&route)) {
             let removed = handle.route().del(message).execute().await;
             removed.map_err(failed("remove an obsolete IPv6 route"))?;
@@ -93,7 +95,7 @@ async fn set_routes(handle: &Handle, mut missing: BTreeSet<Route>) -> Result<(),
     Ok(())
 }
 
-async fn ours(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
+async fn managed_routes(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
     let all = handle.route().get(RouteMessageBuilder::<Ipv6Addr>::new().build()).execute();
     let ours = all.try_filter(|message| std::future::ready(message.header.protocol == PROTOCOL));
     ours.try_collect().await.map_err(failed("list the IPv6 routes"))

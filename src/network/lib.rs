@@ -17,6 +17,7 @@
 mod clients;
 mod conntrack;
 mod counters;
+mod deprecated;
 mod device;
 mod firewalld;
 mod guard;
@@ -53,12 +54,13 @@ use tokio::sync::watch;
 use muster_core::model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
-pub use self::counters::{HandedOut, handed_out};
+pub use self::counters::{ConnectionCount, connection_counts};
 pub use self::iptables::has_docker_chains;
 pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};
 pub use self::port_mapping::PortMapping;
-pub use self::probe::{Probed, probe};
+pub use self::probe::{PathMeasurement, probe};
+pub use crate::deprecated::*;
 
 /// The device that carries this host's pool address.
 pub const DEVICE: &str = "muster0";
@@ -102,7 +104,7 @@ pub fn start(
     let (applied, told) = watch::channel(None);
     let run = reconcile::run(intent, lent, applied, tunnels, supervisor.clone());
     supervisor.spawn_essential("network", run);
-    supervisor.keep_running("bridges", reconcile::follow_bridges);
+    supervisor.keep_running("bridges", reconcile::watch_bridges);
     told
 }
 
@@ -112,7 +114,7 @@ pub fn start(
 /// [`NetworkError::NotRoot`], [`NetworkError::Missing`], [`NetworkError::NoTun`] or [`NetworkError::Overlap`], each
 /// with a solution in [`NetworkError::hint`]; [`NetworkError::Kernel`] if the routes cannot be read.
 pub fn preflight(pool: Ipv4Net, overlay: Overlay) -> Result<(), NetworkError> {
-    preflight_of_any()?;
+    preflight_host()?;
     if overlay == Overlay::Quic {
         crate::overlay::preflight().map_err(|cause| NetworkError::NoTun { cause })?;
     }
@@ -126,11 +128,11 @@ pub fn preflight(pool: Ipv4Net, overlay: Overlay) -> Result<(), NetworkError> {
 ///
 /// # Errors
 /// [`NetworkError::NotRoot`] or [`NetworkError::Missing`].
-pub fn preflight_of_any() -> Result<(), NetworkError> {
+pub fn preflight_host() -> Result<(), NetworkError> {
     if !rustix::process::geteuid().is_root() {
         return Err(NetworkError::NotRoot);
     }
-    if !program::installed(nft::PROGRAM) {
+    if !program::is_installed(nft::PROGRAM) {
         return Err(NetworkError::Missing { program: nft::PROGRAM });
     }
     Ok(())
@@ -138,7 +140,7 @@ pub fn preflight_of_any() -> Result<(), NetworkError> {
 
 /// Returns true if `nft` is installed.
 pub fn has_nft() -> bool {
-    program::installed(nft::PROGRAM)
+    program::is_installed(nft::PROGRAM)
 }
 
 /// Returns true if the kernel supports SCTP. Loads the kernel module if there is one.
@@ -148,10 +150,10 @@ pub fn has_sctp() -> bool {
 }
 
 /// Returns those of `ports` on which other programs listen. Ignores sockets of this agent and of the ingress.
-pub fn ports_of_others(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protocol)> {
+pub fn conflicting_ports(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protocol)> {
     let taken = ports.iter().filter(|port| {
-        let places = sockets::places(port.host_ip, port.protocol, port.published);
-        places.into_iter().any(|(protocol, at)| listeners::has_other(protocol, at))
+        let places = sockets::bind_addresses(port.host_ip, port.protocol, port.published);
+        places.into_iter().any(|(protocol, at)| listeners::has_foreign_listener(protocol, at))
     });
     taken.map(|port| (port.published, port.protocol)).collect()
 }
@@ -160,15 +162,17 @@ pub fn ports_of_others(ports: &BTreeSet<PublishedPort>) -> BTreeSet<(u16, Protoc
 /// new ports, as those reserved by this agent also count as taken.
 pub fn ports_taken(ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
     let holder = |port: &PublishedPort| {
-        let places = sockets::places(port.host_ip, port.protocol, port.published).into_iter();
-        let mut holders = places.filter_map(|(protocol, at)| listeners::taken(protocol, at));
+        let places =
+            sockets::bind_addresses(port.host_ip, port.protocol, port.published).into_iter();
+        let mut holders =
+            places.filter_map(|(protocol, at)| listeners::find_conflict(protocol, at));
         Some((port.clone(), holders.next()?))
     };
     ports.iter().filter_map(holder).collect()
 }
 
 /// Only notifies watchers if the value has changed.
-fn tell<T: PartialEq>(sender: &watch::Sender<T>, news: T) {
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, news: T) {
     sender.send_if_modified(|told| {
         let is_news = *told != news;
         *told = news;
@@ -207,7 +211,7 @@ pub async fn remove_all() -> Result<(), NetworkError> {
     let zone = firewalld::remove().await;
     let ipv6 = ipv6::remove().await;
     let table = nft::remove(nft::TABLE).await;
-    let counters = nft::remove(nft::COUNTERS).await;
+    let counters = nft::remove(nft::COUNTERS_TABLE).await;
     let clients = clients::remove().await;
     let links = device::remove().await;
     chains.and(zone).and(ipv6).and(table).and(counters).and(clients).and(links)
@@ -226,7 +230,7 @@ pub enum NetworkError {
         program: &'static str,
     },
     /// Found by [`preflight`]; nothing was changed.
-    #[error("the pool `{pool}` overlaps this machine's route to `{route}`{device}", device = on(device))]
+    #[error("the pool `{pool}` overlaps this machine's route to `{route}`{device}", device = device_suffix(device))]
     Overlap {
         /// The cluster's pool.
         pool: Ipv4Net,
@@ -359,23 +363,23 @@ impl NetworkError {
     }
 
     /// Returns the error with its causes and the hint on one line.
-    fn words(&self) -> String {
-        let mut words = self.to_string();
+    fn describe(&self) -> String {
+        let mut message = self.to_string();
         let mut cause = self.source();
         while let Some(error) = cause {
-            words.push_str(": ");
-            words.push_str(&error.to_string());
+            message.push_str(": ");
+            message.push_str(&error.to_string());
             cause = error.source();
         }
         if let Some(hint) = self.hint() {
-            words.push_str(" (hint: ");
-            words.push_str(hint);
-            words.push(')');
+            message.push_str(" (hint: ");
+            message.push_str(hint);
+            message.push(')');
         }
-        words
+        message
     }
 }
 
-fn on(device: &Option<String>) -> String {
+fn device_suffix(device: &Option<String>) -> String {
     device.as_ref().map(|device| format!(" on `{device}`")).unwrap_or_default()
 }

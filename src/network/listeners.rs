@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use super::INGRESS_COMMAND;
-use super::sockets::{is_free, is_unknown};
+use super::sockets::{is_free, is_unsupported};
 use muster_core::model::Protocol;
 
 pub(super) const DNS_PORT: u16 = 53;
@@ -17,32 +17,32 @@ pub(super) const STUB_RESOLVERS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
 
 /// Socket states in `/proc/net`: a listening TCP socket, and an unconnected UDP socket.
-const LISTENS: &str = "0A";
+const LISTENING: &str = "0A";
 const UNCONNECTED: &str = "07";
 
 /// Whether a socket belongs to another program, by its inode. Finding out reads the open files of all processes, which
 /// is too slow to repeat every few seconds.
-static IS_FOREIGN: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
-/// Number of sockets after which [`IS_FOREIGN`] starts again.
-const KNOWN_SOCKETS_MAX: usize = 256;
+static OWNER_CACHE: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
+/// Number of sockets after which [`OWNER_CACHE`] starts again.
+const OWNER_CACHE_MAX: usize = 256;
 
 /// Describes what uses the port, or returns `None` if it is available.
-pub(super) fn taken(protocol: Protocol, address: SocketAddr) -> Option<String> {
+pub(super) fn find_conflict(protocol: Protocol, address: SocketAddr) -> Option<String> {
     match is_free((protocol, address)) {
         Ok(()) => None,
         // A host without IPv6 only listens on IPv4.
-        Err(error) if address.is_ipv6() && is_unknown(&error) => None,
+        Err(error) if address.is_ipv6() && is_unsupported(&error) => None,
         // The address belongs to another host of the cluster.
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => None,
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => holder(protocol, address),
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => describe_owner(protocol, address),
         Err(error) => Some(format!("nothing, but it cannot be bound: {error}")),
     }
 }
 
 /// Returns true if another program listens there.
-pub(super) fn has_other(protocol: Protocol, address: SocketAddr) -> bool {
-    let mut known = IS_FOREIGN.lock().unwrap_or_else(PoisonError::into_inner);
-    if known.len() > KNOWN_SOCKETS_MAX {
+pub(super) fn has_foreign_listener(protocol: Protocol, address: SocketAddr) -> bool {
+    let mut known = OWNER_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if known.len() > OWNER_CACHE_MAX {
         known.clear();
     }
     sockets_at(protocol, address).into_iter().any(|(local, inode)| {
@@ -89,7 +89,7 @@ fn command_line(pid: u32) -> String {
 /// Returns address and inode of every socket that conflicts with `address`.
 fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> {
     let state = match protocol {
-        Protocol::Tcp | Protocol::Sctp => LISTENS,
+        Protocol::Tcp | Protocol::Sctp => LISTENING,
         Protocol::Udp => UNCONNECTED,
     };
     // An IPv6 socket can also occupy IPv4, but not the reverse.
@@ -102,24 +102,24 @@ fn sockets_at(protocol: Protocol, address: SocketAddr) -> Vec<(IpAddr, String)> 
         let lines = BufReader::new(list).lines().map_while(Result::ok).skip(1);
         // Listening sockets come first, and a busy host has many thousand others.
         let lines = lines.take_while(|line| {
-            protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENS)
+            protocol == Protocol::Udp || line.split_whitespace().nth(3) == Some(LISTENING)
         });
-        found.extend(lines.filter_map(|line| socket(&line, state, address)));
+        found.extend(lines.filter_map(|line| parse_socket(&line, state, address)));
     }
     found
 }
 
 /// Describes the program that listens on the address. Ignores sockets that do not conflict with a published port: our
 /// resolver and systemd-resolved (separate addresses), our relay (IPv6 only), and the ingress (releases the port).
-fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
-    let mut words = "another program".to_owned();
+fn describe_owner(protocol: Protocol, address: SocketAddr) -> Option<String> {
+    let mut message = "another program".to_owned();
     let mut is_harmless = false;
     for (local, inode) in sockets_at(protocol, address) {
         if is_excluded_stub(local, address) {
             is_harmless = true;
             continue;
         }
-        let Some(pid) = process_with(&format!("socket:[{inode}]")) else { return Some(words) };
+        let Some(pid) = process_with(&format!("socket:[{inode}]")) else { return Some(message) };
         let is_ours = pid == std::process::id();
         let everywhere = address.ip() == Ipv4Addr::UNSPECIFIED;
         let is_relay = address.is_ipv4() && local.is_ipv6();
@@ -128,15 +128,15 @@ fn holder(protocol: Protocol, address: SocketAddr) -> Option<String> {
             continue;
         }
         if let Ok(name) = fs::read_to_string(format!("/proc/{pid}/comm")) {
-            words = format!("`{}` (process {pid})", name.trim());
+            message = format!("`{}` (process {pid})", name.trim());
         }
-        return Some(words);
+        return Some(message);
     }
-    (!is_harmless).then_some(words)
+    (!is_harmless).then_some(message)
 }
 
 /// Parses a line of the kernel's socket list. Returns address and inode if the socket conflicts with `address`.
-fn socket(line: &str, state: &str, address: SocketAddr) -> Option<(IpAddr, String)> {
+fn parse_socket(line: &str, state: &str, address: SocketAddr) -> Option<(IpAddr, String)> {
     let mut fields = line.split_whitespace();
     let local = local_address(fields.nth(1)?)?;
     let found_state = fields.nth(1)?;
@@ -180,89 +180,89 @@ mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
-    use crate::sockets::{Shares, bound};
+    use crate::sockets::{ReuseMode, bind};
 
     #[test]
-    fn the_families_do_not_take_ports_from_each_other() {
+    fn ipv4_and_ipv6_ports_do_not_conflict() {
         let v4 = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let v4 = TcpListener::bind((Ipv4Addr::UNSPECIFIED, v4.port())).unwrap();
         let port = v4.local_addr().unwrap().port();
         let everywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-        assert_eq!(taken(Protocol::Tcp, everywhere), None);
+        assert_eq!(find_conflict(Protocol::Tcp, everywhere), None);
         let v6 = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).unwrap();
-        let words = taken(Protocol::Tcp, everywhere).unwrap();
-        assert!(words.ends_with(&format!("(process {})", std::process::id())), "{words}");
+        let message = find_conflict(Protocol::Tcp, everywhere).unwrap();
+        assert!(message.ends_with(&format!("(process {})", std::process::id())), "{message}");
         drop(v6);
     }
 
     #[test]
-    fn our_resolver_and_our_relay_take_no_port() {
+    fn our_resolver_and_relay_are_not_conflicts() {
         let resolver = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = resolver.local_addr().unwrap().port();
         let relay = (Protocol::Tcp, SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)));
-        let relay = bound(relay, Shares::Never).unwrap();
+        let relay = bind(relay, ReuseMode::Never).unwrap();
         rustix::net::listen(&relay, 1).unwrap();
         let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
-        assert_eq!(taken(Protocol::Tcp, everywhere), None);
+        assert_eq!(find_conflict(Protocol::Tcp, everywhere), None);
         let own = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        assert!(taken(Protocol::Tcp, own).is_some(), "this one is asked for");
+        assert!(find_conflict(Protocol::Tcp, own).is_some(), "this one is asked for");
     }
 
     #[test]
-    fn a_port_in_use_is_named_with_its_process() {
+    fn port_conflict_names_the_process() {
         let me = format!("(process {})", std::process::id());
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let words = taken(Protocol::Tcp, tcp.local_addr().unwrap()).unwrap();
-        assert!(words.ends_with(&me), "{words}");
+        let message = find_conflict(Protocol::Tcp, tcp.local_addr().unwrap()).unwrap();
+        assert!(message.ends_with(&me), "{message}");
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let words = taken(Protocol::Udp, udp.local_addr().unwrap()).unwrap();
-        assert!(words.ends_with(&me), "{words}");
+        let message = find_conflict(Protocol::Udp, udp.local_addr().unwrap()).unwrap();
+        assert!(message.ends_with(&me), "{message}");
     }
 
     #[test]
-    fn our_own_resolver_does_not_take_its_port_from_the_other_addresses() {
+    fn our_resolver_does_not_block_its_port_on_other_addresses() {
         let resolver = UdpSocket::bind("127.0.0.1:0").unwrap();
         let everywhere =
             SocketAddr::from((Ipv4Addr::UNSPECIFIED, resolver.local_addr().unwrap().port()));
-        assert_eq!(taken(Protocol::Udp, everywhere), None);
+        assert_eq!(find_conflict(Protocol::Udp, everywhere), None);
         let everywhere = UdpSocket::bind("0.0.0.0:0").unwrap().local_addr().unwrap();
         let other = UdpSocket::bind(everywhere).unwrap();
-        assert!(taken(Protocol::Udp, everywhere).is_some());
+        assert!(find_conflict(Protocol::Udp, everywhere).is_some());
         drop(other);
     }
 
     #[test]
-    fn a_port_of_ours_is_not_another_s() {
+    fn our_own_listener_is_not_foreign() {
         let ours = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = ours.local_addr().unwrap();
-        assert!(!has_other(Protocol::Tcp, address));
+        assert!(!has_foreign_listener(Protocol::Tcp, address));
         // A child process with an inherited socket also listens on it.
         let mut child = {
             let mut command = std::process::Command::new("sleep");
             command.arg("60").stdin(std::os::fd::OwnedFd::from(ours)).spawn().unwrap()
         };
-        let found = has_other(Protocol::Tcp, address);
+        let found = has_foreign_listener(Protocol::Tcp, address);
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(found);
     }
 
     #[test]
-    fn a_free_port_and_a_port_of_another_host_are_not_taken() {
+    fn free_and_non_local_ports_are_not_conflicts() {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        assert_eq!(taken(Protocol::Tcp, free), None);
+        assert_eq!(find_conflict(Protocol::Tcp, free), None);
         // An unassigned address from the documentation range.
-        assert_eq!(taken(Protocol::Tcp, "192.0.2.77:80".parse().unwrap()), None);
+        assert_eq!(find_conflict(Protocol::Tcp, "192.0.2.77:80".parse().unwrap()), None);
     }
 
     #[test]
-    fn the_kernel_s_addresses_are_read() {
+    fn proc_net_addresses_are_parsed() {
         let loopback = u32::from_ne_bytes([127, 0, 0, 1]);
         let line = format!(
             "   1: {loopback:08X}:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000 \
              0        0 4711 1 0 100 0 0 10 0"
         );
-        let at = |text: &str| Some(socket(&line, LISTENS, text.parse().unwrap())?.1);
+        let at = |text: &str| Some(parse_socket(&line, LISTENING, text.parse().unwrap())?.1);
         assert_eq!(at("127.0.0.1:8080").as_deref(), Some("4711"));
         assert_eq!(at("0.0.0.0:8080").as_deref(), Some("4711"));
         assert_eq!(at("127.0.0.2:8080"), None);

@@ -11,11 +11,11 @@ use rtnetlink::sys::{Socket, SocketAddr};
 use super::NetworkError;
 
 /// Timeout. The kernel replies immediately; a second allows for an overloaded machine.
-const LIMIT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The kernel sends at most 32 KiB at once.
-const BUFFER: usize = 64 * 1024;
+const BUFFER_SIZE: usize = 64 * 1024;
 /// Length of a message header.
-const HEADER: usize = 16;
+const HEADER_LEN: usize = 16;
 /// Message types of all protocols.
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
@@ -34,7 +34,7 @@ where
     tokio::select! {
         result = work(handle) => result,
         () = connection => Err(failed(io::ErrorKind::ConnectionAborted.into())),
-        () = tokio::time::sleep(LIMIT) => Err(failed(io::ErrorKind::TimedOut.into())),
+        () = tokio::time::sleep(REPLY_TIMEOUT) => Err(failed(io::ErrorKind::TimedOut.into())),
     }
 }
 
@@ -51,9 +51,9 @@ pub(super) fn failed(action: impl Into<String>) -> impl FnOnce(rtnetlink::Error)
 }
 
 /// A blocking netlink socket for one request at a time.
-pub(super) struct Plain(Socket);
+pub(super) struct BlockingSocket(Socket);
 
-impl Plain {
+impl BlockingSocket {
     /// Opens a socket for `protocol`, as in `rtnetlink::sys::protocols`.
     pub(super) fn new(protocol: isize) -> io::Result<Self> {
         let mut socket = Socket::new(protocol)?;
@@ -70,15 +70,15 @@ impl Plain {
         body: &[u8],
         mut take: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        let length = u32::try_from(HEADER + body.len()).map_err(io::Error::other)?;
-        let mut message = Vec::with_capacity(HEADER + body.len());
+        let length = u32::try_from(HEADER_LEN + body.len()).map_err(io::Error::other)?;
+        let mut message = Vec::with_capacity(HEADER_LEN + body.len());
         message.extend(length.to_ne_bytes());
         message.extend(kind.to_ne_bytes());
         message.extend((REQUEST | flags).to_ne_bytes());
         message.extend([0; 8]);
         message.extend(body);
         self.0.send(&message, 0)?;
-        let mut buffer = Vec::with_capacity(BUFFER);
+        let mut buffer = Vec::with_capacity(BUFFER_SIZE);
         loop {
             buffer.clear();
             self.0.recv(&mut buffer, 0)?;
@@ -99,7 +99,7 @@ impl Plain {
 fn split(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
     let length = u32::from_ne_bytes(bytes.get(..4)?.try_into().ok()?) as usize;
     let kind = u16::from_ne_bytes(bytes.get(4..6)?.try_into().ok()?);
-    let body = bytes.get(HEADER..length)?;
+    let body = bytes.get(HEADER_LEN..length)?;
     Some((kind, body, bytes.get(length.next_multiple_of(4)..).unwrap_or_default()))
 }
 
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_are_told_apart_whatever_their_padding() {
+    fn attributes_are_parsed_with_any_padding() {
         let mut bytes = Vec::new();
         bytes.extend(5u16.to_ne_bytes());
         bytes.extend((1u16 | 0x8000).to_ne_bytes());
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_make_no_sense_end_the_reading() {
+    fn parsing_stops_at_malformed_bytes() {
         for bytes in [&[1, 0][..], &[0, 0, 1, 0], &[200, 0, 1, 0, 5]] {
             assert_eq!(attributes(bytes).count(), 0, "{bytes:?}");
         }

@@ -3,7 +3,7 @@
 
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
-use super::netlink::{ACKNOWLEDGE, Plain, attributes};
+use super::netlink::{ACKNOWLEDGE, BlockingSocket, attributes};
 use super::table::Ruleset;
 use super::{NetworkError, program};
 
@@ -12,11 +12,11 @@ pub(super) const PROGRAM: &str = "nft";
 /// Family and name of our main table.
 pub(super) const TABLE: [&str; 2] = ["ip", "muster"];
 /// Family and name of the table for counters, which is not replaced with the main one.
-pub(super) const COUNTERS: [&str; 2] = ["ip", "muster_counters"];
+pub(super) const COUNTERS_TABLE: [&str; 2] = ["ip", "muster_counters"];
 /// Family and name of the table for clients of other hosts.
-pub(super) const CLIENTS: [&str; 2] = ["ip", "muster_clients"];
+pub(super) const CLIENTS_TABLE: [&str; 2] = ["ip", "muster_clients"];
 /// Family and name of the table for IPv6.
-pub(super) const IPV6: [&str; 2] = ["ip6", "muster"];
+pub(super) const IPV6_TABLE: [&str; 2] = ["ip6", "muster"];
 /// Table of Docker's nftables backend.
 const DOCKER_TABLE: &str = "table ip docker-bridges";
 
@@ -51,7 +51,7 @@ fn kernel_generation() -> Option<u32> {
     /// Attribute with the number.
     const ID: u16 = 1;
     let mut generation = None;
-    let socket = Plain::new(NETLINK_NETFILTER).ok()?;
+    let socket = BlockingSocket::new(NETLINK_NETFILTER).ok()?;
     let take = |body: &[u8]| {
         let mut found = attributes(body.get(HEADER.len()..).unwrap_or_default());
         let id = found.find(|(kind, ..)| *kind == ID).map(|(_, value, _)| value);
@@ -145,27 +145,27 @@ impl Listing {
 mod tests {
     use super::*;
 
-    const PRINTED: &str = "table ip muster {\n\tmap services {\n\t\ttype ipv4_addr : verdict\n\
+    const SAMPLE_LISTING: &str = "table ip muster {\n\tmap services {\n\t\ttype ipv4_addr : verdict\n\
         \t\telements = { 10.0.0.2 : goto b,\n\t\t\t     10.0.0.1 : goto a }\n\t}\n\n\
         \tchain a {\n\t\tdnat to 10.1.0.1\n\t}\n\n\tchain pre {\n\
         \t\ttype nat hook prerouting priority dstnat - 10; policy accept;\n\
         \t\tip daddr vmap @services\n\t}\n}\n";
 
     #[test]
-    fn the_order_of_elements_makes_no_difference() {
-        let other = PRINTED.replace(
+    fn listing_ignores_element_order() {
+        let other = SAMPLE_LISTING.replace(
             "10.0.0.2 : goto b,\n\t\t\t     10.0.0.1 : goto a",
             "10.0.0.1 : goto a, 10.0.0.2 : goto b",
         );
-        assert_ne!(PRINTED, other);
-        assert_eq!(Listing::new(PRINTED), Listing::new(&other));
+        assert_ne!(SAMPLE_LISTING, other);
+        assert_eq!(Listing::new(SAMPLE_LISTING), Listing::new(&other));
     }
 
     #[test]
-    fn what_packets_add_to_a_set_makes_no_difference() {
+    fn listing_ignores_dynamic_set_elements() {
         let dynamic = "\tset alive {\n\t\ttypeof ip version\n\t\tsize 65535\t# count 1\n\
             \t\tflags dynamic,timeout\n\t\telements = { 4 }\n\t}\n";
-        let with = PRINTED.replace("\tchain pre", &format!("{dynamic}\tchain pre"));
+        let with = SAMPLE_LISTING.replace("\tchain pre", &format!("{dynamic}\tchain pre"));
         let without = with.replace("\t\telements = { 4 }\n", "").replace("count 1", "count 0");
         assert_ne!(with, without);
         assert_eq!(Listing::new(&with), Listing::new(&without));
@@ -173,14 +173,17 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_element_or_rule_makes_a_difference() {
+    fn listing_detects_a_changed_element_or_rule() {
         for (from, to) in [("10.0.0.2", "10.0.0.3"), ("dnat to 10.1.0.1", "dnat to 10.1.0.2")] {
-            assert_ne!(Listing::new(PRINTED), Listing::new(&PRINTED.replace(from, to)));
+            assert_ne!(
+                Listing::new(SAMPLE_LISTING),
+                Listing::new(&SAMPLE_LISTING.replace(from, to))
+            );
         }
     }
 
     #[test]
-    fn rules_are_counted_in_chains_alone() {
-        assert_eq!(Listing::new(PRINTED).n_rules(), 2);
+    fn rules_are_counted_only_in_chains() {
+        assert_eq!(Listing::new(SAMPLE_LISTING).n_rules(), 2);
     }
 }

@@ -10,15 +10,15 @@ use igd_next::aio::tokio::{Tokio, search_gateway};
 use igd_next::{AddAnyPortError, AddPortError, PortMappingProtocol, SearchOptions};
 
 /// Requested lifetime in seconds. The router removes the mapping by itself after the agent has stopped.
-const LIFETIME: u32 = 1200;
+const LEASE_SECONDS: u32 = 1200;
 /// Lifetime of a UPnP mapping that never expires.
 const PERMANENT_LEASE: u32 = 0;
 /// Number of ports to try for it. Other hosts behind the same router may have the first ones.
-const PERMANENT_PORTS: usize = 64;
+const PORT_ATTEMPTS_MAX: usize = 64;
 /// Timeout for the first response of the router, which is on the local network.
-const PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for all steps of UPnP.
-const UPNP_LIMIT: Duration = Duration::from_secs(10);
+const UPNP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shown in the router's list of mappings.
 const DESCRIPTION: &str = "muster";
 
@@ -44,7 +44,7 @@ impl PortMapping {
             Ok(lease) => return Ok(Self(lease)),
             Err(error) => error,
         };
-        let upnp = tokio::time::timeout(UPNP_LIMIT, upnp(router, local)).await;
+        let upnp = tokio::time::timeout(UPNP_TIMEOUT, upnp(router, local)).await;
         let upnp = upnp.unwrap_or_else(|late| Err(late.into()));
         upnp.map(Self).map_err(|upnp| format!("PCP and NAT-PMP: {pcp}; UPnP: {upnp}").into())
     }
@@ -60,8 +60,8 @@ impl PortMapping {
     /// Returns when to call [`PortMapping::renew`]. That also restores the mapping after the router has restarted.
     pub fn renew_after(&self) -> Duration {
         let granted = match &self.0 {
-            Lease::Pcp(mapping) => mapping.lifetime().clamp(40, LIFETIME),
-            Lease::Upnp { .. } => LIFETIME,
+            Lease::Pcp(mapping) => mapping.lifetime().clamp(40, LEASE_SECONDS),
+            Lease::Upnp { .. } => LEASE_SECONDS,
         };
         Duration::from_secs(u64::from(granted) / 4)
     }
@@ -76,7 +76,7 @@ impl PortMapping {
             Lease::Upnp { gateway, local, port, lifetime } => {
                 let protocol = PortMappingProtocol::UDP;
                 let added = gateway.add_port(protocol, *port, *local, *lifetime, DESCRIPTION);
-                Ok(tokio::time::timeout(UPNP_LIMIT, added).await??)
+                Ok(tokio::time::timeout(UPNP_TIMEOUT, added).await??)
             }
         }
     }
@@ -85,11 +85,14 @@ impl PortMapping {
 /// Tries PCP, and NAT-PMP if the router only supports that.
 async fn pcp(router: Ipv4Addr, local: SocketAddr) -> Result<Lease, Failure> {
     let port = NonZeroU16::new(local.port()).ok_or("the agent has no port")?;
-    let timeouts =
-        TimeoutConfig { initial_timeout: PATIENCE, max_retries: 1, max_retry_timeout: None };
+    let timeouts = TimeoutConfig {
+        initial_timeout: RESPONSE_TIMEOUT,
+        max_retries: 1,
+        max_retry_timeout: None,
+    };
     let options = PortMappingOptions {
         external_port: None,
-        lifetime_seconds: Some(LIFETIME),
+        lifetime_seconds: Some(LEASE_SECONDS),
         timeout_config: Some(timeouts),
     };
     let udp = InternetProtocol::Udp;
@@ -100,15 +103,15 @@ async fn pcp(router: Ipv4Addr, local: SocketAddr) -> Result<Lease, Failure> {
 async fn upnp(router: Ipv4Addr, local: SocketAddr) -> Result<Lease, Failure> {
     let mut options = SearchOptions::default();
     options.bind_addr = SocketAddr::new(local.ip(), 0);
-    options.timeout = Some(PATIENCE * 8);
+    options.timeout = Some(RESPONSE_TIMEOUT * 8);
     options.allowed_gateway_ips = vec![router.into()];
     lease(Box::new(search_gateway(options).await?), local).await
 }
 
 async fn lease(gateway: Box<Gateway<Tokio>>, local: SocketAddr) -> Result<Lease, Failure> {
     let udp = PortMappingProtocol::UDP;
-    match gateway.add_any_port(udp, local, LIFETIME, DESCRIPTION).await {
-        Ok(port) => return Ok(Lease::Upnp { gateway, local, port, lifetime: LIFETIME }),
+    match gateway.add_any_port(udp, local, LEASE_SECONDS, DESCRIPTION).await {
+        Ok(port) => return Ok(Lease::Upnp { gateway, local, port, lifetime: LEASE_SECONDS }),
         Err(
             AddAnyPortError::OnlyPermanentLeasesSupported
             | AddAnyPortError::RequestError(igd_next::RequestError::ErrorCode(725, _)),
@@ -116,7 +119,7 @@ async fn lease(gateway: Box<Gateway<Tokio>>, local: SocketAddr) -> Result<Lease,
         Err(error) => return Err(error.into()),
     }
     // With a random port, each start of the agent would leave another mapping behind.
-    for port in (local.port()..=u16::MAX).take(PERMANENT_PORTS) {
+    for port in (local.port()..=u16::MAX).take(PORT_ATTEMPTS_MAX) {
         match gateway.add_port(udp, port, local, PERMANENT_LEASE, DESCRIPTION).await {
             Ok(()) => return Ok(Lease::Upnp { gateway, local, port, lifetime: PERMANENT_LEASE }),
             Err(AddPortError::PortInUse) => {}
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_router_that_only_grants_permanent_leases_maps_the_first_free_port() {
+    async fn permanent_lease_uses_the_first_free_port() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let arguments = ["NewExternalPort", "NewLeaseDuration"].map(str::to_owned).to_vec();
         let gateway = Gateway {

@@ -17,24 +17,24 @@ use rustix::net::{
 };
 
 /// Number of packets for measuring round-trip time and loss.
-const PACKETS: u16 = 10;
+const N_PACKETS: u16 = 10;
 /// Interval between them. A burst would measure its own queueing delay.
-const SPACING: Duration = Duration::from_millis(20);
+const SEND_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for their replies.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for replies when testing packet sizes.
-const PATIENCE_FOR_SIZES: Duration = Duration::from_millis(500);
+const MTU_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Packets per size, as one may be lost.
-const EACH_SIZE: usize = 2;
+const PACKETS_PER_SIZE: usize = 2;
 /// Upper limit of common network cards.
 const SIZE_MAX: u16 = 9_216;
 /// Common MTUs of links and tunnels, and the minimum for IPv4.
-const SIZES: [u16; 16] = [
+const COMMON_MTUS: [u16; 16] = [
     9_000, 1_500, 1_492, 1_480, 1_472, 1_450, 1_420, 1_400, 1_380, 1_350, 1_320, 1_300, 1_280,
     1_200, 1_000, 576,
 ];
 /// Rounds of the search between two sizes. Each narrows the range by a factor of sixteen.
-const ROUNDS: usize = 4;
+const SEARCH_ROUNDS: usize = 4;
 /// Length of an IPv4 header without options, and of an ICMP echo header, in bytes.
 const IP_HEADER: usize = 20;
 const ECHO_HEADER: usize = 8;
@@ -44,7 +44,7 @@ const ECHO_REPLY: u8 = 0;
 
 /// Result of the test for one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Probed {
+pub struct PathMeasurement {
     /// Packets sent.
     pub sent: u16,
     /// Round-trip time of each packet that was answered.
@@ -60,22 +60,24 @@ pub struct Probed {
 /// # Errors
 ///
 /// If this host does not have the address, or the agent lacks permissions.
-pub fn probe(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<Probed> {
-    let mut echo = Echo::new(from, to)?;
-    let mut probed = Probed { sent: PACKETS, ..Probed::default() };
+pub fn probe(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<PathMeasurement> {
+    let mut echo = Pinger::new(from, to)?;
+    let mut probed = PathMeasurement { sent: N_PACKETS, ..PathMeasurement::default() };
     let mut waiting = Vec::new();
-    for _ in 0..PACKETS {
+    for _ in 0..N_PACKETS {
         match echo.send((IP_HEADER + ECHO_HEADER) as u16) {
             Ok(sent) => waiting.push(sent),
             Err(error) => probed.unsent = Some(error.to_string()),
         }
         // Replies wait in the socket's queue, which must not count towards the round-trip time.
-        probed.times.extend(echo.receive(&mut waiting, SPACING).into_iter().map(|one| one.took));
+        probed
+            .times
+            .extend(echo.receive(&mut waiting, SEND_INTERVAL).into_iter().map(|one| one.took));
         if waiting.is_empty() {
-            sleep(SPACING);
+            sleep(SEND_INTERVAL);
         }
     }
-    probed.times.extend(echo.receive(&mut waiting, PATIENCE).into_iter().map(|one| one.took));
+    probed.times.extend(echo.receive(&mut waiting, REPLY_TIMEOUT).into_iter().map(|one| one.took));
     if !probed.times.is_empty() {
         probed.mtu = echo.mtu();
     }
@@ -84,7 +86,7 @@ pub fn probe(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<Probed> {
 
 /// A packet that was sent.
 #[derive(Debug, Clone, Copy)]
-struct Sent {
+struct SentPacket {
     sequence: u16,
     size: u16,
     at: Instant,
@@ -92,19 +94,19 @@ struct Sent {
 
 /// A packet that was answered.
 #[derive(Debug, Clone, Copy)]
-struct Answered {
+struct EchoReply {
     size: u16,
     took: Duration,
 }
 
-struct Echo {
+struct Pinger {
     socket: OwnedFd,
     /// Distinguishes our replies from those of others.
     identity: u16,
     sequence: u16,
 }
 
-impl Echo {
+impl Pinger {
     fn new(from: Ipv4Addr, to: Ipv4Addr) -> io::Result<Self> {
         static PROBES: AtomicU16 = AtomicU16::new(0);
         let protocol = Some(ipproto::ICMP);
@@ -120,16 +122,16 @@ impl Echo {
     }
 
     /// Sends a packet of this size, including the IP header.
-    fn send(&mut self, size: u16) -> io::Result<Sent> {
+    fn send(&mut self, size: u16) -> io::Result<SentPacket> {
         self.sequence = self.sequence.wrapping_add(1);
-        let sent = Sent { sequence: self.sequence, size, at: Instant::now() };
+        let sent = SentPacket { sequence: self.sequence, size, at: Instant::now() };
         let packet = request(self.identity, self.sequence, usize::from(size));
         send(&self.socket, &packet, SendFlags::empty())?;
         Ok(sent)
     }
 
     /// Collects replies to `waiting` until `limit`, and removes the answered packets from it.
-    fn receive(&self, waiting: &mut Vec<Sent>, limit: Duration) -> Vec<Answered> {
+    fn receive(&self, waiting: &mut Vec<SentPacket>, limit: Duration) -> Vec<EchoReply> {
         let deadline = Instant::now() + limit;
         let mut answered = Vec::new();
         let mut buffer = vec![0; usize::from(SIZE_MAX) + 64];
@@ -148,7 +150,7 @@ impl Echo {
             let Some(sequence) = reply(&buffer[..length], self.identity) else { continue };
             let found = waiting.iter().position(|sent| sent.sequence == sequence);
             if let Some(sent) = found.map(|index| waiting.swap_remove(index)) {
-                answered.push(Answered { size: sent.size, took: sent.at.elapsed() });
+                answered.push(EchoReply { size: sent.size, took: sent.at.elapsed() });
             }
         }
         answered
@@ -159,9 +161,9 @@ impl Echo {
         let mut waiting = Vec::new();
         for size in sizes {
             // The network card itself rejects packets that are too large for it.
-            waiting.extend((0..EACH_SIZE).filter_map(|_| self.send(*size).ok()));
+            waiting.extend((0..PACKETS_PER_SIZE).filter_map(|_| self.send(*size).ok()));
         }
-        let answered = self.receive(&mut waiting, PATIENCE_FOR_SIZES);
+        let answered = self.receive(&mut waiting, MTU_REPLY_TIMEOUT);
         answered.into_iter().map(|one| one.size).max()
     }
 
@@ -172,11 +174,11 @@ impl Echo {
         if let Some(size) = self.largest(&[most]) {
             return Some(size);
         }
-        let sizes: Vec<u16> = SIZES.into_iter().filter(|size| *size < most).collect();
+        let sizes: Vec<u16> = COMMON_MTUS.into_iter().filter(|size| *size < most).collect();
         let mut least = self.largest(&sizes)?;
         let mut beyond = sizes.iter().copied().filter(|size| *size > least).min().unwrap_or(most);
-        for _ in 0..ROUNDS {
-            let between = between(least, beyond);
+        for _ in 0..SEARCH_ROUNDS {
+            let between = sizes_between(least, beyond);
             if between.is_empty() {
                 break;
             }
@@ -188,7 +190,7 @@ impl Echo {
 }
 
 /// Returns up to sixteen evenly spaced sizes between two others, excluding them.
-fn between(least: u16, beyond: u16) -> Vec<u16> {
+fn sizes_between(least: u16, beyond: u16) -> Vec<u16> {
     let step = (beyond.saturating_sub(least) / 16).max(1);
     (1..=16).map(|n| least + n * step).take_while(|size| *size < beyond).collect()
 }
@@ -229,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_has_the_checksum_that_makes_it_whole() {
+    fn echo_request_has_a_valid_checksum() {
         for size in [28, 29, 1_500] {
             let packet = request(0x1234, 7, size);
             assert_eq!(packet.len(), size - 20);
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replies_to_us_count() {
+    fn unrelated_replies_are_ignored() {
         let mut packet = vec![0; 20];
         packet[0] = 0x45;
         packet.extend(request(0x1234, 7, 28));
@@ -252,11 +254,11 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_found_between_any_two() {
+    fn mtu_search_converges_between_any_two_sizes() {
         for truth in 576..1_499 {
             let (mut least, mut beyond) = (576, 1_500);
-            for _ in 0..ROUNDS {
-                let sizes = between(least, beyond);
+            for _ in 0..SEARCH_ROUNDS {
+                let sizes = sizes_between(least, beyond);
                 least = sizes.iter().copied().filter(|size| *size <= truth).max().unwrap_or(least);
                 beyond = sizes.into_iter().filter(|size| *size > truth).min().unwrap_or(beyond);
             }

@@ -12,14 +12,14 @@ use super::NetworkError;
 
 /// Timeout. Applying a large table takes `nft` a few hundred milliseconds, and `iptables` may wait for its lock for as
 /// many seconds as `-w` allows.
-const LIMIT: Duration = Duration::from_secs(20);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum length of a program's error message in characters.
 const DETAIL_MAX: usize = 600;
 /// Folders to search in addition to `PATH`, which some service managers shorten.
 const SYSTEM_FOLDERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
 /// Returns true if the program is installed.
-pub(super) fn installed(program: &str) -> bool {
+pub(super) fn is_installed(program: &str) -> bool {
     find(program).is_some()
 }
 
@@ -27,10 +27,10 @@ pub(super) fn installed(program: &str) -> bool {
 pub(super) fn find(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = env::split_paths(&path).chain(SYSTEM_FOLDERS.iter().map(PathBuf::from));
-    folders.map(|folder| folder.join(program)).find(|file| is_program(file))
+    folders.map(|folder| folder.join(program)).find(|file| is_executable(file))
 }
 
-fn is_program(file: &Path) -> bool {
+fn is_executable(file: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt;
     file.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
 }
@@ -61,9 +61,9 @@ pub(super) async fn run(
         }
     };
     let both = async { tokio::join!(feed, child.wait_with_output()).1 };
-    let output = match tokio::time::timeout(LIMIT, both).await {
+    let output = match tokio::time::timeout(COMMAND_TIMEOUT, both).await {
         Ok(output) => output.map_err(|error| failed(error.to_string()))?,
-        Err(_) => return Err(failed(format!("timed out after {} s", LIMIT.as_secs()))),
+        Err(_) => return Err(failed(format!("timed out after {} s", COMMAND_TIMEOUT.as_secs()))),
     };
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

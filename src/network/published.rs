@@ -6,39 +6,39 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
-use super::sockets::{Place, Shares, bound, is_unknown, places};
+use super::sockets::{BindAddress, ReuseMode, bind, bind_addresses, is_unsupported};
 use super::{NetworkError, listeners};
 use muster_core::model::{Protocol, Published};
 
 /// A socket that reserves an address.
 #[derive(Debug)]
-struct Held {
+struct Reservation {
     _socket: OwnedFd,
-    shares: Shares,
+    shares: ReuseMode,
 }
 
-impl Held {
+impl Reservation {
     /// Returns true if it does not need another attempt.
-    fn is_firm(&self) -> bool {
-        self.shares == Shares::Never
+    fn is_settled(&self) -> bool {
+        self.shares == ReuseMode::Never
     }
 }
 
 /// The reserved IPv4 ports. [`super::relay`] listens on those for IPv6.
 #[derive(Debug, Default)]
-pub(super) struct Holder {
-    held: BTreeMap<Place, Held>,
+pub(super) struct PortReservations {
+    held: BTreeMap<BindAddress, Reservation>,
 }
 
-impl Holder {
+impl PortReservations {
     /// Reserves the ports in `published` and releases all others. Returns the ports that other programs use; the rules
     /// must not redirect their packets.
     pub(super) fn ensure(
         &mut self,
         published: &BTreeSet<Published>,
-    ) -> (BTreeSet<Place>, Vec<NetworkError>) {
-        let wanted = wanted(published);
-        self.held.retain(|place, held| wanted.contains(place) && held.is_firm());
+    ) -> (BTreeSet<BindAddress>, Vec<NetworkError>) {
+        let wanted = desired_ports(published);
+        self.held.retain(|place, held| wanted.contains(place) && held.is_settled());
         let (mut taken, mut problems) = (BTreeSet::new(), Vec::new());
         for place in wanted {
             if self.held.contains_key(&place) {
@@ -46,10 +46,12 @@ impl Holder {
             }
             let (protocol, address) = place;
             // Binding 0.0.0.0:53 would prevent our resolver and systemd-resolved from listening.
-            if listeners::is_wildcard_dns(address) && !listeners::has_other(protocol, address) {
+            if listeners::is_wildcard_dns(address)
+                && !listeners::has_foreign_listener(protocol, address)
+            {
                 continue;
             }
-            match hold(place) {
+            match reserve(place) {
                 Ok(held) => {
                     self.held.insert(place, held);
                 }
@@ -57,10 +59,14 @@ impl Holder {
                 Err(cause) if cause.kind() == io::ErrorKind::AddrNotAvailable => {
                     tracing::trace!(%address, "not an address of this host");
                 }
-                Err(cause) if is_unknown(&cause) => problems.push(NetworkError::NoSctp { address }),
+                Err(cause) if is_unsupported(&cause) => {
+                    problems.push(NetworkError::NoSctp { address })
+                }
                 Err(_) => {
                     // `None` if the port is used by our own resolver or ingress, or was released just now.
-                    let Some(holder) = listeners::taken(protocol, address) else { continue };
+                    let Some(holder) = listeners::find_conflict(protocol, address) else {
+                        continue;
+                    };
                     let protocol = protocol.as_str();
                     problems.push(NetworkError::Taken { protocol, address, holder });
                     taken.insert(place);
@@ -72,19 +78,20 @@ impl Holder {
 }
 
 /// Returns true if another program uses the IPv4 port of `item`.
-pub(super) fn is_taken(taken: &BTreeSet<Place>, item: &Published) -> bool {
+pub(super) fn is_taken(taken: &BTreeSet<BindAddress>, item: &Published) -> bool {
     let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, item.port));
-    let mut places = places(item.host_ip, item.protocol, item.port).into_iter();
-    let is_v4 = |(_, at): &Place| at.is_ipv4();
+    let mut places = bind_addresses(item.host_ip, item.protocol, item.port).into_iter();
+    let is_v4 = |(_, at): &BindAddress| at.is_ipv4();
     places.any(|place| {
         is_v4(&place) && (taken.contains(&place) || taken.contains(&(item.protocol, everywhere)))
     })
 }
 
 /// Returns the ports to reserve. Omits ports on a specific address if they are also reserved on all addresses.
-fn wanted(published: &BTreeSet<Published>) -> BTreeSet<Place> {
-    let all = published.iter().flat_map(|item| places(item.host_ip, item.protocol, item.port));
-    let mut wanted: BTreeSet<Place> = all.filter(|(_, at)| at.is_ipv4()).collect();
+fn desired_ports(published: &BTreeSet<Published>) -> BTreeSet<BindAddress> {
+    let all =
+        published.iter().flat_map(|item| bind_addresses(item.host_ip, item.protocol, item.port));
+    let mut wanted: BTreeSet<BindAddress> = all.filter(|(_, at)| at.is_ipv4()).collect();
     let all = wanted.clone();
     wanted.retain(|(protocol, address)| {
         let everywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port()));
@@ -93,13 +100,13 @@ fn wanted(published: &BTreeSet<Published>) -> BTreeSet<Place> {
     wanted
 }
 
-fn hold(place: Place) -> io::Result<Held> {
-    let bound = |shares| Ok(Held { _socket: bound(place, shares)?, shares });
+fn reserve(place: BindAddress) -> io::Result<Reservation> {
+    let bound = |shares| Ok(Reservation { _socket: bind(place, shares)?, shares });
     match place.0 {
         Protocol::Tcp | Protocol::Sctp => {
-            bound(Shares::Never).or_else(|_: io::Error| bound(Shares::WithLikeMinded))
+            bound(ReuseMode::Never).or_else(|_: io::Error| bound(ReuseMode::WithLikeMinded))
         }
-        Protocol::Udp => bound(Shares::Never),
+        Protocol::Udp => bound(ReuseMode::Never),
     }
 }
 
@@ -122,9 +129,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_else_can_listen_on_a_reserved_port_until_it_is_let_go() {
+    async fn reserved_port_blocks_listeners_until_released() {
         let port = free_port();
-        let mut holder = Holder::default();
+        let mut holder = PortReservations::default();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             assert!(holder.ensure(&published(port, protocol)).1.is_empty());
             let bound = match protocol {
@@ -139,20 +146,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reserved_port_refuses_and_does_not_hang() {
+    async fn reserved_port_refuses_connections_immediately() {
         let port = free_port();
-        let mut holder = Holder::default();
+        let mut holder = PortReservations::default();
         assert!(holder.ensure(&published(port, Protocol::Tcp)).1.is_empty());
         let error = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[tokio::test]
-    async fn a_port_that_another_has_is_reported() {
+    async fn port_in_use_is_reported() {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = other.local_addr().unwrap().port();
         let items = published(port, Protocol::Tcp);
-        let (taken, problems) = Holder::default().ensure(&items);
+        let (taken, problems) = PortReservations::default().ensure(&items);
         let [NetworkError::Taken { holder, .. }] = problems.as_slice() else {
             panic!("{problems:?}")
         };
@@ -161,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ended_connections_of_another_program_do_not_keep_a_port_from_us() {
+    async fn closed_connections_do_not_block_a_reservation() {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = other.local_addr().unwrap();
         let mut client = std::net::TcpStream::connect(address).unwrap();
@@ -169,24 +176,24 @@ mod tests {
         drop(other.accept().unwrap());
         assert_eq!(std::io::Read::read(&mut client, &mut [0]).unwrap(), 0);
         drop((client, other));
-        let mut holder = Holder::default();
+        let mut holder = PortReservations::default();
         for _ in 0..2 {
             let (taken, problems) = holder.ensure(&published(address.port(), Protocol::Tcp));
             assert!(taken.is_empty() && problems.is_empty(), "{problems:?}");
         }
-        assert!(holder.held.values().all(|held| !held.is_firm()), "it is tried again");
+        assert!(holder.held.values().all(|held| !held.is_settled()), "it is tried again");
     }
 
     #[test]
-    fn one_address_is_not_reserved_beside_all() {
+    fn wildcard_reservation_covers_specific_addresses() {
         let mut items = published(8080, Protocol::Tcp);
         let all = Published { host_ip: None, ..items.first().unwrap().clone() };
         items.insert(all);
         let everywhere = (Protocol::Tcp, "0.0.0.0:8080".parse().unwrap());
-        assert_eq!(wanted(&items), BTreeSet::from([everywhere]));
+        assert_eq!(desired_ports(&items), BTreeSet::from([everywhere]));
     }
     #[test]
-    fn a_program_on_ipv4_leaves_a_port_of_ipv6_alone() {
+    fn ipv4_listener_does_not_block_an_ipv6_port() {
         let items = published(8080, Protocol::Tcp);
         let item = items.first().unwrap();
         let taken = BTreeSet::from([(Protocol::Tcp, "0.0.0.0:8080".parse().unwrap())]);

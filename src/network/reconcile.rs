@@ -19,14 +19,15 @@ use super::firewalld::Zone;
 use super::iptables::{Chains, Family};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
-use super::published::{Holder, is_taken};
+use super::published::{PortReservations, is_taken};
 use super::relay::Relays;
-use super::routes::Way;
+use super::routes::RoutingMode;
 use super::ruleset::{needs_loopback, ruleset};
-use super::sysctl::{self, Bridged};
+use super::sysctl::{self, BridgeFiltering};
 use super::table::Ruleset;
 use super::{
-    Applied, NetworkError, clients, conntrack, counters, ipv6, is_docker_bridge, routes, tell,
+    Applied, NetworkError, clients, conntrack, counters, ipv6, is_docker_bridge, routes,
+    send_if_changed,
 };
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::resolver_address;
@@ -35,7 +36,7 @@ use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks. Each takes a few milliseconds if nothing has changed. Rules deleted by another program must
 /// be restored within two seconds.
-const PERIOD: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until dropped or until the sender of intents is closed. Reports the applied configuration.
 pub(super) async fn run(
@@ -47,20 +48,20 @@ pub(super) async fn run(
 ) {
     let announced = supervisor.announced_stop();
     let relays = Relays::new(supervisor);
-    let mut network = Network { tunnels, relays, ..Network::default() };
+    let mut network = Reconciler { tunnels, relays, ..Reconciler::default() };
     loop {
         let wanted = intent.borrow_and_update().clone();
         let ends = announced.is_cancelled();
         if let Some(wanted) = wanted {
-            let mut now = if ends { clients::hidden(wanted.clone()) } else { wanted.clone() };
+            let mut now = if ends { clients::masqueraded(wanted.clone()) } else { wanted.clone() };
             let lent = lent.borrow().clone();
             now.published.retain(|item| !lent.contains(&(item.port, item.protocol)));
-            if network.round(&now).await {
+            if network.reconcile(&now).await {
                 let own_addresses = network.own_addresses.clone().filter(|_| !ends);
-                tell(&applied, Some(Applied { intent: wanted, own_addresses }));
+                send_if_changed(&applied, Some(Applied { intent: wanted, own_addresses }));
             }
         }
-        let next = Instant::now() + PERIOD;
+        let next = Instant::now() + RECONCILE_INTERVAL;
         tokio::select! {
             // All branches are cancel-safe; see `changed`.
             changed = intent.changed() => if changed.is_err() { return },
@@ -71,18 +72,18 @@ pub(super) async fn run(
 }
 
 /// Configures new bridges as they appear. Anything it misses is corrected by the regular checks.
-pub(super) async fn follow_bridges() {
+pub(super) async fn watch_bridges() {
     loop {
-        if let Err(error) = device::follow_bridges().await {
-            tracing::debug!(error = error.words(), "stopped watching for device changes");
+        if let Err(error) = device::watch_bridges().await {
+            tracing::debug!(error = error.describe(), "stopped watching for device changes");
         }
-        sleep(PERIOD).await;
+        sleep(RECONCILE_INTERVAL).await;
     }
 }
 
 /// State from previous rounds.
 #[derive(Default)]
-struct Network {
+struct Reconciler {
     /// UDP source port of the tunnels.
     tunnels: Option<u16>,
     /// The last applied intent.
@@ -98,7 +99,7 @@ struct Network {
     chains: Chains,
     zone: Zone,
     dual_stack: DualStack,
-    holder: Holder,
+    holder: PortReservations,
     relays: Relays,
     module_was_asked_for: bool,
     /// Whether conntrack may still have entries for removed endpoints.
@@ -115,19 +116,20 @@ struct Network {
     told: BTreeSet<String>,
 }
 
-impl Network {
+impl Reconciler {
     /// Returns true if the rules match the intent, so that no new connection can reach a removed endpoint.
-    async fn round(&mut self, intent: &NetworkIntent) -> bool {
+    async fn reconcile(&mut self, intent: &NetworkIntent) -> bool {
         if self.last.as_ref() != Some(intent) {
             // A new intent is always applied immediately.
             let Self { links, rules, counters, clients, firewall, ipv6, flows, .. } = self;
             for step in [links, rules, counters, clients, firewall, ipv6, flows] {
                 *step = Step::default();
             }
-            self.flows_are_stale |= self.last.as_ref().is_none_or(|last| loses(last, intent));
+            self.flows_are_stale |=
+                self.last.as_ref().is_none_or(|last| removes_endpoint(last, intent));
             self.last = Some(intent.clone());
         }
-        let links = self.links.attempt(ground(intent, self.tunnels.is_some())).await;
+        let links = self.links.attempt(ensure_base(intent, self.tunnels.is_some())).await;
         let own_addresses = match &links {
             Attempt::Done(ground) => {
                 self.docker_bridges.clone_from(&ground.docker_bridges);
@@ -135,12 +137,12 @@ impl Network {
             }
             Attempt::Failed(_) => None,
         };
-        self.keep(links);
+        self.record_problems(links);
 
         let (taken, problems) = self.holder.ensure(&intent.published);
-        self.problems.extend(problems.iter().map(NetworkError::words));
+        self.problems.extend(problems.iter().map(NetworkError::describe));
         let problems = self.relays.ensure(&intent.published);
-        self.problems.extend(problems.iter().map(NetworkError::words));
+        self.problems.extend(problems.iter().map(NetworkError::describe));
         let mut intent = intent.clone();
         intent.published.retain(|item| !is_taken(&taken, item));
 
@@ -148,12 +150,12 @@ impl Network {
         let rules = Rules { writer: &mut self.writer, table: &mut self.table };
         let rules = self.rules.attempt(rules.ensure(ruleset(&intent, self.tunnels, bridged))).await;
         let rules_are_there = matches!(rules, Attempt::Done(_));
-        self.keep(rules);
+        self.record_problems(rules);
 
         let counting =
             ensure_counters(&mut self.writer, &mut self.counting, counters::table(intent.pool));
         let counting = self.counters.attempt(counting).await;
-        self.keep(counting);
+        self.record_problems(counting);
 
         let firewall = async {
             let zone =
@@ -161,7 +163,7 @@ impl Network {
             self.chains.ensure(&self.writer, &intent, Family::Ipv4).await.and(zone)
         };
         let firewall = self.firewall.attempt(firewall).await;
-        self.keep(firewall);
+        self.record_problems(firewall);
 
         if self.tunnels.is_some() {
             let rules = Rules { writer: &mut self.writer, table: &mut self.for_clients };
@@ -169,44 +171,45 @@ impl Network {
             let rules = self.clients.attempt(rules.ensure(wanted)).await;
             let are_there = matches!(rules, Attempt::Done(_)) && self.for_clients.is_some();
             self.own_addresses = own_addresses.filter(|_| are_there);
-            self.keep(rules);
+            self.record_problems(rules);
         }
 
         let ipv6 = self.dual_stack.ensure(&mut self.writer, &intent, bridged, &self.docker_bridges);
         let ipv6 = self.ipv6.attempt(ipv6).await;
-        self.keep(ipv6);
+        self.record_problems(ipv6);
 
         // Only after the rules are applied: otherwise, a packet in between could choose the old endpoint again.
         if self.flows_are_stale && rules_are_there {
-            let flows = self.flows.attempt(forget(&intent)).await;
+            let flows = self.flows.attempt(purge_conntrack(&intent)).await;
             self.flows_are_stale = !matches!(flows, Attempt::Done(_));
-            self.keep(flows);
+            self.record_problems(flows);
         }
-        self.tell();
+        self.log_new_problems();
         rules_are_there
     }
 
     /// Returns whether frames on bridges pass the rules. Loads the required kernel module once.
-    async fn bridged(&mut self) -> Bridged {
-        if !self.module_was_asked_for && sysctl::bridged() == Bridged::Unfiltered {
+    async fn bridged(&mut self) -> BridgeFiltering {
+        if !self.module_was_asked_for && sysctl::has_bridge_filter() == BridgeFiltering::Unfiltered
+        {
             self.module_was_asked_for = true;
             sysctl::load_bridge_filter().await;
         }
-        sysctl::bridged()
+        sysctl::has_bridge_filter()
     }
 
     /// Records the problems of a step.
-    fn keep<T: Problems>(&mut self, attempt: Attempt<T>) {
+    fn record_problems<T: Problems>(&mut self, attempt: Attempt<T>) {
         match attempt {
             Attempt::Done(done) => self.problems.extend(done.problems()),
-            Attempt::Failed(words) => {
-                self.problems.insert(words);
+            Attempt::Failed(message) => {
+                self.problems.insert(message);
             }
         }
     }
 
     /// Logs each problem when it first occurs, and not again while it persists.
-    fn tell(&mut self) {
+    fn log_new_problems(&mut self) {
         let problems = std::mem::take(&mut self.problems);
         for problem in problems.difference(&self.told) {
             tracing::warn!(problem, "network problem");
@@ -232,7 +235,7 @@ impl DualStack {
         &mut self,
         writer: &mut Writer,
         intent: &NetworkIntent,
-        bridged: Bridged,
+        bridged: BridgeFiltering,
         docker_bridges: &BTreeSet<String>,
     ) -> Result<(), NetworkError> {
         if intent.ipv6.is_empty() {
@@ -252,7 +255,7 @@ impl DualStack {
 }
 
 /// Returns true if an endpoint of `last` was removed.
-fn loses(last: &NetworkIntent, now: &NetworkIntent) -> bool {
+fn removes_endpoint(last: &NetworkIntent, now: &NetworkIntent) -> bool {
     let services = last.services.iter().any(|(address, endpoints)| {
         !now.services.get(address).is_some_and(|now| now.is_superset(endpoints))
     });
@@ -263,8 +266,8 @@ fn loses(last: &NetworkIntent, now: &NetworkIntent) -> bool {
         })
 }
 
-/// Result of [`ground`].
-struct Ground {
+/// Result of [`ensure_base`].
+struct BaseSetup {
     problems: Vec<NetworkError>,
     /// Addresses of this host outside the pool; `None` if replies to other hosts' clients cannot be routed.
     own_addresses: Option<BTreeSet<Ipv4Addr>>,
@@ -272,16 +275,16 @@ struct Ground {
 }
 
 /// Sets up device, routes and kernel settings.
-async fn ground(intent: &NetworkIntent, tunnels: bool) -> Result<Ground, NetworkError> {
-    sysctl::forwarding()?;
+async fn ensure_base(intent: &NetworkIntent, tunnels: bool) -> Result<BaseSetup, NetworkError> {
+    sysctl::enable_forwarding()?;
     with_handle(|handle| async move {
         let links = device::links(&handle).await?;
         let index = device::ensure(&handle, &links, resolver_address(intent.subnet)).await?;
         let tun = links.iter().find(|link| link.name == TUN).map(|link| link.index);
         let way = match (tunnels, tun) {
-            (false, _) => Way::Routes,
-            (true, Some(tun)) => Way::Tun(tun),
-            (true, None) => Way::None,
+            (false, _) => RoutingMode::Routes,
+            (true, Some(tun)) => RoutingMode::Tun(tun),
+            (true, None) => RoutingMode::None,
         };
         let mut problems = Vec::new();
         // Before the routes: without routing rules, the routes for replies would be in the main table and redirect all
@@ -291,23 +294,23 @@ async fn ground(intent: &NetworkIntent, tunnels: bool) -> Result<Ground, Network
         problems.extend(rule.and_then(Result::err));
         problems.extend(routes::ensure(&handle, intent, index, way, replies).await?);
         problems.extend(device::ensure_bridges(&handle, &links).await.err());
-        problems.extend(loopback(&handle, intent, &links).await.err());
+        problems.extend(ensure_loopback(&handle, intent, &links).await.err());
         let own_addresses = match way {
-            Way::Tun(_) if replies => {
+            RoutingMode::Tun(_) if replies => {
                 let admitted = clients::admit(&handle, intent.pool).await;
                 admitted.map_err(|problem| problems.push(problem)).ok()
             }
-            Way::Tun(_) | Way::Routes | Way::None => None,
+            RoutingMode::Tun(_) | RoutingMode::Routes | RoutingMode::None => None,
         };
         let names = links.into_iter().map(|link| link.name);
         let docker_bridges = names.filter(|name| is_docker_bridge(name)).collect();
-        Ok(Ground { problems, own_addresses, docker_bridges })
+        Ok(BaseSetup { problems, own_addresses, docker_bridges })
     })
     .await
 }
 
 /// Makes published ports reachable at 127.0.0.1 on this host.
-async fn loopback(
+async fn ensure_loopback(
     handle: &Handle,
     intent: &NetworkIntent,
     links: &[Link],
@@ -315,15 +318,15 @@ async fn loopback(
     if !needs_loopback(intent) {
         return Ok(());
     }
-    let ways_out = routes::ways_out(handle).await?;
+    let ways_out = routes::egress_devices(handle).await?;
     let leads_out = |link: &&Link| link.name == TUN || ways_out.contains(&link.index);
     for link in links.iter().filter(|link| link.is_bridge() || leads_out(link)) {
-        sysctl::loopback_through(&link.name)?;
+        sysctl::enable_route_localnet(&link.name)?;
     }
     Ok(())
 }
 
-async fn forget(intent: &NetworkIntent) -> Result<(), NetworkError> {
+async fn purge_conntrack(intent: &NetworkIntent) -> Result<(), NetworkError> {
     let intent = intent.clone();
     // The conntrack table can have several hundred thousand entries.
     let purged = tokio::task::spawn_blocking(move || conntrack::purge(&intent)).await;
@@ -360,9 +363,9 @@ impl Problems for () {
     }
 }
 
-impl Problems for Ground {
+impl Problems for BaseSetup {
     fn problems(self) -> Vec<String> {
-        self.problems.iter().map(NetworkError::words).collect()
+        self.problems.iter().map(NetworkError::describe).collect()
     }
 }
 
@@ -371,12 +374,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_problem_is_told_once_and_again_when_it_comes_back() {
-        let mut network = Network::default();
+    fn problem_is_logged_once_per_occurrence() {
+        let mut network = Reconciler::default();
         let mut round = |problem: Option<&str>| {
             let before = network.told.clone();
             network.problems.extend(problem.map(str::to_owned));
-            network.tell();
+            network.log_new_problems();
             network.told.difference(&before).count()
         };
         let told = [Some("a"), Some("a"), None, Some("a")].map(&mut round);

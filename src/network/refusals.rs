@@ -12,7 +12,7 @@ use super::table::{Port, Table};
 use muster_core::model::{NetworkIntent, Published};
 
 /// How long a refusal is remembered. Clients repeat the first packet after one second, and again after two more.
-const MEMORY: &str = "5s";
+const REFUSAL_TTL: &str = "5s";
 
 /// Adds the sets and chains that [`rule`] needs.
 pub(super) fn prepare(
@@ -27,7 +27,7 @@ pub(super) fn prepare(
         replaceable.iter().map(ToString::to_string),
     );
     let kind =
-        format!("type ipv4_addr . inet_service\n  flags dynamic,timeout\n  timeout {MEMORY}");
+        format!("type ipv4_addr . inet_service\n  flags dynamic,timeout\n  timeout {REFUSAL_TTL}");
     table.set("set refused_once", &kind, std::iter::empty());
     let rules = [
         // A reset of an established connection: the client would not repeat its data.

@@ -2,7 +2,7 @@
 //! families. So the agent accepts each connection and opens another one to an endpoint, as Docker's own proxy does.
 //!
 //! The container therefore sees this host's address instead of the client's. Unlike IPv4 connections, relayed ones end
-//! when the agent stops. Their number is limited ([`ROOM`]). Connections continue when their port is no longer
+//! when the agent stops. Their number is limited ([`CONNECTIONS_MAX`]). Connections continue when their port is no longer
 //! published or has new endpoints. Sets up no rules and does not inspect the data.
 
 mod targets;
@@ -18,23 +18,23 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
 use self::targets::Targets;
-use super::sockets::{Place, is_unknown, places};
+use super::sockets::{BindAddress, bind_addresses, is_unsupported};
 use super::{NetworkError, listeners};
 use muster_core::model::{Protocol, Published};
 use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of relayed connections and UDP clients on this host. Each uses two of the agent's 65536 file
 /// descriptors, and 16 KiB of memory.
-const ROOM: usize = 4096;
+const CONNECTIONS_MAX: usize = 4096;
 /// Maximum number per port, so that one port cannot block the others.
-const ROOM_OF_ONE: usize = 2048;
+const CONNECTIONS_PER_PORT_MAX: usize = 2048;
 
 /// The relayed ports.
 #[derive(Debug)]
 pub(super) struct Relays {
     supervisor: Supervisor,
     room: Arc<Semaphore>,
-    at: BTreeMap<Place, Relay>,
+    at: BTreeMap<BindAddress, Relay>,
 }
 
 impl Default for Relays {
@@ -52,7 +52,7 @@ enum Relay {
 
 /// State shared by a port's tasks.
 #[derive(Debug, Clone)]
-struct Room {
+struct PortContext {
     supervisor: Supervisor,
     all: Arc<Semaphore>,
     own: Arc<Semaphore>,
@@ -60,12 +60,12 @@ struct Room {
 
 impl Relays {
     pub(super) fn new(supervisor: Supervisor) -> Self {
-        Self { supervisor, room: Arc::new(Semaphore::new(ROOM)), at: BTreeMap::new() }
+        Self { supervisor, room: Arc::new(Semaphore::new(CONNECTIONS_MAX)), at: BTreeMap::new() }
     }
 
     /// Relays the IPv6 ports in `published` and stops all others. Returns the ports that could not be opened.
     pub(super) fn ensure(&mut self, published: &BTreeSet<Published>) -> Vec<NetworkError> {
-        let (wanted, explicit) = wanted(published, own_addresses);
+        let (wanted, explicit) = desired_ports(published, host_addresses);
         self.at.retain(|place, _| wanted.contains_key(place));
         let mut problems = Vec::new();
         for (place, targets) in wanted {
@@ -75,23 +75,24 @@ impl Relays {
             };
             let Err(cause) = made else { continue };
             let (protocol, address) = place;
-            if is_unknown(&cause) {
+            if is_unsupported(&cause) {
                 // On a host without IPv6, only report ports with an explicit IPv6 address.
                 if explicit.contains(&place) {
                     problems.push(NetworkError::NoIpv6 { address });
                 }
             } else if cause.kind() == io::ErrorKind::AddrNotAvailable {
                 tracing::trace!(%address, "not an address of this host");
-            } else if let Some(holder) = listeners::taken(protocol, address) {
+            } else if let Some(holder) = listeners::find_conflict(protocol, address) {
                 problems.push(NetworkError::Taken { protocol: protocol.as_str(), address, holder });
             }
         }
         problems
     }
 
-    fn open(&mut self, place: Place, targets: Targets) -> io::Result<()> {
-        let own = Arc::new(Semaphore::new(ROOM_OF_ONE));
-        let room = Room { supervisor: self.supervisor.clone(), all: Arc::clone(&self.room), own };
+    fn open(&mut self, place: BindAddress, targets: Targets) -> io::Result<()> {
+        let own = Arc::new(Semaphore::new(CONNECTIONS_PER_PORT_MAX));
+        let room =
+            PortContext { supervisor: self.supervisor.clone(), all: Arc::clone(&self.room), own };
         let mut relay = match place.0 {
             Protocol::Udp => Relay::Udp(udp::Port::open(place, room)?),
             // SCTP is not relayed.
@@ -116,20 +117,20 @@ impl Relay {
 }
 
 /// Completes when the sender of targets is closed. Cancel-safe.
-async fn end_of(targets: &mut watch::Receiver<Targets>) {
+async fn wait_closed(targets: &mut watch::Receiver<Targets>) {
     while targets.changed().await.is_ok() {}
 }
 
 /// Returns the ports to relay, and whether their address is from the Compose file. UDP replies must come from the
 /// requested address, so each of our addresses has its own socket.
-fn wanted(
+fn desired_ports(
     published: &BTreeSet<Published>,
     own: impl Fn() -> Vec<Ipv6Addr>,
-) -> (BTreeMap<Place, Targets>, BTreeSet<Place>) {
+) -> (BTreeMap<BindAddress, Targets>, BTreeSet<BindAddress>) {
     let mut wanted = BTreeMap::new();
     let mut explicit = BTreeSet::new();
     for item in published {
-        for (protocol, at) in places(item.host_ip, item.protocol, item.port) {
+        for (protocol, at) in bind_addresses(item.host_ip, item.protocol, item.port) {
             let IpAddr::V6(address) = at.ip() else { continue };
             let all = protocol == Protocol::Udp && address.is_unspecified();
             let addresses = if all { own() } else { vec![address] };
@@ -139,28 +140,32 @@ fn wanted(
                     explicit.insert(place);
                 }
                 // Ports with an explicit address come after those for all addresses.
-                wanted.entry(place).or_insert_with(|| Targets::of(item));
+                wanted.entry(place).or_insert_with(|| Targets::new(item));
             }
         }
     }
     // A port that listens on all addresses needs no additional socket for a single one.
-    let everywhere =
-        |(protocol, at): &Place| (*protocol, SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port())));
-    let all: BTreeSet<Place> = wanted.keys().copied().collect();
+    let everywhere = |(protocol, at): &BindAddress| {
+        (*protocol, SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port())))
+    };
+    let all: BTreeSet<BindAddress> = wanted.keys().copied().collect();
     wanted.retain(|place, _| everywhere(place) == *place || !all.contains(&everywhere(place)));
     (wanted, explicit)
 }
 
 /// Returns this host's IPv6 addresses. Omits link-local ones, which exist on every bridge and are ambiguous without a
 /// device.
-fn own_addresses() -> Vec<Ipv6Addr> {
+fn host_addresses() -> Vec<Ipv6Addr> {
     // Use the thread's network namespace, which may differ from the process's.
     let list = fs::read_to_string("/proc/thread-self/net/if_inet6").unwrap_or_default();
-    list.lines().filter_map(listed).filter(|address| !address.is_unicast_link_local()).collect()
+    list.lines()
+        .filter_map(parse_address)
+        .filter(|address| !address.is_unicast_link_local())
+        .collect()
 }
 
 /// Parses the address in a line such as `fe80…0001 02 40 20 80 eth0`.
-fn listed(line: &str) -> Option<Ipv6Addr> {
+fn parse_address(line: &str) -> Option<Ipv6Addr> {
     let digits = line.split_whitespace().next().filter(|digits| digits.len() == 32)?;
     u128::from_str_radix(digits, 16).ok().map(Ipv6Addr::from)
 }

@@ -15,7 +15,7 @@ use rtnetlink::packet_route::route::{
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::{Handle, RouteMessageBuilder};
 
-use super::netlink::{DUMP, Plain, failed};
+use super::netlink::{BlockingSocket, DUMP, failed};
 use super::{BRIDGE_PREFIX, DEVICE, NetworkError};
 use crate::overlay::DEVICE as TUN;
 use muster_core::logic::addresses::{resolver_address, service_range};
@@ -24,11 +24,11 @@ use muster_core::model::NetworkIntent;
 /// Protocol number of our routes. Not listed in iproute2's `/etc/iproute2/rt_protos`.
 pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(77);
 /// Routing table for replies to clients outside the cluster that connected through another host.
-pub(super) const REPLIES: u8 = 177;
+pub(super) const REPLY_TABLE: u8 = 177;
 /// Metric of the rejecting route: lower priority than any other route for the same network.
-const LAST: u32 = 4_000_000_000;
+const REJECT_METRIC: u32 = 4_000_000_000;
 /// RTM_GETROUTE.
-const GET: u16 = 26;
+const GET_ROUTE: u16 = 26;
 
 /// The relevant properties of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ pub(super) enum Kind {
 
 /// How packets for other hosts are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum RoutingMode {
     /// Routed to the other host's own address.
     Routes,
     /// Through the TUN device with this index.
@@ -64,20 +64,20 @@ pub(super) async fn ensure(
     handle: &Handle,
     intent: &NetworkIntent,
     device: u32,
-    way: Way,
+    way: RoutingMode,
     replies: bool,
 ) -> Result<Vec<NetworkError>, NetworkError> {
-    let (main, others) = ours(handle).await?.into_iter().partition(is_main);
-    let (wanted, mut problems) = wanted(intent, device, way);
+    let (main, others) = managed_routes(handle).await?.into_iter().partition(is_main);
+    let (wanted, mut problems) = desired_routes(intent, device, way);
     problems
         .extend(ensure_table(handle, (RouteHeader::RT_TABLE_MAIN, main), wanted, intent).await?);
-    let wanted = if replies { replies_wanted(intent.pool, way) } else { BTreeMap::new() };
-    problems.extend(ensure_table(handle, (REPLIES, others), wanted, intent).await?);
+    let wanted = if replies { desired_reply_routes(intent.pool, way) } else { BTreeMap::new() };
+    problems.extend(ensure_table(handle, (REPLY_TABLE, others), wanted, intent).await?);
     Ok(problems)
 }
 
-/// Returns the routes of the table [`REPLIES`].
-fn replies_wanted(pool: Ipv4Net, way: Way) -> BTreeMap<Ipv4Net, Route> {
+/// Returns the routes of the table [`REPLY_TABLE`].
+fn desired_reply_routes(pool: Ipv4Net, way: RoutingMode) -> BTreeMap<Ipv4Net, Route> {
     let everything = Ipv4Net::default();
     let mut wanted = BTreeMap::from([
         // Packets from such a client to a container have the same mark and use the main table.
@@ -85,7 +85,7 @@ fn replies_wanted(pool: Ipv4Net, way: Way) -> BTreeMap<Ipv4Net, Route> {
         // This route remains if the device is deleted, so that replies do not leave through another one.
         (everything, Route { kind: Kind::Stopped, source: None }),
     ]);
-    if let Way::Tun(tun) = way {
+    if let RoutingMode::Tun(tun) = way {
         for half in everything.subnets(1).into_iter().flatten() {
             wanted.insert(half, Route { kind: Kind::Device(tun), source: None });
         }
@@ -123,10 +123,10 @@ async fn ensure_table(
     Ok(problems)
 }
 
-fn wanted(
+fn desired_routes(
     intent: &NetworkIntent,
     device: u32,
-    way: Way,
+    way: RoutingMode,
 ) -> (BTreeMap<Ipv4Net, Route>, Vec<NetworkError>) {
     // Other hosts only accept packets from this host with its pool address as source.
     let source = Some(resolver_address(intent.subnet));
@@ -137,18 +137,18 @@ fn wanted(
     let mut problems = Vec::new();
     for (subnet, hop) in &intent.routes {
         let kind = match (way, hop.address.ip()) {
-            (Way::Tun(tun), _) => Kind::Device(tun),
-            (Way::Routes, IpAddr::V4(host)) => Kind::Through(host),
-            (Way::Routes, host @ IpAddr::V6(_)) => {
+            (RoutingMode::Tun(tun), _) => Kind::Device(tun),
+            (RoutingMode::Routes, IpAddr::V4(host)) => Kind::Through(host),
+            (RoutingMode::Routes, host @ IpAddr::V6(_)) => {
                 let reason = "it has an IPv6 address, but containers use IPv4".to_owned();
                 problems.push(NetworkError::NextHop { host, reason });
                 continue;
             }
-            (Way::None, _) => continue,
+            (RoutingMode::None, _) => continue,
         };
         wanted.insert(*subnet, Route { kind, source });
     }
-    if way == Way::None && !intent.routes.is_empty() {
+    if way == RoutingMode::None && !intent.routes.is_empty() {
         problems.push(NetworkError::NoDevice);
     }
     (wanted, problems)
@@ -170,7 +170,7 @@ async fn add(
             message = message.gateway(next_hop);
         }
         Kind::Device(index) => message = message.output_interface(index).scope(RouteScope::Link),
-        Kind::Stopped => message = message.kind(RouteType::Unreachable).priority(LAST),
+        Kind::Stopped => message = message.kind(RouteType::Unreachable).priority(REJECT_METRIC),
         Kind::Passed => message = message.kind(RouteType::Throw),
     }
     if let Some(source) = route.source {
@@ -206,14 +206,14 @@ async fn check_next_hop(handle: &Handle, host: Ipv4Addr) -> Result<(), NetworkEr
 }
 
 /// Returns all IPv4 routes with our protocol number.
-async fn ours(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
+async fn managed_routes(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
     let everything = RouteMessageBuilder::<Ipv4Addr>::new().build();
     let routes = handle.route().get(everything).execute();
-    let ours = routes.try_filter(|message| std::future::ready(is_ours(message)));
+    let ours = routes.try_filter(|message| std::future::ready(is_managed(message)));
     ours.try_collect().await.map_err(failed("list the routes"))
 }
 
-fn is_ours(message: &RouteMessage) -> bool {
+fn is_managed(message: &RouteMessage) -> bool {
     message.header.protocol == PROTOCOL
 }
 
@@ -265,16 +265,16 @@ fn device(message: &RouteMessage) -> Option<u32> {
 }
 
 /// Returns the devices, except for ours, that our routes use.
-pub(super) async fn ways_out(handle: &Handle) -> Result<BTreeSet<u32>, NetworkError> {
-    let ours = ours(handle).await?;
+pub(super) async fn egress_devices(handle: &Handle) -> Result<BTreeSet<u32>, NetworkError> {
+    let ours = managed_routes(handle).await?;
     let through = ours.iter().filter(|route| route.attributes.iter().any(|a| gateway(a).is_some()));
     Ok(through.filter_map(device).collect())
 }
 
 /// Deletes all our routes. Returns the devices that those to other hosts used.
 pub(super) async fn remove(handle: &Handle) -> Result<BTreeSet<u32>, NetworkError> {
-    let ways_out = ways_out(handle).await?;
-    for message in ours(handle).await? {
+    let ways_out = egress_devices(handle).await?;
+    for message in managed_routes(handle).await? {
         let gone = handle.route().del(message).execute().await;
         gone.map_err(failed("remove a route"))?;
     }
@@ -288,10 +288,10 @@ pub(super) fn overlap(pool: Ipv4Net) -> Result<Option<(Ipv4Net, Option<String>)>
     let mut found = Vec::new();
     // The header of a route message, with only the family set.
     let question = [2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    let socket = Plain::new(NETLINK_ROUTE).map_err(failed)?;
+    let socket = BlockingSocket::new(NETLINK_ROUTE).map_err(failed)?;
     let take = |body: &[u8]| found.extend(RouteMessage::parse(body).ok());
-    socket.request(GET, DUMP, &question, take).map_err(failed)?;
-    let overlapping = found.iter().filter(|message| is_main(message) && !is_ours(message));
+    socket.request(GET_ROUTE, DUMP, &question, take).map_err(failed)?;
+    let overlapping = found.iter().filter(|message| is_main(message) && !is_managed(message));
     for message in overlapping {
         let Some(network) = destination(message).filter(|network| network.prefix_len() > 0) else {
             continue;
@@ -314,14 +314,15 @@ fn device_name(index: u32) -> Option<String> {
     const GET_LINK: u16 = 18;
     const NAME: u16 = 3;
     /// Length of the header of a link message; the index is at offset 4.
-    const HEADER: usize = 16;
-    let mut question = [0; HEADER];
+    const HEADER_LEN: usize = 16;
+    let mut question = [0; HEADER_LEN];
     question[4..8].copy_from_slice(&index.to_ne_bytes());
     let mut name = None;
-    let socket = Plain::new(NETLINK_ROUTE).ok()?;
+    let socket = BlockingSocket::new(NETLINK_ROUTE).ok()?;
     let answered: io::Result<()> =
         socket.request(GET_LINK, super::netlink::ACKNOWLEDGE, &question, |body| {
-            let mut attributes = super::netlink::attributes(body.get(HEADER..).unwrap_or_default());
+            let mut attributes =
+                super::netlink::attributes(body.get(HEADER_LEN..).unwrap_or_default());
             let bytes = attributes.find(|(kind, ..)| *kind == NAME).map(|(_, value, _)| value);
             name =
                 bytes.map(|bytes| String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned());

@@ -33,9 +33,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
-use super::senders::{self, Joined};
+use super::senders::{self, JoinedNetwork};
 use super::spread::{port_rules, service_rules};
-use super::sysctl::Bridged;
+use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
 use super::{BRIDGE_PREFIX, DEVICE, clients, guard, refusals};
 use crate::overlay::DEVICE as TUN;
@@ -44,7 +44,7 @@ use muster_core::model::{NetworkIntent, Published};
 
 /// Time without packets from the agent after which its tunnels are considered down. It probes another host every half
 /// second.
-const SILENCE: &str = "2s";
+const HEARTBEAT_TIMEOUT: &str = "2s";
 
 /// Returns the published ports that can be forwarded, with their endpoints.
 pub(super) fn ports(intent: &NetworkIntent) -> BTreeMap<Port, &Published> {
@@ -75,21 +75,26 @@ pub(super) fn needs_loopback(intent: &NetworkIntent) -> bool {
 
 /// Generates the table for an intent. `tunnels` is the UDP source port of the tunnels to other hosts, or `None` if
 /// routes are used instead.
-pub(super) fn ruleset(intent: &NetworkIntent, tunnels: Option<u16>, bridged: Bridged) -> Ruleset {
+pub(super) fn ruleset(
+    intent: &NetworkIntent,
+    tunnels: Option<u16>,
+    bridged: BridgeFiltering,
+) -> Ruleset {
     let ports = ports(intent);
     let mut table = Table::new(TABLE);
     sets(&mut table, intent, &ports);
-    sets_of_networks(&mut table, intent);
-    let joined = senders::joined(intent);
-    sets_of_senders(&mut table, intent, &joined);
+    network_sets(&mut table, intent);
+    let joined = senders::joined_networks(intent);
+    sender_sets(&mut table, intent, &joined);
     refusals::prepare(&mut table, intent, &ports);
     guards(&mut table, intent, tunnels.is_some());
     let here = tunnels.map(|_| intent.subnet);
     if tunnels.is_some() {
         // The agent is running while it applies this table.
-        let kind = format!("typeof ip version\n  flags dynamic,timeout\n  timeout {SILENCE}");
+        let kind =
+            format!("typeof ip version\n  flags dynamic,timeout\n  timeout {HEARTBEAT_TIMEOUT}");
         table.set("set agent_alive", &kind, std::iter::once("4".to_owned()));
-        clients::keep_sources(&mut table, intent);
+        clients::preserve_sources(&mut table, intent);
     }
     // Matches any packet of a container. It must be the last set, as the kernel fills them in this order. Two halves
     // instead of /0 are ordinary prefixes for every version of nft.
@@ -123,7 +128,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent, ports: &BTreeMap<Port, &Publi
         .unzip();
     table.set("map service_chains", "type ipv4_addr : verdict", goes.into_iter());
     table.set("set services_served", "type ipv4_addr", served.into_iter());
-    sets_of_fixed(table, intent);
+    static_address_sets(table, intent);
 
     let (at, any): (Vec<_>, Vec<_>) =
         ports.iter().partition(|((address, ..), _)| address.is_some());
@@ -150,14 +155,14 @@ fn sets(table: &mut Table, intent: &NetworkIntent, ports: &BTreeMap<Port, &Publi
     let local: BTreeSet<Ipv4Addr> =
         endpoints.chain(published).filter(|at| intent.subnet.contains(at)).collect();
     let itself = local.iter().flat_map(|endpoint| {
-        let sources = senders::addresses_beside(intent, *endpoint);
+        let sources = senders::container_addresses(intent, *endpoint);
         sources.into_iter().map(move |source| format!("{source} . {endpoint}"))
     });
     table.set("set same_container", "type ipv4_addr . ipv4_addr", itself);
 }
 
 /// Static addresses of services, each with the containers that may use it.
-fn sets_of_fixed(table: &mut Table, intent: &NetworkIntent) {
+fn static_address_sets(table: &mut Table, intent: &NetworkIntent) {
     let is_ready = |service: &Ipv4Addr| intent.services.get(service).is_some_and(|e| !e.is_empty());
     let all =
         intent.fixed.iter().map(|((block, at), service)| (format!("{block} . {at}"), service));
@@ -172,9 +177,9 @@ fn sets_of_fixed(table: &mut Table, intent: &NetworkIntent) {
 }
 
 /// Which containers on this host may communicate with each other and with those on other hosts.
-fn sets_of_networks(table: &mut Table, intent: &NetworkIntent) {
+fn network_sets(table: &mut Table, intent: &NetworkIntent) {
     let kind = "type ipv4_addr . ipv4_addr\n  flags interval";
-    let together = senders::together(intent).into_iter().map(|(a, b)| format!("{a} . {b}"));
+    let together = senders::block_pairs(intent).into_iter().map(|(a, b)| format!("{a} . {b}"));
     table.set("set same_network", kind, together);
     let subnets = intent.routes.keys().chain([&intent.subnet]);
     let hosts = subnets.map(|subnet| resolver_address(*subnet).to_string());
@@ -182,7 +187,7 @@ fn sets_of_networks(table: &mut Table, intent: &NetworkIntent) {
 }
 
 /// The containers of this host, and the networks that some of them reach from an address on another network.
-fn sets_of_senders(table: &mut Table, intent: &NetworkIntent, joined: &[Joined<'_>]) {
+fn sender_sets(table: &mut Table, intent: &NetworkIntent, joined: &[JoinedNetwork<'_>]) {
     let known: BTreeSet<&Ipv4Addr> = intent.containers.iter().flatten().collect();
     table.set("set local_containers", "type ipv4_addr", known.iter().map(ToString::to_string));
     let ways_out = intent.ways_out.iter().map(ToString::to_string);
@@ -198,7 +203,7 @@ fn sets_of_senders(table: &mut Table, intent: &NetworkIntent, joined: &[Joined<'
     table.set("set joined_blocks", "type ipv4_addr\n  flags interval", blocks);
 }
 
-fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
+fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFiltering) {
     let (pool, subnet) = (intent.pool, intent.subnet);
     let resolver = resolver_address(subnet);
     table.chain(
@@ -241,7 +246,7 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
         // Otherwise, a container that connects to itself would reply directly, bypassing these rules.
         format!("ip saddr . ip daddr @same_container snat to {resolver}"),
     ];
-    if bridged == Bridged::Unfiltered {
+    if bridged == BridgeFiltering::Unfiltered {
         rules
             .push(format!("ct status dnat ip saddr {subnet} ip daddr {subnet} snat to {resolver}"));
     }
@@ -394,17 +399,17 @@ fn to_stub() -> String {
 }
 
 fn service_chain(address: Ipv4Addr) -> String {
-    format!("service_{}", word(address))
+    format!("service_{}", chain_suffix(address))
 }
 
 fn port_chain((address, protocol, port): &Port) -> String {
     match address {
         None => format!("port_{}_{port}", protocol.as_str()),
-        Some(address) => format!("port_{}_{port}_at_{}", protocol.as_str(), word(*address)),
+        Some(address) => format!("port_{}_{port}_at_{}", protocol.as_str(), chain_suffix(*address)),
     }
 }
 
-fn word(address: Ipv4Addr) -> String {
+fn chain_suffix(address: Ipv4Addr) -> String {
     address.to_string().replace('.', "_")
 }
 
@@ -437,10 +442,10 @@ mod tests {
     }
 
     #[test]
-    fn containers_made_with_a_former_slice_are_answered_by_the_resolver() {
+    fn containers_from_a_former_subnet_reach_the_resolver() {
         let mut intent = intent();
         let rule = |intent: &NetworkIntent| {
-            let lines = lines(intent, Bridged::Filtered);
+            let lines = lines(intent, BridgeFiltering::Filtered);
             lines.into_iter().find(|line| line.contains("10.209.16.1"))
         };
         assert_eq!(rule(&intent), None);
@@ -450,42 +455,45 @@ mod tests {
     }
 
     /// Returns the table's lines without indentation.
-    fn lines(intent: &NetworkIntent, bridged: Bridged) -> Vec<String> {
+    fn lines(intent: &NetworkIntent, bridged: BridgeFiltering) -> Vec<String> {
         let text = ruleset(intent, None, bridged).text;
         text.lines().map(|line| line.trim().to_owned()).collect()
     }
 
     #[track_caller]
-    fn check_has(intent: &NetworkIntent, line: &str) {
-        let lines = lines(intent, Bridged::Filtered);
+    fn assert_contains(intent: &NetworkIntent, line: &str) {
+        let lines = lines(intent, BridgeFiltering::Filtered);
         assert!(lines.iter().any(|found| found == line), "`{line}` is not in {lines:#?}");
     }
 
     #[track_caller]
-    fn check_lacks(intent: &NetworkIntent, part: &str) {
-        let text = ruleset(intent, None, Bridged::Filtered).text;
+    fn assert_lacks(intent: &NetworkIntent, part: &str) {
+        let text = ruleset(intent, None, BridgeFiltering::Filtered).text;
         assert!(!text.contains(part), "`{part}` is in {text}");
     }
 
     #[test]
-    fn a_service_address_spreads_over_its_endpoints() {
+    fn service_address_is_balanced_across_endpoints() {
         let mut intent = intent();
         let endpoints = BTreeSet::from([address("10.208.0.66"), address("10.208.16.70")]);
         intent.services.insert(address("10.223.0.1"), endpoints);
-        check_has(&intent, "elements = { 10.223.0.1 : goto service_10_223_0_1 }");
-        check_has(&intent, "dnat to numgen random mod 2 map { 0 : 10.208.0.66, 1 : 10.208.16.70 }");
+        assert_contains(&intent, "elements = { 10.223.0.1 : goto service_10_223_0_1 }");
+        assert_contains(
+            &intent,
+            "dnat to numgen random mod 2 map { 0 : 10.208.0.66, 1 : 10.208.16.70 }",
+        );
     }
 
     #[test]
-    fn a_service_with_no_endpoint_is_left_to_the_refusal() {
+    fn service_without_endpoints_falls_through_to_reject() {
         let mut intent = intent();
         intent.services.insert(address("10.223.0.1"), BTreeSet::new());
-        check_lacks(&intent, "10.223.0.1");
-        check_has(&intent, "ip daddr 10.223.0.0/16 jump refuse_connection");
+        assert_lacks(&intent, "10.223.0.1");
+        assert_contains(&intent, "ip daddr 10.223.0.0/16 jump refuse_connection");
     }
 
     #[test]
-    fn an_address_of_a_file_leads_to_the_service_for_those_who_know_it() {
+    fn static_address_reaches_the_service_for_allowed_containers() {
         let mut intent = intent();
         let block = "10.208.0.64/26".parse().unwrap();
         let (known, unready) = (address("172.20.0.5"), address("172.20.0.6"));
@@ -494,43 +502,46 @@ mod tests {
         intent.services.insert(address("10.223.0.2"), BTreeSet::new());
         intent.fixed.insert((block, known), address("10.223.0.1"));
         intent.fixed.insert((block, unready), address("10.223.0.2"));
-        check_has(&intent, "elements = { 10.208.0.64/26 . 172.20.0.5 : goto service_10_223_0_1 }");
-        check_has(
+        assert_contains(
+            &intent,
+            "elements = { 10.208.0.64/26 . 172.20.0.5 : goto service_10_223_0_1 }",
+        );
+        assert_contains(
             &intent,
             "elements = { 10.208.0.64/26 . 172.20.0.5, 10.208.0.64/26 . 172.20.0.6 }",
         );
-        check_has(&intent, "ip saddr . ip daddr @fixed_all jump refuse_connection");
+        assert_contains(&intent, "ip saddr . ip daddr @fixed_all jump refuse_connection");
         // Untranslated packets to a service with endpoints are repeated by the sender.
-        check_has(&intent, "elements = { 10.208.0.64/26 . 172.20.0.5 }");
-        check_has(&intent, "ip saddr . ip daddr @fixed_served drop");
+        assert_contains(&intent, "elements = { 10.208.0.64/26 . 172.20.0.5 }");
+        assert_contains(&intent, "ip saddr . ip daddr @fixed_served drop");
     }
 
     #[test]
-    fn a_published_port_goes_to_the_containers_port() {
+    fn published_port_maps_to_the_container_port() {
         let mut intent = intent();
         intent.published.insert(published(None, 8080, &[("10.208.0.66", 80)]));
-        check_has(&intent, "elements = { tcp . 8080 : goto port_tcp_8080 }");
-        check_has(
+        assert_contains(&intent, "elements = { tcp . 8080 : goto port_tcp_8080 }");
+        assert_contains(
             &intent,
             "meta l4proto tcp dnat ip addr . port to numgen random mod 1 map { 0 : 10.208.0.66 . 80 }",
         );
     }
 
     #[test]
-    fn a_published_port_with_no_endpoint_is_refused() {
+    fn published_port_with_no_endpoint_is_refused() {
         let mut intent = intent();
         intent.published.insert(published(None, 8080, &[]));
         intent.published.insert(published(Some("192.0.2.1"), 81, &[]));
-        check_has(&intent, "elements = { tcp . 8080 }");
-        check_has(&intent, "elements = { 192.0.2.1 . tcp . 81 }");
-        check_lacks(&intent, "chain port_");
+        assert_contains(&intent, "elements = { tcp . 8080 }");
+        assert_contains(&intent, "elements = { 192.0.2.1 . tcp . 81 }");
+        assert_lacks(&intent, "chain port_");
     }
 
     #[test]
-    fn a_host_address_is_matched_exactly() {
+    fn host_address_is_matched_exactly() {
         let mut intent = intent();
         intent.published.insert(published(Some("127.0.0.1"), 8080, &[("10.208.0.66", 80)]));
-        check_has(
+        assert_contains(
             &intent,
             "elements = { 127.0.0.1 . tcp . 8080 : goto port_tcp_8080_at_127_0_0_1 }",
         );
@@ -538,65 +549,65 @@ mod tests {
     }
 
     #[test]
-    fn every_address_is_written_in_several_ways() {
+    fn wildcard_address_forms_are_equivalent() {
         for host_ip in [None, Some("0.0.0.0"), Some("::ffff:0.0.0.0")] {
             let mut intent = intent();
             intent.published.insert(published(host_ip, 8080, &[("10.208.0.66", 80)]));
-            check_has(&intent, "elements = { tcp . 8080 : goto port_tcp_8080 }");
+            assert_contains(&intent, "elements = { tcp . 8080 : goto port_tcp_8080 }");
         }
     }
 
     #[test]
-    fn an_ipv6_address_has_no_rule() {
+    fn ipv6_address_has_no_rule() {
         for host_ip in ["2001:db8::1", "::1", "::"] {
             let mut intent = intent();
             intent.published.insert(published(Some(host_ip), 8080, &[("10.208.0.66", 80)]));
-            check_lacks(&intent, "8080");
+            assert_lacks(&intent, "8080");
             assert!(!needs_loopback(&intent));
         }
     }
 
     #[test]
-    fn sctp_is_led_like_the_others() {
+    fn sctp_is_forwarded_like_tcp_and_udp() {
         let mut intent = intent();
         let item = published(None, 3868, &[("10.208.0.66", 3868)]);
         let sctp = |item| Published { protocol: Protocol::Sctp, ..item };
         intent.published.insert(sctp(item));
         intent.published.insert(sctp(published(Some("192.0.2.1"), 3869, &[])));
-        check_has(&intent, "elements = { sctp . 3868 : goto port_sctp_3868 }");
-        check_has(&intent, "elements = { 192.0.2.1 . sctp . 3869 }");
-        check_has(
+        assert_contains(&intent, "elements = { sctp . 3868 : goto port_sctp_3868 }");
+        assert_contains(&intent, "elements = { 192.0.2.1 . sctp . 3869 }");
+        assert_contains(
             &intent,
             "meta l4proto sctp dnat ip addr . port to numgen random mod 1 map { 0 : 10.208.0.66 . 3868 }",
         );
     }
 
     #[test]
-    fn only_endpoints_of_this_host_can_meet_themselves() {
+    fn hairpin_applies_only_to_local_endpoints() {
         let mut intent = intent();
         let endpoints = BTreeSet::from([address("10.208.0.66"), address("10.208.16.70")]);
         intent.services.insert(address("10.223.0.1"), endpoints);
-        check_has(&intent, "elements = { 10.208.0.66 . 10.208.0.66 }");
+        assert_contains(&intent, "elements = { 10.208.0.66 . 10.208.0.66 }");
     }
 
     #[test]
-    fn the_sender_is_hidden_on_one_host_only_where_bridged_frames_are_not_filtered() {
+    fn local_traffic_is_masqueraded_only_without_bridge_filtering() {
         let rule =
             "ct status dnat ip saddr 10.208.0.0/20 ip daddr 10.208.0.0/20 snat to 10.208.0.1";
         let has = |bridged| lines(&intent(), bridged).iter().any(|line| line == rule);
-        assert!(!has(Bridged::Filtered));
-        assert!(has(Bridged::Unfiltered));
+        assert!(!has(BridgeFiltering::Filtered));
+        assert!(has(BridgeFiltering::Unfiltered));
     }
 
     #[test]
-    fn blocks_of_one_network_are_together_as_far_as_this_host_is_concerned() {
+    fn network_blocks_are_paired_only_if_one_is_local() {
         let mut intent = intent();
         let network = |blocks: &[&str]| blocks.iter().map(|text| text.parse().unwrap()).collect();
         intent.networks = BTreeSet::from([
             network(&["10.208.0.64/26", "10.208.16.64/26", "10.208.32.64/26"]),
             network(&["10.208.16.128/26", "10.208.32.128/26"]),
         ]);
-        check_has(
+        assert_contains(
             &intent,
             "elements = { 10.208.0.64/26 . 10.208.0.64/26, 10.208.0.64/26 . 10.208.16.64/26, \
              10.208.0.64/26 . 10.208.32.64/26, 10.208.16.64/26 . 10.208.0.64/26, \
@@ -616,26 +627,26 @@ mod tests {
     }
 
     #[test]
-    fn a_container_on_two_networks_enters_each_with_its_address_there() {
+    fn multihomed_container_uses_its_address_on_each_network() {
         let intent = intent_with_joined();
-        check_has(
+        assert_contains(
             &intent,
             "elements = { 10.208.0.64/26 : goto entry_10_208_0_64, \
              10.208.16.64/26 : goto entry_10_208_0_64, \
              10.208.0.128/26 : goto entry_10_208_0_128, \
              10.208.16.128/26 : goto entry_10_208_0_128 }",
         );
-        check_has(&intent, "ip saddr { 10.208.0.66 } return");
-        check_has(&intent, "snat to ip saddr map { 10.208.0.66 : 10.208.0.130 }");
-        check_has(&intent, "snat to ip saddr map { 10.208.0.130 : 10.208.0.66 }");
+        assert_contains(&intent, "ip saddr { 10.208.0.66 } return");
+        assert_contains(&intent, "snat to ip saddr map { 10.208.0.66 : 10.208.0.130 }");
+        assert_contains(&intent, "snat to ip saddr map { 10.208.0.130 : 10.208.0.66 }");
     }
 
     #[test]
-    fn only_some_addresses_have_a_way_out() {
+    fn egress_is_limited_to_allowed_addresses() {
         let mut intent = intent_with_joined();
         intent.ways_out = ["10.208.0.64/26", "10.208.0.130/32"].map(|n| n.parse().unwrap()).into();
-        check_has(&intent, "elements = { 10.208.0.64/26, 10.208.0.130/32 }");
-        check_has(
+        assert_contains(&intent, "elements = { 10.208.0.64/26, 10.208.0.130/32 }");
+        assert_contains(
             &intent,
             "ct state != related ip saddr 10.208.0.0/20 ip saddr != @ways_out \
              ip daddr != 10.208.0.0/12 goto refuse_way_out",
@@ -643,21 +654,21 @@ mod tests {
     }
 
     #[test]
-    fn a_container_on_two_networks_meets_itself_by_either_address() {
+    fn multihomed_container_hairpins_on_either_address() {
         let mut intent = intent_with_joined();
         intent.services.insert(address("10.223.0.1"), [address("10.208.0.130")].into());
-        check_has(
+        assert_contains(
             &intent,
             "elements = { 10.208.0.66 . 10.208.0.130, 10.208.0.130 . 10.208.0.130 }",
         );
     }
 
     #[test]
-    fn no_name_can_become_a_keyword_of_nft() {
+    fn names_never_collide_with_nft_keywords() {
         let mut intent = intent_with_joined();
         intent.services.insert(address("10.223.0.1"), [address("10.208.0.130")].into());
         intent.published.insert(published(None, 8080, &[("10.208.0.66", 80)]));
-        let text = ruleset(&intent, Some(7400), Bridged::Unfiltered).text;
+        let text = ruleset(&intent, Some(7400), BridgeFiltering::Unfiltered).text;
         let names = text.lines().filter_map(|line| {
             let (kind, name) = line.trim().strip_suffix(" {")?.split_once(' ')?;
             ["set", "map", "chain"].contains(&kind).then_some(name)
@@ -669,9 +680,9 @@ mod tests {
     }
 
     #[test]
-    fn with_tunnels_nothing_of_a_container_comes_in_clear() {
+    fn tunnel_mode_drops_unencrypted_container_traffic() {
         let clear = |tunnels| {
-            let text = ruleset(&intent(), tunnels, Bridged::Filtered).text;
+            let text = ruleset(&intent(), tunnels, BridgeFiltering::Filtered).text;
             let rule = |line: &&str| line.contains("ip saddr 10.208.0.0/12 drop");
             let clamp = text.contains("oifname \"muster1\" tcp flags & (syn | rst) == syn");
             (text.lines().filter(rule).count(), clamp)
@@ -681,7 +692,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_agent_new_connections_stay_on_this_host_if_they_can() {
+    fn local_endpoints_are_preferred_while_the_agent_is_down() {
         let mut intent = intent();
         let near_and_far = ["10.208.0.66", "10.208.16.70"].map(address);
         intent.services.insert(address("10.223.0.1"), BTreeSet::from(near_and_far));
@@ -689,7 +700,7 @@ mod tests {
         let endpoints = [("10.208.0.66", 80), ("10.208.16.70", 80)];
         intent.published.insert(published(None, 8080, &endpoints));
         let rules = |tunnels| {
-            let text = ruleset(&intent, tunnels, Bridged::Filtered).text;
+            let text = ruleset(&intent, tunnels, BridgeFiltering::Filtered).text;
             let lines = text.lines().map(|line| line.trim().to_owned());
             lines.filter(|line| line.contains("dnat")).collect::<Vec<_>>()
         };
@@ -710,7 +721,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_stay_only_where_it_is_asked_for() {
+    fn client_affinity_is_opt_in() {
         let mut intent = intent();
         for at in ["10.223.0.1", "10.223.0.2"] {
             intent.services.insert(address(at), BTreeSet::from([address("10.208.0.66")]));
@@ -719,7 +730,7 @@ mod tests {
         let endpoints = [("10.208.0.66", 80)];
         let stays = Published { affinity: Affinity::Client, ..published(None, 81, &endpoints) };
         intent.published = BTreeSet::from([stays, published(None, 80, &endpoints)]);
-        let lines = lines(&intent, Bridged::Filtered);
+        let lines = lines(&intent, BridgeFiltering::Filtered);
         let rule_of = |chain: &str| {
             let at = lines.iter().position(|line| *line == format!("chain {chain} {{")).unwrap();
             lines[at + 1].contains("jhash ip saddr mod 256 seed")
@@ -730,15 +741,15 @@ mod tests {
 
     #[test]
     fn rules_are_counted() {
-        let empty = ruleset(&intent(), None, Bridged::Filtered).n_rules;
+        let empty = ruleset(&intent(), None, BridgeFiltering::Filtered).n_rules;
         let mut intent = intent();
         intent.published.insert(published(None, 8080, &[("10.208.0.66", 80)]));
-        assert_eq!(ruleset(&intent, None, Bridged::Filtered).n_rules, empty + 1);
+        assert_eq!(ruleset(&intent, None, BridgeFiltering::Filtered).n_rules, empty + 1);
     }
 
     #[test]
-    fn the_table_is_replaced_in_one_transaction() {
-        let text = ruleset(&intent(), None, Bridged::Filtered).text;
+    fn table_is_replaced_in_one_transaction() {
+        let text = ruleset(&intent(), None, BridgeFiltering::Filtered).text;
         let start = "add table ip muster\ndelete table ip muster\ntable ip muster {\n";
         assert!(text.starts_with(start), "{text}");
     }

@@ -15,7 +15,7 @@ use muster_core::model::NetworkIntent;
 
 /// A network that containers of this host reach from their address on another network.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Joined<'i> {
+pub(super) struct JoinedNetwork<'i> {
     /// Its address blocks on all hosts.
     pub(super) blocks: &'i BTreeSet<Ipv4Net>,
     /// Its first block on this host, from which its chains are named.
@@ -25,7 +25,7 @@ pub(super) struct Joined<'i> {
 }
 
 /// Returns every network that a container of this host reaches from an address on another network.
-pub(super) fn joined(intent: &NetworkIntent) -> Vec<Joined<'_>> {
+pub(super) fn joined_networks(intent: &NetworkIntent) -> Vec<JoinedNetwork<'_>> {
     let several: Vec<_> = intent.containers.iter().filter(|all| all.len() > 1).collect();
     let networks = intent.networks.iter().filter_map(|blocks| {
         let here = blocks.iter().filter(|block| intent.subnet.contains(*block));
@@ -38,13 +38,13 @@ pub(super) fn joined(intent: &NetworkIntent) -> Vec<Joined<'_>> {
             own.extend(others.map(|other| (*other, *address)));
         }
         let block = **here.first()?;
-        (!own.is_empty()).then_some(Joined { blocks, block, own })
+        (!own.is_empty()).then_some(JoinedNetwork { blocks, block, own })
     });
     networks.collect()
 }
 
 /// Returns the pairs of blocks of the same network, in both orders, of which one is on this host.
-pub(super) fn together(intent: &NetworkIntent) -> BTreeSet<(Ipv4Net, Ipv4Net)> {
+pub(super) fn block_pairs(intent: &NetworkIntent) -> BTreeSet<(Ipv4Net, Ipv4Net)> {
     let mut together = BTreeSet::new();
     for network in &intent.networks {
         for here in network.iter().filter(|block| intent.subnet.contains(*block)) {
@@ -60,16 +60,16 @@ pub(super) fn multihomed(intent: &NetworkIntent) -> BTreeSet<&Ipv4Addr> {
 }
 
 /// Returns all addresses of the container with `address`.
-pub(super) fn addresses_beside(intent: &NetworkIntent, address: Ipv4Addr) -> BTreeSet<Ipv4Addr> {
+pub(super) fn container_addresses(intent: &NetworkIntent, address: Ipv4Addr) -> BTreeSet<Ipv4Addr> {
     let mut containers = intent.containers.iter();
     let container = containers.find(|container| container.contains(&address));
     container.cloned().unwrap_or_else(|| BTreeSet::from([address]))
 }
 
-impl Joined<'_> {
+impl JoinedNetwork<'_> {
     /// Returns the chain that decides which containers on other networks may send to this one.
     pub(super) fn entry_chain(&self) -> String {
-        format!("entry_{}", self.word())
+        format!("entry_{}", self.chain_suffix())
     }
 
     pub(super) fn entry_rules(&self) -> [String; 2] {
@@ -79,7 +79,7 @@ impl Joined<'_> {
 
     /// Returns the chain that rewrites the source to the sender's address on this network.
     pub(super) fn source_chain(&self) -> String {
-        format!("source_{}", self.word())
+        format!("source_{}", self.chain_suffix())
     }
 
     pub(super) fn source_rules(&self) -> [String; 1] {
@@ -92,7 +92,7 @@ impl Joined<'_> {
         self.blocks.iter().map(move |block| format!("{block} : {verdict}"))
     }
 
-    fn word(&self) -> String {
+    fn chain_suffix(&self) -> String {
         self.block.network().to_string().replace('.', "_")
     }
 }
@@ -123,7 +123,7 @@ mod tests {
     #[track_caller]
     fn check(containers: &[&[&str]], expected: &[(&str, &[(&str, &str)])]) {
         let intent = intent(containers);
-        let found = joined(&intent);
+        let found = joined_networks(&intent);
         let found: Vec<(String, Vec<(String, String)>)> = found
             .iter()
             .map(|network| {
@@ -140,12 +140,12 @@ mod tests {
     }
 
     #[test]
-    fn a_container_on_one_network_needs_nothing() {
+    fn single_network_container_needs_no_rules() {
         check(&[&["10.208.0.66"], &["10.208.0.130"]], &[]);
     }
 
     #[test]
-    fn a_container_on_two_networks_reaches_each_from_the_other() {
+    fn container_on_two_networks_reaches_each_from_the_other() {
         check(
             &[&["10.208.0.66", "10.208.0.130"], &["10.208.0.67"]],
             &[
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn two_parts_of_a_shared_network_are_one() {
+    fn blocks_of_a_shared_network_are_merged() {
         check(
             &[&["10.208.0.194", "10.208.1.2", "10.208.1.66"]],
             &[
@@ -170,9 +170,9 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_an_unknown_container_stands_alone() {
+    fn unknown_address_maps_only_to_itself() {
         let intent = intent(&[&["10.208.0.66", "10.208.0.130"]]);
-        let beside = |text: &str| addresses_beside(&intent, text.parse().unwrap());
+        let beside = |text: &str| container_addresses(&intent, text.parse().unwrap());
         assert_eq!(beside("10.208.0.130"), set(&["10.208.0.66", "10.208.0.130"]));
         assert_eq!(beside("10.208.0.70"), set(&["10.208.0.70"]));
     }

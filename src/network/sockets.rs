@@ -10,11 +10,11 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 use muster_core::model::Protocol;
 
 /// A port on an address.
-pub(super) type Place = (Protocol, SocketAddr);
+pub(super) type BindAddress = (Protocol, SocketAddr);
 
 /// Whether a socket allows others to bind the same address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shares {
+pub(super) enum ReuseMode {
     /// No other socket may bind.
     Never,
     /// Sockets with the same option may bind while neither listens (`SO_REUSEADDR`). Needed after another program has
@@ -24,7 +24,11 @@ pub(super) enum Shares {
 
 /// Returns the addresses on which a published port listens: all addresses of both families if it has none. IPv6 is
 /// relayed, except for SCTP.
-pub(super) fn places(host_ip: Option<IpAddr>, protocol: Protocol, port: u16) -> Vec<Place> {
+pub(super) fn bind_addresses(
+    host_ip: Option<IpAddr>,
+    protocol: Protocol,
+    port: u16,
+) -> Vec<BindAddress> {
     let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
     let addresses = host_ip.map_or(everywhere.to_vec(), |address| vec![address.to_canonical()]);
     let addresses = addresses.into_iter();
@@ -33,7 +37,7 @@ pub(super) fn places(host_ip: Option<IpAddr>, protocol: Protocol, port: u16) -> 
 }
 
 /// Returns a socket that is bound to the address but does not listen. An IPv6 socket leaves IPv4 to others.
-pub(super) fn bound((protocol, address): Place, shares: Shares) -> io::Result<OwnedFd> {
+pub(super) fn bind((protocol, address): BindAddress, shares: ReuseMode) -> io::Result<OwnedFd> {
     let family = match address {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,
@@ -50,15 +54,15 @@ pub(super) fn bound((protocol, address): Place, shares: Shares) -> io::Result<Ow
     }
     // For UDP, the option would allow two programs to use the port at the same time.
     if protocol != Protocol::Udp {
-        sockopt::set_socket_reuseaddr(&socket, shares == Shares::WithLikeMinded)?;
+        sockopt::set_socket_reuseaddr(&socket, shares == ReuseMode::WithLikeMinded)?;
     }
     rustix::net::bind(&socket, &address)?;
     Ok(socket)
 }
 
 /// Returns true if another program could listen there now.
-pub(super) fn is_free(place: Place) -> io::Result<()> {
-    let socket = bound(place, Shares::WithLikeMinded)?;
+pub(super) fn is_free(place: BindAddress) -> io::Result<()> {
+    let socket = bind(place, ReuseMode::WithLikeMinded)?;
     match place.0 {
         Protocol::Tcp | Protocol::Sctp => Ok(rustix::net::listen(&socket, 1)?),
         Protocol::Udp => Ok(()),
@@ -66,7 +70,7 @@ pub(super) fn is_free(place: Place) -> io::Result<()> {
 }
 
 /// Returns true if this host does not support the address family or protocol.
-pub(super) fn is_unknown(error: &io::Error) -> bool {
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
     let code = error.raw_os_error().map(rustix::io::Errno::from_raw_os_error);
     code.is_some_and(|code| {
         [rustix::io::Errno::AFNOSUPPORT, rustix::io::Errno::PROTONOSUPPORT].contains(&code)
@@ -80,13 +84,13 @@ mod tests {
     #[track_caller]
     fn check(host_ip: Option<&str>, protocol: Protocol, expected: &[&str]) {
         let host_ip = host_ip.map(|text| text.parse().unwrap());
-        let places = places(host_ip, protocol, 80).into_iter();
+        let places = bind_addresses(host_ip, protocol, 80).into_iter();
         let places: Vec<String> = places.map(|(_, at)| at.to_string()).collect();
         assert_eq!(places, expected, "{host_ip:?} {protocol:?}");
     }
 
     #[test]
-    fn a_port_without_an_address_is_on_both_families() {
+    fn port_without_an_address_binds_both_families() {
         check(None, Protocol::Tcp, &["0.0.0.0:80", "[::]:80"]);
         check(None, Protocol::Sctp, &["0.0.0.0:80"]);
         check(Some("0.0.0.0"), Protocol::Udp, &["0.0.0.0:80"]);

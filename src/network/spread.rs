@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use muster_core::model::{Affinity, Published, stable_hash};
 
 /// Matches while the agent is alive. Every packet has the same IP version, so the set acts as a flag with a timeout.
-const ALIVE: &str = "ip version @agent_alive";
+const AGENT_ALIVE: &str = "ip version @agent_alive";
 
 /// Returns the rules that choose the endpoint for a service. With tunnels, `here` is this host's subnet.
 pub(super) fn service_rules(
@@ -49,7 +49,7 @@ fn choose<T>(
     if near.is_empty() || near.len() == all.len() {
         return vec![to(&all)];
     }
-    vec![format!("{ALIVE} {}", to(&all)), to(&near)]
+    vec![format!("{AGENT_ALIVE} {}", to(&all)), to(&near)]
 }
 
 /// Chooses one of `targets` with equal probability. `ip` is `ip` or `ip6`.
@@ -62,7 +62,7 @@ pub(super) fn spread(
     let (chosen, targets) = match affinity {
         Affinity::None => (format!("numgen random mod {}", targets.len()), targets),
         Affinity::Client => {
-            (format!("jhash {ip} saddr mod {SHARES} seed {SEED}"), shares(&targets))
+            (format!("jhash {ip} saddr mod {N_BUCKETS} seed {SEED}"), assign_buckets(&targets))
         }
     };
     let numbered =
@@ -71,18 +71,18 @@ pub(super) fn spread(
 }
 
 /// Number of buckets for client addresses.
-const SHARES: u32 = 256;
+const N_BUCKETS: u32 = 256;
 /// An arbitrary seed, which must be the same on all hosts because a client may connect through any of them.
 const SEED: &str = "0x6d757374";
 
 /// Assigns each bucket to an endpoint by rendezvous hashing (Thaler and Ravishankar 1998). When an endpoint is removed,
 /// only its clients move.
-fn shares(targets: &[String]) -> Vec<String> {
+fn assign_buckets(targets: &[String]) -> Vec<String> {
     let owner = |share: u32| {
         let draw = |target: &&String| stable_hash(&[&share.to_be_bytes(), target.as_bytes()]);
         targets.iter().max_by_key(draw).cloned()
     };
-    (0..SHARES).filter_map(owner).collect()
+    (0..N_BUCKETS).filter_map(owner).collect()
 }
 
 #[cfg(test)]
@@ -90,9 +90,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_stays_with_its_endpoint_when_another_one_goes() {
+    fn affinity_survives_removal_of_another_endpoint() {
         let targets = ["10.208.0.66", "10.208.16.70", "10.208.32.71"].map(str::to_owned);
-        let (all, left) = (shares(&targets), shares(&targets[..2]));
+        let (all, left) = (assign_buckets(&targets), assign_buckets(&targets[..2]));
         assert_eq!((all.len(), left.len()), (256, 256));
         for (before, after) in all.iter().zip(&left) {
             assert!(before == after || *before == targets[2], "from {before} to {after}");

@@ -11,7 +11,7 @@ const ON: &str = "1";
 /// Whether frames within one of our bridges pass the nftables rules, so that replies between two of its containers are
 /// translated back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bridged {
+pub(super) enum BridgeFiltering {
     /// They pass the rules.
     Filtered,
     /// They bypass the rules: the source must be masqueraded, so that the reply comes back through this host.
@@ -19,13 +19,13 @@ pub(super) enum Bridged {
 }
 
 /// Enables packet forwarding.
-pub(super) fn forwarding() -> Result<(), NetworkError> {
+pub(super) fn enable_forwarding() -> Result<(), NetworkError> {
     set("net.ipv4.ip_forward", ON)
 }
 
 /// Enables IPv6 forwarding. Also keeps `devices` accepting router advertisements; otherwise this host would lose its
 /// default route.
-pub(super) fn ipv6_forwarding<'d>(
+pub(super) fn enable_ipv6_forwarding<'d>(
     devices: impl Iterator<Item = &'d str>,
 ) -> Result<(), NetworkError> {
     let setting = |device: &str| format!("net.ipv6.conf.{}.accept_ra", device.replace('.', "/"));
@@ -39,7 +39,7 @@ pub(super) fn ipv6_forwarding<'d>(
 }
 
 /// Enables IPv6 on one of our devices.
-pub(super) fn ipv6_on(device: &str) -> Result<(), NetworkError> {
+pub(super) fn enable_ipv6(device: &str) -> Result<(), NetworkError> {
     set(&format!("net.ipv6.conf.{device}.disable_ipv6"), "0")
 }
 
@@ -49,31 +49,31 @@ pub(super) fn exists(setting: &str) -> bool {
 }
 
 /// Whether frames of all bridges pass the rules. The setting only exists once the kernel module is loaded.
-const BRIDGED: &str = "net.bridge.bridge-nf-call-iptables";
+const BRIDGE_FILTER: &str = "net.bridge.bridge-nf-call-iptables";
 /// The same settings for other protocols.
-const BRIDGED_OTHERS: [&str; 2] =
+const OTHER_BRIDGE_FILTERS: [&str; 2] =
     ["net.bridge.bridge-nf-call-ip6tables", "net.bridge.bridge-nf-call-arptables"];
 
 /// Returns true if bridged frames can pass the rules. Our own bridges enable it individually (see
 /// [`device`](super::device)).
-pub(super) fn bridged() -> Bridged {
-    match exists(BRIDGED) {
-        true => Bridged::Filtered,
-        false => Bridged::Unfiltered,
+pub(super) fn has_bridge_filter() -> BridgeFiltering {
+    match exists(BRIDGE_FILTER) {
+        true => BridgeFiltering::Filtered,
+        false => BridgeFiltering::Unfiltered,
     }
 }
 
-/// Loads the kernel module that [`bridged`] requires.
+/// Loads the kernel module that [`has_bridge_filter`] requires.
 pub(super) async fn load_bridge_filter() {
     if let Err(error) = program::run("modprobe", &["br_netfilter"], None).await {
-        tracing::debug!(error = error.words(), "frames on bridges cannot pass the rules");
+        tracing::debug!(error = error.describe(), "frames on bridges cannot pass the rules");
         return;
     }
     // By default, the module enables filtering on every bridge. Virtual machines on other bridges would lose their
     // network, as Docker drops unknown packets.
-    for setting in [BRIDGED].iter().chain(&BRIDGED_OTHERS) {
+    for setting in [BRIDGE_FILTER].iter().chain(&OTHER_BRIDGE_FILTERS) {
         if let Err(error) = set(setting, "0") {
-            tracing::warn!(error = error.words(), "other bridges may lose packets");
+            tracing::warn!(error = error.describe(), "other bridges may lose packets");
         }
     }
 }
@@ -81,7 +81,7 @@ pub(super) async fn load_bridge_filter() {
 /// Accepts packets from `device` even if the route back uses another device. A container on several networks sends all
 /// packets through one bridge, but is reachable through each of them. Some distributions, such as Red Hat's, drop such
 /// packets by default.
-pub(super) fn any_way_back(device: &str) -> Result<(), NetworkError> {
+pub(super) fn loosen_rp_filter(device: &str) -> Result<(), NetworkError> {
     const STRICT: u8 = 1;
     const LOOSE: &str = "2";
     let read = |of: &str| {
@@ -97,13 +97,13 @@ pub(super) fn any_way_back(device: &str) -> Result<(), NetworkError> {
 }
 
 /// Makes the kernel consider a packet's mark when it checks the route back for `device`.
-pub(super) fn valid_mark_from(device: &str) -> Result<(), NetworkError> {
+pub(super) fn enable_src_valid_mark(device: &str) -> Result<(), NetworkError> {
     set(&format!("net.ipv4.conf.{}.src_valid_mark", device.replace('.', "/")), ON)
 }
 
 /// Allows packets that this host sends to 127.0.0.1 to leave through `device` after their destination was translated.
 /// The table's `guard` chain prevents others from sending to 127.0.0.0/8.
-pub(super) fn loopback_through(device: &str) -> Result<(), NetworkError> {
+pub(super) fn enable_route_localnet(device: &str) -> Result<(), NetworkError> {
     // The bridge may be deleted in the meantime; then there is nothing to set.
     match set(&format!("net.ipv4.conf.{}.route_localnet", device.replace('.', "/")), ON) {
         Err(NetworkError::Setting { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
@@ -113,8 +113,8 @@ pub(super) fn loopback_through(device: &str) -> Result<(), NetworkError> {
     }
 }
 
-/// Reverts [`loopback_through`].
-pub(super) fn no_loopback_through(device: &str) -> Result<(), NetworkError> {
+/// Reverts [`enable_route_localnet`].
+pub(super) fn disable_route_localnet(device: &str) -> Result<(), NetworkError> {
     set(&format!("net.ipv4.conf.{}.route_localnet", device.replace('.', "/")), "0")
 }
 

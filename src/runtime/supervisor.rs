@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_task_that_panics_or_ends_is_restarted_with_backoff() {
+    async fn panicked_or_exited_task_restarts_with_backoff() {
         let supervisor = Supervisor::new();
         let mut starts = 0;
         supervisor.keep_running("alerts", move || {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_essential_task_fails_the_agent_unless_it_was_stopped() {
+    async fn essential_task_exit_fails_the_agent_unless_stopping() {
         let agent = Supervisor::new();
         let has_failed = async || timeout(BACKOFF_MAX, agent.essential_task_failed()).await.is_ok();
         let stopped = agent.part();

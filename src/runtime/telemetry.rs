@@ -62,17 +62,17 @@ pub fn filter_from_environment() -> Option<String> {
 /// Formats an error and its causes on one line: `cannot write the store: disk full`. Omits causes whose text is already
 /// included.
 pub fn chain(error: &dyn Error) -> String {
-    let mut words = error.to_string();
+    let mut message = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {
         let text = inner.to_string();
-        if !words.contains(&text) {
-            words.push_str(": ");
-            words.push_str(&text);
+        if !message.contains(&text) {
+            message.push_str(": ");
+            message.push_str(&text);
         }
         cause = inner.source();
     }
-    words
+    message
 }
 
 #[cfg(test)]
@@ -84,7 +84,7 @@ mod tests {
     struct Outer(#[source] std::io::Error);
 
     #[test]
-    fn causes_follow_the_error_once() {
+    fn error_chain_lists_each_cause_once() {
         let error = Outer(std::io::Error::other("disk full"));
         assert_eq!(chain(&error), "cannot write the store: disk full");
         assert_eq!(chain(&std::io::Error::other("disk full")), "disk full");

@@ -19,13 +19,13 @@ const FILE: &str = "audit.jsonl";
 /// File size at which the log is rotated.
 const FILE_MAX: u64 = 4 * 1024 * 1024;
 /// Number of rotated files to keep; 20 MiB in total.
-const KEPT: usize = 4;
+const ROTATED_FILES_MAX: usize = 4;
 /// Maximum length of a field. Longer ones are truncated, as names come from other hosts.
 const FIELD_MAX: usize = 256;
 /// Maximum length of a line: seven fields, each at most six times as long once escaped.
 const LINE_MAX: u64 = 16 * 1024;
 /// The previous hash in the very first line.
-const BEGINNING: &str = "";
+const INITIAL_HASH: &str = "";
 
 /// A mutation that was made or rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,14 +49,14 @@ pub struct Mutation {
 
 /// The requester of a mutation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct By {
+pub struct Actor {
     /// See [`Mutation::who`].
     pub who: String,
     /// See [`Mutation::from`].
     pub from: String,
 }
 
-impl By {
+impl Actor {
     /// A user of this host's socket.
     pub fn local() -> Self {
         Self { who: "local".to_owned(), from: "socket".to_owned() }
@@ -90,7 +90,7 @@ pub struct Entry {
 
 /// Result of reading and verifying the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Checked {
+pub struct VerifiedLog {
     /// The latest lines, oldest first.
     pub entries: Vec<Entry>,
     /// SHA-256 of the latest line. Whoever notes it can later detect truncation.
@@ -108,11 +108,11 @@ pub struct Audit {
 #[derive(Debug)]
 struct Inner {
     dir: PathBuf,
-    open: Mutex<Option<Open>>,
+    open: Mutex<Option<OpenLog>>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenLog {
     file: File,
     length: u64,
     number: u64,
@@ -128,7 +128,7 @@ impl Audit {
     /// Appends a line and waits for the disk. If this fails, logs the error instead of returning it, because the
     /// mutation has already happened.
     pub fn record(&self, at: WallSeconds, mutation: Mutation) {
-        if let Err(error) = self.append(at, cut(mutation)) {
+        if let Err(error) = self.append(at, truncate(mutation)) {
             tracing::error!(%error, "cannot write the audit log");
         }
     }
@@ -138,10 +138,10 @@ impl Audit {
         let mut state = self.inner.open.lock().unwrap_or_else(PoisonError::into_inner);
         let mut open = match state.take() {
             Some(open) => open,
-            None => Open::at(&self.inner.dir)?,
+            None => OpenLog::open(&self.inner.dir)?,
         };
         if open.length >= FILE_MAX {
-            open = open.put_away(&self.inner.dir)?;
+            open = open.rotate(&self.inner.dir)?;
         }
         let entry = Entry { number: open.number + 1, at, mutation, previous: open.head.clone() };
         let mut line = serde_json::to_vec(&entry)?;
@@ -160,8 +160,8 @@ impl Audit {
     /// # Errors
     ///
     /// If a file cannot be read.
-    pub fn check(&self, limit: usize) -> io::Result<Checked> {
-        let mut checked = Checked { entries: Vec::new(), head: String::new(), broken: None };
+    pub fn check(&self, limit: usize) -> io::Result<VerifiedLog> {
+        let mut checked = VerifiedLog { entries: Vec::new(), head: String::new(), broken: None };
         let mut before: Option<u64> = None;
         for path in files(&self.inner.dir) {
             let file = match File::open(&path) {
@@ -204,9 +204,9 @@ impl Audit {
     }
 }
 
-impl Open {
+impl OpenLog {
     /// Opens the log in `dir` at its end. Removes a partial line left by a crash; its mutation was never confirmed.
-    fn at(dir: &Path) -> io::Result<Self> {
+    fn open(dir: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let mut file = OpenOptions::new()
             .read(true)
@@ -226,7 +226,7 @@ impl Open {
         let last = match line {
             Some(line) => Some(line.to_vec()),
             // A new file continues the chain of the rotated one.
-            None => std::fs::read(dir.join(numbered(1)))
+            None => std::fs::read(dir.join(rotated_path(1)))
                 .ok()
                 .and_then(|text| last_line(&text).map(<[u8]>::to_vec)),
         };
@@ -235,31 +235,31 @@ impl Open {
             file,
             length,
             number: number.map_or(0, |entry| entry.number),
-            head: last.map_or_else(|| BEGINNING.to_owned(), |line| sha256_hex(&line)),
+            head: last.map_or_else(|| INITIAL_HASH.to_owned(), |line| sha256_hex(&line)),
         })
     }
 
     /// Rotates the log and deletes the oldest file.
-    fn put_away(self, dir: &Path) -> io::Result<Self> {
-        for number in (1..KEPT).rev() {
-            let (from, to) = (dir.join(numbered(number)), dir.join(numbered(number + 1)));
+    fn rotate(self, dir: &Path) -> io::Result<Self> {
+        for number in (1..ROTATED_FILES_MAX).rev() {
+            let (from, to) = (dir.join(rotated_path(number)), dir.join(rotated_path(number + 1)));
             match std::fs::rename(from, to) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 result => result?,
             }
         }
-        std::fs::rename(dir.join(FILE), dir.join(numbered(1)))?;
-        Self::at(dir)
+        std::fs::rename(dir.join(FILE), dir.join(rotated_path(1)))?;
+        Self::open(dir)
     }
 }
 
-fn numbered(number: usize) -> String {
+fn rotated_path(number: usize) -> String {
     format!("audit.{number}.jsonl")
 }
 
 /// Returns the files, oldest first.
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let old = (1..=KEPT).rev().map(|number| dir.join(numbered(number)));
+    let old = (1..=ROTATED_FILES_MAX).rev().map(|number| dir.join(rotated_path(number)));
     old.chain([dir.join(FILE)]).collect()
 }
 
@@ -268,7 +268,7 @@ fn last_line(text: &[u8]) -> Option<&[u8]> {
     text.rsplit(|byte| *byte == b'\n').next()
 }
 
-fn cut(mutation: Mutation) -> Mutation {
+fn truncate(mutation: Mutation) -> Mutation {
     let Mutation { who, from, what, old, new, result } = mutation;
     let short = |text: String| text.chars().take(FIELD_MAX).collect::<String>();
     let (who, from, what) = (short(who), short(from), short(what));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_numbered_and_chained_over_restarts() {
+    fn lines_are_numbered_and_chained_across_restarts() {
         let (_dir, audit) = log(5);
         let checked = audit.check(3).unwrap();
         assert_eq!(checked.broken, None);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_or_missing_line_is_noticed() {
+    fn modified_or_missing_line_is_detected() {
         let (dir, audit) = log(5);
         edit(&dir, |lines| lines[2] = lines[2].replace("m2", "m9"));
         let broken = audit.check(9).unwrap().broken.expect("it was changed");
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_line_of_a_crash_is_cut_off_and_the_chain_goes_on() {
+    fn partial_line_is_truncated_and_the_chain_continues() {
         let (dir, audit) = log(3);
         let path = dir.path().join(FILE);
         let whole = std::fs::read(&path).unwrap();
@@ -355,22 +355,27 @@ mod tests {
     }
 
     #[test]
-    fn full_files_are_put_away_the_oldest_goes_and_the_chain_holds() {
+    fn rotation_deletes_the_oldest_file_and_preserves_the_chain() {
         let (dir, audit) = log(1);
-        for round in 0..2 * KEPT {
+        for round in 0..2 * ROTATED_FILES_MAX {
             // Simulates a file that has reached its maximum size.
-            audit.inner.open.lock().unwrap().get_or_insert(Open::at(dir.path()).unwrap()).length =
-                FILE_MAX;
+            audit
+                .inner
+                .open
+                .lock()
+                .unwrap()
+                .get_or_insert(OpenLog::open(dir.path()).unwrap())
+                .length = FILE_MAX;
             audit.record(WallSeconds(1), mutation(&format!("round {round}")));
         }
         let n_files = std::fs::read_dir(dir.path()).unwrap().count();
-        assert_eq!(n_files, KEPT + 1);
+        assert_eq!(n_files, ROTATED_FILES_MAX + 1);
         let checked = audit.check(99).unwrap();
-        assert_eq!((checked.broken, checked.entries.len()), (None, KEPT + 1));
+        assert_eq!((checked.broken, checked.entries.len()), (None, ROTATED_FILES_MAX + 1));
     }
 
     #[test]
-    fn what_others_say_cannot_make_a_line_longer_than_its_limit() {
+    fn untrusted_fields_cannot_exceed_the_line_limit() {
         let (dir, audit) = log(0);
         let long = "\u{1}\"\\\n".repeat(100_000);
         audit.record(WallSeconds(1), Mutation { who: long.clone(), ..mutation(&long) });

@@ -27,7 +27,7 @@ impl WallClock {
 
     /// Returns a clock that only advances when it is set.
     #[cfg(test)]
-    pub(super) fn standing(now: WallSeconds) -> Self {
+    pub(super) fn manual(now: WallSeconds) -> Self {
         Self { set: Some(Arc::new(AtomicU64::new(now.0))) }
     }
 
@@ -53,12 +53,12 @@ impl WallClock {
 
     /// Returns the current time, or `None` if the clock is certainly wrong.
     pub fn known(&self) -> Option<WallSeconds> {
-        known(self.now())
+        plausible_time(self.now())
     }
 }
 
 /// Returns `now`, or `None` if a clock that shows it is certainly wrong.
-pub(super) fn known(now: WallSeconds) -> Option<WallSeconds> {
+pub(super) fn plausible_time(now: WallSeconds) -> Option<WallSeconds> {
     (now.0 >= EARLIEST).then_some(now)
 }
 

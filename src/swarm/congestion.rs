@@ -12,12 +12,12 @@ use quinn::congestion::{Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
 
 /// Queueing delay above which the window shrinks.
-const TARGET: Duration = Duration::from_millis(40);
+const TARGET_DELAY: Duration = Duration::from_millis(40);
 /// Smallest window in bytes. Probes and state still get through.
-const FLOOR: u64 = 16 * 1024;
+const WINDOW_MIN: u64 = 16 * 1024;
 /// Time at the smallest window after which the delay counts as normal. The path may have become longer, and other
 /// traffic must not stop a transfer for good.
-const ADAPT: Duration = Duration::from_secs(5);
+const BASELINE_RESET_PERIOD: Duration = Duration::from_secs(5);
 
 /// Creates the controllers.
 #[derive(Debug)]
@@ -26,13 +26,13 @@ pub(super) struct LowDelay;
 impl ControllerFactory for LowDelay {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let cubic = Arc::new(CubicConfig::default()).build(now, mtu);
-        Box::new(Limited { cubic, limit: Limit::new(now) })
+        Box::new(LowDelayController { cubic, limit: WindowLimit::new(now) })
     }
 }
 
 /// Upper bound for the window, derived from the delay.
 #[derive(Debug, Clone, Copy)]
-struct Limit {
+struct WindowLimit {
     bytes: u64,
     /// Round trip with empty queues.
     base: Duration,
@@ -40,7 +40,7 @@ struct Limit {
     at_floor_since: Option<Instant>,
 }
 
-impl Limit {
+impl WindowLimit {
     fn new(now: Instant) -> Self {
         Self { bytes: u64::MAX, base: Duration::MAX, next_change: now, at_floor_since: None }
     }
@@ -52,26 +52,28 @@ impl Limit {
             return;
         }
         self.next_change = now + smoothed;
-        let allowed = self.base + TARGET;
+        let allowed = self.base + TARGET_DELAY;
         if smoothed <= allowed || sample <= allowed {
             self.bytes = self.bytes.saturating_add(self.bytes / 8);
             self.at_floor_since = None;
             return;
         }
         let share = allowed.div_duration_f64(smoothed).min(0.875);
-        self.bytes = FLOOR.max((self.bytes.min(window) as f64 * share) as u64);
-        if self.bytes == FLOOR && now - *self.at_floor_since.get_or_insert(now) >= ADAPT {
+        self.bytes = WINDOW_MIN.max((self.bytes.min(window) as f64 * share) as u64);
+        if self.bytes == WINDOW_MIN
+            && now - *self.at_floor_since.get_or_insert(now) >= BASELINE_RESET_PERIOD
+        {
             self.base = smoothed;
         }
     }
 }
 
-struct Limited {
+struct LowDelayController {
     cubic: Box<dyn Controller>,
-    limit: Limit,
+    limit: WindowLimit,
 }
 
-impl Controller for Limited {
+impl Controller for LowDelayController {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, idle: bool, rtt: &RttEstimator) {
         // CUBIC must not grow a window that is not being used.
         let is_limited = self.limit.bytes < self.cubic.window();
@@ -115,7 +117,7 @@ mod tests {
 
     /// Sends over a line with an unlimited queue for a minute. Returns the last round trip, and the share of the line
     /// that is used then.
-    fn transfer(limit: &mut Limit, now: &mut Instant, base: Duration) -> (Duration, f64) {
+    fn transfer(limit: &mut WindowLimit, now: &mut Instant, base: Duration) -> (Duration, f64) {
         let end = *now + Duration::from_secs(60);
         let mut found = (base, 0.0);
         while *now < end {
@@ -129,12 +131,12 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_fills_the_line_but_not_its_queue_even_after_the_path_got_longer() {
+    fn transfer_saturates_the_link_without_bufferbloat_after_rtt_rises() {
         let mut now = Instant::now();
-        let mut limit = Limit::new(now);
+        let mut limit = WindowLimit::new(now);
         for base in [20, 200].map(Duration::from_millis) {
             let (round_trip, share) = transfer(&mut limit, &mut now, base);
-            assert!(round_trip < base + TARGET * 2, "{round_trip:?} instead of {base:?}");
+            assert!(round_trip < base + TARGET_DELAY * 2, "{round_trip:?} instead of {base:?}");
             assert!(share > 0.95, "{share} of the line with {base:?}");
         }
     }

@@ -11,16 +11,16 @@ use bytes::{Bytes, BytesMut};
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::codes::{GIVEN_UP, MESSAGE_MAX};
+use super::codes::{ABORTED, MESSAGE_MAX};
 use super::endpoint::STREAMS_MAX;
 use super::incoming::Incoming;
 use super::paths::Paths;
-use super::stream::{Busy, RecvStream, SendStream};
+use super::stream::{BusyGuard, RecvStream, SendStream};
 use muster_core::model::HostId;
 use muster_runtime::supervisor::Supervisor;
 
 /// Stream code: no response.
-const NO_ANSWER: VarInt = VarInt::from_u32(2);
+const NO_RESPONSE: VarInt = VarInt::from_u32(2);
 /// Stream code: unknown stream type.
 const UNKNOWN_KIND: VarInt = VarInt::from_u32(3);
 
@@ -36,10 +36,10 @@ const PRIORITY_STREAM: i32 = 0;
 /// Maximum size of a stream header in bytes.
 pub(super) const HEADER_MAX: usize = 64 * 1024;
 /// Timeout for reading a complete message, request or header.
-const READ: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of long-lived streams this host opens on a connection. Lower than the peer's limit, so that followed
 /// logs cannot block requests.
-const OPENED_MAX: usize = STREAMS_MAX as usize * 3 / 4;
+const OPEN_STREAMS_MAX: usize = STREAMS_MAX as usize * 3 / 4;
 /// Maximum number of concurrent messages. Others wait in the queue, where old ones can be dropped.
 const MESSAGES_MAX: usize = STREAMS_MAX as usize / 2;
 
@@ -106,7 +106,7 @@ impl Link {
             peer,
             dialled_by,
             messages: Arc::new(Semaphore::new(MESSAGES_MAX)),
-            opened: Arc::new(Semaphore::new(OPENED_MAX)),
+            opened: Arc::new(Semaphore::new(OPEN_STREAMS_MAX)),
             streams: Arc::new(AtomicUsize::new(0)),
             used: AtomicBool::new(false),
             marks: Mutex::default(),
@@ -118,11 +118,11 @@ impl Link {
     }
 
     /// Returns true if this host may send on it.
-    pub(super) fn is_used(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.used.load(Ordering::Relaxed)
     }
 
-    pub(super) fn use_it(&self) {
+    pub(super) fn activate(&self) {
         self.used.store(true, Ordering::Relaxed);
     }
 
@@ -150,7 +150,7 @@ impl Link {
     }
 
     /// Sends a datagram. Returns the bytes if they are too large for one and need a stream.
-    pub(super) fn datagram(&self, bytes: Bytes) -> Result<(), Bytes> {
+    pub(super) fn send_datagram(&self, bytes: Bytes) -> Result<(), Bytes> {
         let fits = self.connection.max_datagram_size().is_some_and(|max| bytes.len() < max);
         if !fits {
             return Err(bytes);
@@ -164,7 +164,7 @@ impl Link {
     }
 
     /// Sends a message and waits until the peer has acknowledged it.
-    pub(super) async fn message(&self, bytes: Bytes) -> Result<(), LinkError> {
+    pub(super) async fn send_message(&self, bytes: Bytes) -> Result<(), LinkError> {
         let mut stream = self.connection.open_uni().await?;
         prioritise(&stream, PRIORITY_MESSAGE);
         write(&mut stream, KIND_MESSAGE, bytes).await?;
@@ -180,7 +180,7 @@ impl Link {
 
     /// Sends a request and reads the response.
     pub(super) async fn request(&self, bytes: Bytes) -> Result<Bytes, LinkError> {
-        let _busy = Busy::new(&self.streams, None);
+        let _busy = BusyGuard::new(&self.streams, None);
         let (mut send, mut receive) = self.connection.open_bi().await?;
         prioritise(&send, PRIORITY_REQUEST);
         write(&mut send, KIND_REQUEST, bytes).await?;
@@ -193,7 +193,7 @@ impl Link {
     pub(super) async fn open(&self, header: Bytes) -> Result<(SendStream, RecvStream), LinkError> {
         let permit = Arc::clone(&self.opened).acquire_owned().await;
         let permit = permit.expect("the semaphore is never closed");
-        let busy = Busy::new(&self.streams, Some(permit));
+        let busy = BusyGuard::new(&self.streams, Some(permit));
         let (mut send, receive) = self.connection.open_bi().await?;
         prioritise(&send, PRIORITY_STREAM);
         let length = u32::try_from(header.len()).map_err(|_| LinkError::TooLarge)?;
@@ -224,7 +224,7 @@ pub(super) struct Reader {
     pub(super) supervisor: Supervisor,
 }
 
-enum Arrived {
+enum ReadEvent {
     Datagram(Bytes),
     Uni(quinn::RecvStream),
     Bi(quinn::SendStream, quinn::RecvStream),
@@ -241,13 +241,13 @@ impl Reader {
             // All branches are cancel-safe: streams that were not accepted stay queued in the connection.
             let arrived = tokio::select! {
                 datagram = connection.read_datagram() =>
-                    datagram.map_or_else(Arrived::Closed, Arrived::Datagram),
+                    datagram.map_or_else(ReadEvent::Closed, ReadEvent::Datagram),
                 stream = connection.accept_uni() =>
-                    stream.map_or_else(Arrived::Closed, Arrived::Uni),
+                    stream.map_or_else(ReadEvent::Closed, ReadEvent::Uni),
                 streams = connection.accept_bi() =>
-                    streams.map_or_else(Arrived::Closed, |(send, receive)| Arrived::Bi(send, receive)),
+                    streams.map_or_else(ReadEvent::Closed, |(send, receive)| ReadEvent::Bi(send, receive)),
             };
-            if let Arrived::Closed(reason) = arrived {
+            if let ReadEvent::Closed(reason) = arrived {
                 return reason;
             }
             if let Some(first) = first.take() {
@@ -255,20 +255,21 @@ impl Reader {
             }
             // QUIC's stream limit bounds the number of these tasks.
             match arrived {
-                Arrived::Datagram(bytes) => self.datagram(bytes),
-                Arrived::Uni(stream) => {
-                    self.supervisor.spawn_until_stop("message", self.clone().message(stream));
+                ReadEvent::Datagram(bytes) => self.handle_datagram(bytes),
+                ReadEvent::Uni(stream) => {
+                    self.supervisor
+                        .spawn_until_stop("message", self.clone().handle_message(stream));
                 }
-                Arrived::Bi(send, receive) => {
-                    let task = self.clone().stream(send, receive);
+                ReadEvent::Bi(send, receive) => {
+                    let task = self.clone().handle_stream(send, receive);
                     self.supervisor.spawn_until_stop("stream", task);
                 }
-                Arrived::Closed(reason) => return reason,
+                ReadEvent::Closed(reason) => return reason,
             }
         }
     }
 
-    fn datagram(&self, mut bytes: Bytes) {
+    fn handle_datagram(&self, mut bytes: Bytes) {
         if bytes.first() != Some(&KIND_MESSAGE) {
             tracing::debug!(from = %self.link.peer, "datagram of unknown type");
             return;
@@ -285,8 +286,8 @@ impl Reader {
         Incoming::Message { from: self.link.peer.clone(), address, bytes }
     }
 
-    async fn message(self, mut stream: quinn::RecvStream) {
-        let read = tokio::time::timeout(READ, stream.read_to_end(1 + MESSAGE_MAX)).await;
+    async fn handle_message(self, mut stream: quinn::RecvStream) {
+        let read = tokio::time::timeout(READ_TIMEOUT, stream.read_to_end(1 + MESSAGE_MAX)).await;
         let Ok(Ok(bytes)) = read else {
             tracing::debug!(from = %self.link.peer, "incomplete message");
             return;
@@ -301,36 +302,36 @@ impl Reader {
         let _ = self.incoming.send(message).await;
     }
 
-    async fn stream(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
+    async fn handle_stream(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
         let mut kind = [0];
-        let read = tokio::time::timeout(READ, receive.read_exact(&mut kind)).await;
+        let read = tokio::time::timeout(READ_TIMEOUT, receive.read_exact(&mut kind)).await;
         match (read, kind[0]) {
-            (Ok(Ok(())), KIND_REQUEST) => self.request(send, receive).await,
-            (Ok(Ok(())), KIND_STREAM) => self.long_stream(send, receive).await,
+            (Ok(Ok(())), KIND_REQUEST) => self.handle_request(send, receive).await,
+            (Ok(Ok(())), KIND_STREAM) => self.handle_long_stream(send, receive).await,
             (Ok(Ok(())), kind) => {
                 tracing::debug!(from = %self.link.peer, kind, "stream of unknown type");
                 let _ = send.reset(UNKNOWN_KIND);
                 let _ = receive.stop(UNKNOWN_KIND);
             }
             (Ok(Err(_)) | Err(_), _) => {
-                let _ = send.reset(GIVEN_UP);
+                let _ = send.reset(ABORTED);
             }
         }
     }
 
-    async fn request(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
-        let _busy = Busy::new(&self.link.streams, None);
+    async fn handle_request(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
+        let _busy = BusyGuard::new(&self.link.streams, None);
         prioritise(&send, PRIORITY_REQUEST);
-        let read = tokio::time::timeout(READ, receive.read_to_end(MESSAGE_MAX)).await;
+        let read = tokio::time::timeout(READ_TIMEOUT, receive.read_to_end(MESSAGE_MAX)).await;
         let Ok(Ok(bytes)) = read else {
-            let _ = send.reset(GIVEN_UP);
+            let _ = send.reset(ABORTED);
             return;
         };
         let (reply, answer) = oneshot::channel();
         let request =
             Incoming::Request { from: self.link.peer.clone(), bytes: Bytes::from(bytes), reply };
         if self.incoming.send(request).await.is_err() {
-            let _ = send.reset(NO_ANSWER);
+            let _ = send.reset(NO_RESPONSE);
             return;
         }
         let stopped = send.stopped();
@@ -344,13 +345,13 @@ impl Reader {
             Some(_) | None => false,
         };
         // The requester may be gone.
-        let _ = if sent { send.finish() } else { send.reset(NO_ANSWER) };
+        let _ = if sent { send.finish() } else { send.reset(NO_RESPONSE) };
     }
 
-    async fn long_stream(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
-        let busy = Busy::new(&self.link.streams, None);
+    async fn handle_long_stream(self, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
+        let busy = BusyGuard::new(&self.link.streams, None);
         prioritise(&send, PRIORITY_STREAM);
-        let header = tokio::time::timeout(READ, read_header(&mut receive)).await;
+        let header = tokio::time::timeout(READ_TIMEOUT, read_header(&mut receive)).await;
         let Ok(Some(header)) = header else {
             let _ = send.reset(UNKNOWN_KIND);
             return;

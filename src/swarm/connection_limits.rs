@@ -8,23 +8,23 @@ use muster_core::model::HostId;
 
 /// Open connections of one kind.
 #[derive(Default)]
-pub(super) struct Open(Mutex<Vec<(HostId, Connection)>>);
+pub(super) struct ConnectionSet(Mutex<Vec<(HostId, Connection)>>);
 
-impl Open {
-    fn all(&self) -> MutexGuard<'_, Vec<(HostId, Connection)>> {
+impl ConnectionSet {
+    fn lock(&self) -> MutexGuard<'_, Vec<(HostId, Connection)>> {
         // No code that can panic runs under the lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a connection of `id` unless the limit in total or per client is reached. Returns whether it was added.
-    pub(super) fn take(
+    pub(super) fn try_add(
         &self,
         id: &HostId,
         connection: &Connection,
         most: usize,
         most_of_one: usize,
     ) -> bool {
-        let mut all = self.all();
+        let mut all = self.lock();
         all.retain(|(_, connection)| connection.close_reason().is_none());
         let of_one = all.iter().filter(|(other, _)| other == id).count();
         let room = all.len() < most && of_one < most_of_one;
@@ -36,7 +36,7 @@ impl Open {
 
     /// Returns the connections of some clients.
     pub(super) fn connections(&self, of: impl Fn(&HostId) -> bool) -> Vec<Connection> {
-        self.all()
+        self.lock()
             .iter()
             .filter(|(id, _)| of(id))
             .map(|(_, connection)| connection.clone())
@@ -44,13 +44,13 @@ impl Open {
     }
 
     /// Removes a closed connection.
-    pub(super) fn forget(&self, connection: &Connection) {
-        self.all().retain(|(_, other)| other.stable_id() != connection.stable_id());
+    pub(super) fn remove(&self, connection: &Connection) {
+        self.lock().retain(|(_, other)| other.stable_id() != connection.stable_id());
     }
 
     /// Closes all connections of a client.
     pub(super) fn close(&self, id: &HostId, code: VarInt, reason: &[u8]) {
-        for (_, connection) in self.all().iter().filter(|(other, _)| other == id) {
+        for (_, connection) in self.lock().iter().filter(|(other, _)| other == id) {
             connection.close(code, reason);
         }
     }

@@ -39,3 +39,10 @@ impl Tunnel {
         }
     }
 }
+
+#[doc(hidden)]
+#[deprecated = "renamed"]
+pub use crate::{
+    Actor as By, JoinParams as JoinAsk, TokenLimits as Terms, VerifiedLog as Checked,
+    reachable_members as answering, tcp_probe as knock,
+};

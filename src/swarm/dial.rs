@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use quinn::{ClientConfig, Connection, ConnectionError};
 
-use super::codes::{SILENT, SUPERFLUOUS};
-use super::endpoint::{self, ATTEMPT, IDLE, TunnelPath};
-use super::paths::{HEADER as RELAY_OVERHEAD, Paths, is_alias};
+use super::codes::{DUPLICATE, UNRESPONSIVE};
+use super::endpoint::{self, CONNECT_TIMEOUT, IDLE_TIMEOUT, TunnelPath};
+use super::paths::{HEADER_LEN as RELAY_OVERHEAD, Paths, is_alias};
 use super::transport::{Shared, Transport};
 use muster_core::model::HostId;
 
 /// How long an attempt waits for a path before it tries the last known address.
-const SEARCH: Duration = Duration::from_millis(250);
+const PATH_SEARCH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Interval between checks for outdated connections, in case one was opened during the last check.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Loss is reported for the current period and the one before.
 const LOSS_PERIOD: Duration = Duration::from_secs(60);
 /// Extra size of an IPv6 header over IPv4, in bytes.
@@ -44,7 +44,7 @@ impl Shared {
     ) -> Result<Connection, ConnectionError> {
         let (paths, mut changes) = (&self.paths, self.paths.changes());
         let found = async { drop(changes.wait_for(|_| !paths.is_searching(host)).await) };
-        let _ = tokio::time::timeout(SEARCH, found).await;
+        let _ = tokio::time::timeout(PATH_SEARCH_TIMEOUT, found).await;
         let attempts = async {
             loop {
                 let target = paths.target(host, hint);
@@ -56,34 +56,36 @@ impl Shared {
                 };
                 // Both branches are cancel-safe.
                 tokio::select! {
-                    result = endpoint::attempt(&self.endpoint, config(address), host, address) => {
+                    result = endpoint::try_connect(&self.endpoint, config(address), host, address) => {
                         return result;
                     }
                     () = outdated => {}
                 }
             }
         };
-        tokio::time::timeout(ATTEMPT, attempts).await.unwrap_or(Err(ConnectionError::TimedOut))
+        tokio::time::timeout(CONNECT_TIMEOUT, attempts)
+            .await
+            .unwrap_or(Err(ConnectionError::TimedOut))
     }
 
     /// Returns the settings for a connection between agents.
     pub(super) fn member_config(&self, address: SocketAddr) -> ClientConfig {
-        if is_alias(address) { endpoint::to_alias(&self.dial) } else { self.dial.clone() }
+        if is_alias(address) { endpoint::for_alias(&self.dial) } else { self.dial.clone() }
     }
 
     /// Describes the path of a tunnel to `address`. Its packets leave room for the headers of other paths, because QUIC
     /// takes seconds to notice that they have become too large.
     pub(super) fn tunnel_path(&self, address: SocketAddr) -> TunnelPath {
         let Some((hop, may_use_ipv6)) = self.paths.next_hop(address) else {
-            return TunnelPath { packet_max: endpoint::largest_to(address), is_alias: false };
+            return TunnelPath { packet_max: endpoint::route_packet_max(address), is_alias: false };
         };
         let family = if may_use_ipv6 && hop.is_ipv4() { IPV6_OVERHEAD } else { 0 };
-        let packet_max = endpoint::largest_to(hop) - RELAY_OVERHEAD as u16 - family;
+        let packet_max = endpoint::route_packet_max(hop) - RELAY_OVERHEAD as u16 - family;
         TunnelPath { packet_max, is_alias: true }
     }
 
     /// Keeps past outages out of [`Transport::sent_and_lost`].
-    pub(super) async fn forget_old_losses(self: Arc<Self>) {
+    pub(super) async fn rotate_loss_periods(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LOSS_PERIOD).await;
             let links: Vec<_> = self.peers().values().filter_map(|peer| peer.link()).collect();
@@ -93,18 +95,18 @@ impl Shared {
 
     /// Closes the connections that this host dialled at a real address, once packets from there arrive with an alias.
     /// QUIC clients ignore packets from another address than the one they dialled. Also closes the connections to an
-    /// alias that has been silent for [`IDLE`].
+    /// alias that has been silent for [`IDLE_TIMEOUT`].
     pub(super) async fn close_outdated(self: Arc<Self>) {
         let mut changes = self.paths.changes();
         loop {
-            let _ = tokio::time::timeout(SWEEP, changes.changed()).await;
+            let _ = tokio::time::timeout(SWEEP_INTERVAL, changes.changed()).await;
             let links: Vec<_> = self.peers().values().flat_map(|peer| peer.connections()).collect();
             for connection in links.into_iter().chain(self.tunnels.connections(|_| true)) {
                 let address = connection.remote_address();
                 if connection.side().is_client() && self.paths.is_owned(address) {
-                    connection.close(SUPERFLUOUS, b"there is a better connection");
-                } else if self.paths.silence(address) >= IDLE {
-                    connection.close(SILENT, b"no response");
+                    connection.close(DUPLICATE, b"there is a better connection");
+                } else if self.paths.unanswered_for(address) >= IDLE_TIMEOUT {
+                    connection.close(UNRESPONSIVE, b"no response");
                 }
             }
         }

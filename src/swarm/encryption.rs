@@ -11,10 +11,10 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use super::random::random_bytes;
 
 /// Length of a nonce in bytes. Long enough for random ones: a repetition would reveal plaintext.
-const NONCE: usize = 24;
+const NONCE_LEN: usize = 24;
 
 /// Returns a hint for users whose state cannot be decrypted.
-pub(super) fn ways_out(folder: &Path) -> String {
+pub(super) fn recovery_hint(folder: &Path) -> String {
     format!(
         "restore the key file, or pass its path with `--state-key`; if the key is lost, move `{}` \
          away and start the agent, then join again or run `muster cluster restore`",
@@ -72,7 +72,7 @@ impl StateKey {
 
     /// Returns a random nonce, the ciphertext and its tag.
     pub(super) fn encrypt(&self, purpose: Purpose, text: &[u8]) -> Vec<u8> {
-        let nonce = random_bytes::<NONCE>();
+        let nonce = random_bytes::<NONCE_LEN>();
         let payload = Payload { msg: text, aad: purpose.context() };
         let encrypted = self.inner.cipher.encrypt(&XNonce::from(nonce), payload);
         let encrypted = encrypted.expect("the limit of the cipher is 256 GiB");
@@ -81,7 +81,7 @@ impl StateKey {
 
     /// Returns the plaintext, or `None` if another key encrypted it or a byte has changed.
     pub(super) fn decrypt(&self, purpose: Purpose, encrypted: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, encrypted) = encrypted.split_first_chunk::<NONCE>()?;
+        let (nonce, encrypted) = encrypted.split_first_chunk::<NONCE_LEN>()?;
         let payload = Payload { msg: encrypted, aad: purpose.context() };
         self.inner.cipher.decrypt(&XNonce::from(*nonce), payload).ok()
     }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_key_and_purpose_decrypt_unchanged_bytes() {
+    fn decryption_fails_on_wrong_key_wrong_purpose_or_tampering() {
         let encrypted = key(1).encrypt(Purpose::Entry, b"a secret");
         assert_eq!(key(1).decrypt(Purpose::Entry, &encrypted).unwrap(), b"a secret");
         assert_eq!(key(2).decrypt(Purpose::Entry, &encrypted), None);

@@ -15,18 +15,18 @@ use super::congestion::LowDelay;
 use super::identity::Identity;
 use super::paths::Paths;
 use super::thread::PacketThread;
-use super::tls::name_of;
-use super::tunnel::{NoPace, marked_id};
+use super::tls::server_name_for;
+use super::tunnel::{NoCongestionControl, marked_id};
 use muster_core::model::HostId;
 
 /// Idle timeout of a connection. The peer is dialled again afterwards.
-pub(super) const IDLE: Duration = Duration::from_secs(10);
-/// Interval of keep-alive packets. Two may be lost before [`IDLE`] expires.
-const KEEP_ALIVE: Duration = Duration::from_secs(3);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval of keep-alive packets. Two may be lost before [`IDLE_TIMEOUT`] expires.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
 /// Idle timeout and keep-alive interval for aliases. Both are long, because [`crate::paths`] already detects dead peers
 /// and keeps NAT mappings alive.
-const IDLE_ALIAS: Duration = Duration::from_secs(120);
-const KEEP_ALIVE_ALIAS: Duration = Duration::from_secs(50);
+const ALIAS_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+const ALIAS_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(50);
 /// Maximum number of streams per direction type that a peer may have open.
 pub(super) const STREAMS_MAX: u32 = 32;
 /// Flow-control window of a stream in bytes: 1 MiB allows 8 Gbit/s at 1 ms and 160 Mbit/s at 50 ms round-trip time.
@@ -35,8 +35,8 @@ const STREAM_WINDOW: u32 = 1024 * 1024;
 /// This is also the maximum memory that a peer can occupy.
 const PEER_WINDOW: u32 = 2 * STREAMS_MAX * STREAM_WINDOW;
 /// Maximum number of streams per direction type, and of unread bytes, before a caller is authenticated.
-const STRANGER_STREAMS_MAX: u32 = 4;
-const STRANGER_WINDOW: u32 = 256 * 1024;
+const UNAUTHENTICATED_STREAMS_MAX: u32 = 4;
+const UNAUTHENTICATED_WINDOW: u32 = 256 * 1024;
 /// Flow-control window of an operator in bytes: enough for an image build and concurrent requests.
 const OPERATOR_WINDOW: u32 = 8 * STREAM_WINDOW;
 /// Maximum number of unacknowledged bytes sent to a peer.
@@ -52,26 +52,29 @@ const TUNNEL_BUFFER: usize = 2 * 1024 * 1024;
 const TUNNEL_MTU_MAX: u16 = 6550;
 /// MTU that is tried on every path: that of Ethernet. The kernel's cached MTU of a temporarily narrow path must not limit
 /// a tunnel forever.
-const USUAL_MTU: u32 = 1500;
+const ETHERNET_MTU: u32 = 1500;
 /// Interval between attempts to use larger packets after the path has changed.
-const TUNNEL_MTU_EVERY: Duration = Duration::from_secs(60);
+const MTU_DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
 /// Number of tunnel packets per acknowledgement.
-const CONFIRM_EVERY: u32 = 32;
+const PACKETS_PER_ACK: u32 = 32;
 /// Maximum number of concurrent handshakes.
 pub(super) const INCOMING_MAX: usize = 256;
 /// Maximum number of bytes buffered for pending handshakes, each and in total.
 const INCOMING_BUFFER: u64 = 64 * 1024;
-const INCOMING_BUFFER_ALL: u64 = 4 * 1024 * 1024;
+const INCOMING_BUFFER_TOTAL: u64 = 4 * 1024 * 1024;
 /// Timeout of one connection attempt. Longer than the pause between attempts, so that they overlap and a slow link can
 /// still answer.
-pub(super) const ATTEMPT: Duration = Duration::from_secs(4);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Initial round-trip estimate. A lost first packet is sent again after three times this duration.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 
 /// Transport settings for connections with members.
 fn transport_config(is_alias: bool) -> TransportConfig {
-    let (idle, keep_alive) =
-        if is_alias { (IDLE_ALIAS, KEEP_ALIVE_ALIAS) } else { (IDLE, KEEP_ALIVE) };
+    let (idle, keep_alive) = if is_alias {
+        (ALIAS_IDLE_TIMEOUT, ALIAS_KEEP_ALIVE_INTERVAL)
+    } else {
+        (IDLE_TIMEOUT, KEEP_ALIVE_INTERVAL)
+    };
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(Some(
@@ -91,21 +94,21 @@ fn transport_config(is_alias: bool) -> TransportConfig {
 }
 
 /// Raises the limits of an incoming connection once it is authenticated as a member's.
-pub(super) fn widen(connection: &quinn::Connection) {
+pub(super) fn set_member_limits(connection: &quinn::Connection) {
     connection.set_max_concurrent_uni_streams(VarInt::from_u32(STREAMS_MAX));
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(STREAMS_MAX));
     connection.set_receive_window(VarInt::from_u32(PEER_WINDOW));
 }
 
 /// Raises the limits for an operator, who only opens bidirectional streams.
-pub(super) fn widen_for_operator(connection: &quinn::Connection) {
+pub(super) fn set_operator_limits(connection: &quinn::Connection) {
     connection.set_max_concurrent_bi_streams(VarInt::from_u32(STREAMS_MAX));
     connection.set_receive_window(VarInt::from_u32(OPERATOR_WINDOW));
 }
 
 /// Returns the largest unfragmented packet for `address` according to this host's routes. Path MTU discovery finds
 /// smaller limits; the higher it starts, the longer it takes.
-pub(super) fn largest_to(address: SocketAddr) -> u16 {
+pub(super) fn route_packet_max(address: SocketAddr) -> u16 {
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     let (any, headers): (IpAddr, u32) = match address {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), 20 + 8),
@@ -120,7 +123,7 @@ pub(super) fn largest_to(address: SocketAddr) -> u16 {
             SocketAddr::V6(_) => sockopt::ipv6_mtu(&socket)?,
         })
     };
-    let largest = ask().unwrap_or_default().max(USUAL_MTU) - headers;
+    let largest = ask().unwrap_or_default().max(ETHERNET_MTU) - headers;
     largest.try_into().unwrap_or(u16::MAX).min(TUNNEL_MTU_MAX)
 }
 
@@ -136,21 +139,21 @@ pub(super) struct TunnelPath {
 fn tunnel_config(TunnelPath { packet_max, is_alias }: TunnelPath) -> Arc<TransportConfig> {
     let mut config = transport_config(is_alias);
     let mut confirm = quinn::AckFrequencyConfig::default();
-    confirm.ack_eliciting_threshold(VarInt::from_u32(CONFIRM_EVERY));
+    confirm.ack_eliciting_threshold(VarInt::from_u32(PACKETS_PER_ACK));
     let mut tries = quinn::MtuDiscoveryConfig::default();
-    tries.upper_bound(packet_max).interval(TUNNEL_MTU_EVERY);
+    tries.upper_bound(packet_max).interval(MTU_DISCOVERY_INTERVAL);
     config
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(Some(TUNNEL_BUFFER))
         .datagram_send_buffer_size(TUNNEL_BUFFER)
-        .congestion_controller_factory(Arc::new(NoPace))
+        .congestion_controller_factory(Arc::new(NoCongestionControl))
         .ack_frequency_config(Some(confirm))
         .mtu_discovery_config(Some(tries));
     Arc::new(config)
 }
 
-/// Server settings for tunnels. [`tunnel_from`] adapts them to the path.
+/// Server settings for tunnels. [`for_incoming_tunnel`] adapts them to the path.
 pub(super) fn tunnel_server(
     tls: rustls::ServerConfig,
 ) -> Result<ServerConfig, NoInitialCipherSuite> {
@@ -159,13 +162,13 @@ pub(super) fn tunnel_server(
 }
 
 /// Adapts `config` to an incoming tunnel.
-pub(super) fn tunnel_from(config: &ServerConfig, path: TunnelPath) -> Arc<ServerConfig> {
+pub(super) fn for_incoming_tunnel(config: &ServerConfig, path: TunnelPath) -> Arc<ServerConfig> {
     let mut config = config.clone();
     config.transport_config(tunnel_config(path));
     Arc::new(config)
 }
 
-/// Client settings for tunnels. [`tunnel_to`] adapts them to the path.
+/// Client settings for tunnels. [`for_outgoing_tunnel`] adapts them to the path.
 pub(super) fn tunnel_client(
     tls: rustls::ClientConfig,
 ) -> Result<quinn::ClientConfig, NoInitialCipherSuite> {
@@ -175,14 +178,17 @@ pub(super) fn tunnel_client(
 }
 
 /// Adapts `config` to an outgoing tunnel.
-pub(super) fn tunnel_to(config: &quinn::ClientConfig, path: TunnelPath) -> quinn::ClientConfig {
+pub(super) fn for_outgoing_tunnel(
+    config: &quinn::ClientConfig,
+    path: TunnelPath,
+) -> quinn::ClientConfig {
     let mut config = config.clone();
     config.transport_config(tunnel_config(path));
     config
 }
 
 /// Adapts `config` to a connection to an alias.
-pub(super) fn to_alias(config: &quinn::ClientConfig) -> quinn::ClientConfig {
+pub(super) fn for_alias(config: &quinn::ClientConfig) -> quinn::ClientConfig {
     let mut config = config.clone();
     config.transport_config(Arc::new(transport_config(true)));
     config
@@ -196,14 +202,14 @@ pub(super) fn server(
     let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
     let mut stranger = transport_config(is_alias);
     stranger
-        .max_concurrent_uni_streams(VarInt::from_u32(STRANGER_STREAMS_MAX))
-        .max_concurrent_bidi_streams(VarInt::from_u32(STRANGER_STREAMS_MAX))
-        .receive_window(VarInt::from_u32(STRANGER_WINDOW));
+        .max_concurrent_uni_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
+        .max_concurrent_bidi_streams(VarInt::from_u32(UNAUTHENTICATED_STREAMS_MAX))
+        .receive_window(VarInt::from_u32(UNAUTHENTICATED_WINDOW));
     server
         .transport_config(Arc::new(stranger))
         .max_incoming(INCOMING_MAX)
         .incoming_buffer_size(INCOMING_BUFFER)
-        .incoming_buffer_size_total(INCOMING_BUFFER_ALL);
+        .incoming_buffer_size_total(INCOMING_BUFFER_TOTAL);
     Ok(server)
 }
 
@@ -215,7 +221,7 @@ pub(super) fn bind(
     thread: &PacketThread,
 ) -> std::io::Result<(quinn::Endpoint, Arc<Paths>)> {
     // Key for stateless resets. It stays the same across restarts of the agent, so that peers learn with their first
-    // packet that an old connection is gone, and not only after [`IDLE`].
+    // packet that an old connection is gone, and not only after [`IDLE_TIMEOUT`].
     let key = hmac::Key::new(hmac::HMAC_SHA256, &identity.derived_secret("stateless reset"));
     let mut config = EndpointConfig::new(Arc::new(key));
     // The default generator marks its ids with a key of the process and silently drops packets with foreign ids. After
@@ -224,10 +230,10 @@ pub(super) fn bind(
     // Largest packet that others may send. quinn allocates sixty-four receive buffers of this size.
     config.max_udp_payload_size(TUNNEL_MTU_MAX).map_err(std::io::Error::other)?;
     let socket = match listen.ip().is_unspecified() {
-        true => bind_both_families(listen.port()).or_else(|_| UdpSocket::bind(listen))?,
+        true => bind_dual_stack(listen.port()).or_else(|_| UdpSocket::bind(listen))?,
         false => UdpSocket::bind(listen)?,
     };
-    widen_buffer(&socket);
+    grow_recv_buffer(&socket);
     let (runtime, secret) = (thread.runtime(), identity.derived_secret("path probes"));
     let paths = Arc::new(Paths::new(runtime.wrap_udp_socket(socket)?, identity.host(), secret)?);
     let socket = Arc::clone(&paths);
@@ -235,7 +241,7 @@ pub(super) fn bind(
 }
 
 /// Listens on all IPv4 and IPv6 addresses. Fails if the kernel has no IPv6 support.
-fn bind_both_families(port: u16) -> std::io::Result<UdpSocket> {
+fn bind_dual_stack(port: u16) -> std::io::Result<UdpSocket> {
     let (family, flags) = (AddressFamily::INET6, SocketFlags::CLOEXEC);
     let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, None)?;
     sockopt::set_ipv6_v6only(&socket, false)?;
@@ -244,7 +250,7 @@ fn bind_both_families(port: u16) -> std::io::Result<UdpSocket> {
 }
 
 /// Enlarges the socket's receive buffer, so that probes are not lost during a burst.
-fn widen_buffer(socket: &UdpSocket) {
+fn grow_recv_buffer(socket: &UdpSocket) {
     // Exceeds the system-wide limit, which requires root.
     if sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER).is_err() {
         // Without root, the system-wide limit applies.
@@ -270,16 +276,17 @@ fn client(
 }
 
 /// Starts a handshake and waits for its result.
-pub(super) async fn attempt(
+pub(super) async fn try_connect(
     endpoint: &quinn::Endpoint,
     config: quinn::ClientConfig,
     host: &HostId,
     address: SocketAddr,
 ) -> Result<Connection, ConnectionError> {
-    let connecting = endpoint.connect_with(config, address, &name_of(host)).map_err(|error| {
-        tracing::debug!(%address, %error, "cannot dial");
-        ConnectionError::LocallyClosed
-    });
+    let connecting =
+        endpoint.connect_with(config, address, &server_name_for(host)).map_err(|error| {
+            tracing::debug!(%address, %error, "cannot dial");
+            ConnectionError::LocallyClosed
+        });
     connecting?.await
 }
 

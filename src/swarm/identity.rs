@@ -17,8 +17,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::clock;
-use super::encryption::ways_out;
-use super::subject::host_of_key;
+use super::encryption::recovery_hint;
+use super::subject::host_id_from_spki;
 use super::tls::Trust;
 use muster_core::model::{HostId, WallSeconds, sha256_hex};
 
@@ -28,16 +28,16 @@ mod file;
 mod saved;
 mod succession;
 
-use authority::{Authority, BACKDATED, PublicKey, Subject};
+use authority::{Authority, BACKDATE_PERIOD, PublicKey, Subject};
 pub use credentials::{Credentials, Grant};
-use file::ENCRYPTED;
+use file::FORMAT_ENCRYPTED;
 pub(super) use file::key_file;
 pub(super) use saved::FormerHost;
 pub use saved::SavedKeys;
 pub use succession::Succession;
 
 /// Lifetime of a host certificate, which is renewed after half of it.
-pub(super) const HOST_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
+pub(super) const HOST_CERTIFICATE_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Why the identity cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -72,7 +72,7 @@ pub enum IdentityError {
     /// The file was written by a newer version of muster.
     #[error(
         "`{path}` was written by a newer muster (format {format}, this version supports up to \
-         {ENCRYPTED})"
+         {FORMAT_ENCRYPTED})"
     )]
     Newer {
         /// Which file.
@@ -100,7 +100,7 @@ impl IdentityError {
                 "restore the file from a backup, or delete it and join the host again"
             }
             Self::Locked { path, .. } => {
-                return Some(ways_out(path.parent().unwrap_or(path)));
+                return Some(recovery_hint(path.parent().unwrap_or(path)));
             }
             Self::Newer { .. } => "start the newer muster version on this host",
             Self::Exists { .. } => {
@@ -154,8 +154,8 @@ impl Identity {
     ///
     /// If no key can be generated.
     pub fn make(now: WallSeconds) -> Result<Self, IdentityError> {
-        let authority = Authority::make(now)?;
-        let key = HostKey::make()?;
+        let authority = Authority::generate(now)?;
+        let key = HostKey::generate()?;
         let cluster = cluster_of(&authority.certificate);
         let certificate = authority.sign(&key.0, &Subject::member(&cluster), now)?;
         Ok(Self::assemble(key, certificate, cluster, authority))
@@ -210,11 +210,11 @@ impl Identity {
     ///
     /// If the certificate cannot be created.
     pub fn renewed(&self, now: WallSeconds) -> Result<Option<Self>, IdentityError> {
-        let Some(now) = clock::known(now) else { return Ok(None) };
+        let Some(now) = clock::plausible_time(now) else { return Ok(None) };
         let inner = &self.inner;
         let due = super::tls::validity(&inner.certificate).is_none_or(|(begins, ends)| {
             let life = ends.saturating_sub(begins);
-            let longest = (HOST_LIFE + BACKDATED).as_secs();
+            let longest = (HOST_CERTIFICATE_TTL + BACKDATE_PERIOD).as_secs();
             now.0 < begins || now.0 >= begins + life / 2 || life > longest
         });
         if !due {
@@ -222,10 +222,11 @@ impl Identity {
         }
         let subject = Subject::member(&inner.cluster);
         let certificate = inner.authority.sign(&inner.key, &subject, now)?;
-        let again = Admission { certificate: BASE64.encode(&certificate), ..self.kept() };
-        let key = HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(own)?);
-        let renewed = Self::admitted(key, &again).map_err(own)?;
-        Ok(Some(renewed.in_place_of(inner.former_hosts.clone())))
+        let again = Admission { certificate: BASE64.encode(&certificate), ..self.to_admission() };
+        let key =
+            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(expect_valid)?);
+        let renewed = Self::from_admission(key, &again).map_err(expect_valid)?;
+        Ok(Some(renewed.with_former_hosts(inner.former_hosts.clone())))
     }
 
     /// Issues a member certificate for this Ed25519 key, valid from `now`. The host's request influences nothing but
@@ -237,23 +238,23 @@ impl Identity {
     ) -> Result<Admission, IdentityError> {
         let subject = Subject::member(&self.inner.cluster);
         let certificate = self.inner.authority.sign(&PublicKey(public_key), &subject, now)?;
-        Ok(Admission { certificate: BASE64.encode(&certificate), ..self.kept() })
+        Ok(Admission { certificate: BASE64.encode(&certificate), ..self.to_admission() })
     }
 
-    fn kept(&self) -> Admission {
+    fn to_admission(&self) -> Admission {
         let certificate = BASE64.encode(&self.inner.certificate);
         Admission { certificate, succession: self.succession() }
     }
 
     /// Returns the identity of a host with `key` after its admission, or from disk.
-    pub(super) fn admitted(
+    pub(super) fn from_admission(
         key: HostKey,
         admission: &Admission,
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let certificate = CertificateDer::from(BASE64.decode(admission.certificate.as_bytes())?);
         let (cluster, authority) = admission.succession.read()?;
         let identity = Self::assemble(key, certificate, cluster, authority);
-        identity.agrees()?;
+        identity.check_keys()?;
         Ok(identity)
     }
 
@@ -270,7 +271,7 @@ impl Identity {
     }
 
     /// Checks that the keys match the certificates.
-    fn agrees(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    fn check_keys(&self) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let inner = &self.inner;
         if super::tls::host_of(&inner.certificate)? != inner.host {
             return Err("the certificate belongs to another key".into());
@@ -287,17 +288,17 @@ impl Identity {
 pub(super) struct HostKey(KeyPair);
 
 impl HostKey {
-    pub(super) fn make() -> Result<Self, IdentityError> {
+    pub(super) fn generate() -> Result<Self, IdentityError> {
         Ok(Self(KeyPair::generate_for(&PKCS_ED25519)?))
     }
 
     /// Returns the public key (32 bytes).
-    pub(super) fn public(&self) -> &[u8] {
+    pub(super) fn public_key(&self) -> &[u8] {
         self.0.der_bytes()
     }
 
     pub(super) fn host(&self) -> HostId {
-        host_of_key(&self.0.subject_public_key_info())
+        host_id_from_spki(&self.0.subject_public_key_info())
     }
 
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, IdentityError> {
@@ -320,8 +321,8 @@ fn cluster_of(authority: &CertificateDer<'_>) -> String {
 }
 
 /// Returns the id of the host with this Ed25519 key.
-pub(super) fn host_of_public(public_key: [u8; 32]) -> HostId {
-    host_of_key(&PublicKey(public_key).subject_public_key_info())
+pub(super) fn host_id_from_key(public_key: [u8; 32]) -> HostId {
+    host_id_from_spki(&PublicKey(public_key).subject_public_key_info())
 }
 
 fn private(key: &KeyPair) -> PrivateKeyDer<'static> {
@@ -329,7 +330,7 @@ fn private(key: &KeyPair) -> PrivateKeyDer<'static> {
 }
 
 /// Unwraps operations that cannot fail for a validated identity.
-fn own(error: Box<dyn std::error::Error + Send + Sync>) -> IdentityError {
+fn expect_valid(error: Box<dyn std::error::Error + Send + Sync>) -> IdentityError {
     tracing::error!(error, "bug: this host's own key cannot be used");
     IdentityError::Crypto(rcgen::Error::CouldNotParseKeyPair)
 }

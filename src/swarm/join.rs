@@ -19,7 +19,7 @@ use futures_util::stream::FuturesUnordered;
 use quinn::{Connection, ConnectionError, VarInt};
 use serde::{Deserialize, Serialize};
 
-use super::codes::{BUSY, MESSAGE_MAX, refuses};
+use super::codes::{BUSY, MESSAGE_MAX, is_rejection};
 use super::endpoint;
 use super::identity::{Admission, Grant, HostKey, Identity};
 use super::tls::{self, JOIN_NAME, PinVerifier};
@@ -34,15 +34,15 @@ pub(super) use issuer::Issuer;
 /// Protocol version of requests and responses.
 const VERSION: u32 = 1;
 /// Timeout for connecting to the issuer.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the response. The issuer has to write to its disk and consult its agent.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Label of the TLS exporter (RFC 5705) from which the proof is derived.
-const EXPORTER: &[u8] = b"EXPORTER-muster-join-1";
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-muster-join-1";
 
 /// What a host reports about itself when it joins.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinAsk {
+pub struct JoinParams {
     /// Requested host name, if any.
     pub name: Option<String>,
     /// UDP port its agent will listen on.
@@ -91,7 +91,7 @@ pub struct Joined {
 
 /// The request.
 #[derive(Serialize, Deserialize)]
-struct Question {
+struct JoinRequest {
     version: u32,
     #[serde(flatten)]
     proof: Proof,
@@ -114,12 +114,13 @@ struct Proof {
 }
 
 impl Proof {
-    fn make(connection: &Connection, token: &Token, key: &HostKey) -> Result<Self, String> {
-        let message = proof_message(connection, key.public()).ok_or("there is no TLS session")?;
+    fn new(connection: &Connection, token: &Token, key: &HostKey) -> Result<Self, String> {
+        let message =
+            proof_message(connection, key.public_key()).ok_or("there is no TLS session")?;
         let proof = key.sign(&message).map_err(|error| error.to_string())?;
         Ok(Self {
             secret: HEXLOWER.encode(&token.secret.0),
-            public_key: BASE64.encode(key.public()),
+            public_key: BASE64.encode(key.public_key()),
             proof: BASE64.encode(&proof),
         })
     }
@@ -128,7 +129,7 @@ impl Proof {
 /// The response.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Answer {
+enum JoinResponse {
     Admitted(Box<Admitted>),
     Granted(Box<Granted>),
     Unknown,
@@ -141,14 +142,14 @@ enum Answer {
     Refused(JoinRefused),
 }
 
-impl Answer {
+impl JoinResponse {
     /// Converts an unexpected response into an error.
-    fn refusal(self, address: SocketAddr) -> JoinError {
+    fn into_error(self, address: SocketAddr) -> JoinError {
         match self {
             Self::Unknown => JoinError::Unknown { address },
             Self::Used => JoinError::Used,
             Self::Expired => JoinError::Expired,
-            Self::OtherPurpose(words) => JoinError::OtherPurpose(words),
+            Self::OtherPurpose(message) => JoinError::OtherPurpose(message),
             Self::Version(theirs) => JoinError::Version { address, theirs },
             Self::Unable(reason) => JoinError::Unable { address, reason },
             Self::Refused(refused) => JoinError::Refused(refused),
@@ -179,7 +180,7 @@ struct Granted {
 /// Returns the message to sign, which is different in every TLS session.
 fn proof_message(connection: &Connection, public_key: &[u8]) -> Option<Vec<u8>> {
     let mut message = vec![0; 32];
-    connection.export_keying_material(&mut message, EXPORTER, public_key).ok()?;
+    connection.export_keying_material(&mut message, EXPORTER_LABEL, public_key).ok()?;
     Some(message)
 }
 
@@ -188,24 +189,25 @@ fn proof_message(connection: &Connection, public_key: &[u8]) -> Option<Vec<u8>> 
 /// # Errors
 ///
 /// See [`JoinError`].
-pub async fn join(token: &Token, ask: JoinAsk) -> Result<Joined, JoinError> {
-    let key = HostKey::make()?;
+pub async fn join(token: &Token, ask: JoinParams) -> Result<Joined, JoinError> {
+    let key = HostKey::generate()?;
     let (connection, address) = connect(token).await?;
-    let question = Proof::make(&connection, token, &key).map(|proof| {
-        let JoinAsk { name, port, advertise, agent_version } = ask;
-        let question = Question { version: VERSION, proof, name, port, advertise, agent_version };
+    let question = Proof::new(&connection, token, &key).map(|proof| {
+        let JoinParams { name, port, advertise, agent_version } = ask;
+        let question =
+            JoinRequest { version: VERSION, proof, name, port, advertise, agent_version };
         serde_json::to_vec(&question).expect("strings and numbers")
     });
-    let answer = converse(&connection, address, question).await;
-    answer.and_then(|answer| judge(token, key, address, answer))
+    let answer = exchange(&connection, address, question).await;
+    answer.and_then(|answer| handle_response(token, key, address, answer))
 }
 
 /// Sends the request, reads the response, and closes the connection.
-async fn converse(
+async fn exchange(
     connection: &Connection,
     address: SocketAddr,
     question: Result<Vec<u8>, String>,
-) -> Result<Answer, JoinError> {
+) -> Result<JoinResponse, JoinError> {
     let asked = async {
         let question = question?;
         let (mut send, mut receive) = connection.open_bi().await.map_err(|e| e.to_string())?;
@@ -214,7 +216,7 @@ async fn converse(
         let answer = receive.read_to_end(MESSAGE_MAX).await.map_err(|error| error.to_string())?;
         serde_json::from_slice(&answer).map_err(|error| error.to_string())
     };
-    let answer = tokio::time::timeout(ANSWER, asked);
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, asked);
     let answer = answer.await.unwrap_or_else(|_| Err("timed out".to_owned()));
     let result = match answer {
         Ok(answer) => Ok(answer),
@@ -236,19 +238,19 @@ fn is_busy(connection: &Connection) -> bool {
     )
 }
 
-fn judge(
+fn handle_response(
     token: &Token,
     key: HostKey,
     address: SocketAddr,
-    answer: Answer,
+    answer: JoinResponse,
 ) -> Result<Joined, JoinError> {
     let broken = |reason: String| JoinError::Broken { address, reason };
     let admitted = match answer {
-        Answer::Admitted(admitted) => admitted,
-        other => return Err(other.refusal(address)),
+        JoinResponse::Admitted(admitted) => admitted,
+        other => return Err(other.into_error(address)),
     };
-    let identity =
-        Identity::admitted(key, &admitted.admission).map_err(|error| broken(error.to_string()))?;
+    let identity = Identity::from_admission(key, &admitted.admission)
+        .map_err(|error| broken(error.to_string()))?;
     if identity.pin() != token.pin {
         return Err(broken("its authority does not match the token".to_owned()));
     }
@@ -266,7 +268,7 @@ fn judge(
 async fn connect(token: &Token) -> Result<(Connection, SocketAddr), JoinError> {
     let mut attempts = FuturesUnordered::new();
     for address in &token.addresses {
-        attempts.push(attempt(*address, token.pin));
+        attempts.push(try_connect(*address, token.pin));
     }
     let mut failure = None;
     while let Some(attempt) = attempts.next().await {
@@ -286,13 +288,13 @@ async fn connect(token: &Token) -> Result<(Connection, SocketAddr), JoinError> {
     })
 }
 
-async fn attempt(
+async fn try_connect(
     address: SocketAddr,
     pin: [u8; 32],
 ) -> Result<(Connection, SocketAddr), JoinError> {
     let unreachable = || JoinError::Unreachable { addresses: vec![address] };
     let verifier = Arc::new(PinVerifier::new(pin));
-    let config = tls::joiner(Arc::clone(&verifier)).map_err(|error| error.to_string());
+    let config = tls::join_client(Arc::clone(&verifier)).map_err(|error| error.to_string());
     let config = config.and_then(|c| endpoint::client_config(c).map_err(|e| e.to_string()));
     let untrusted =
         |reason: String| JoinError::Untrusted { address, cause: ConnectionFailure(reason) };
@@ -306,10 +308,10 @@ async fn attempt(
         tracing::debug!(%address, %error, "cannot dial");
         unreachable()
     })?;
-    match tokio::time::timeout(CONNECT, connecting).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => Ok((connection, address)),
-        Ok(Err(_)) if verifier.met_another_cluster() => Err(JoinError::OtherCluster { address }),
-        Ok(Err(error)) if refuses(&error) => Err(untrusted(error.to_string())),
+        Ok(Err(_)) if verifier.saw_other_cluster() => Err(JoinError::OtherCluster { address }),
+        Ok(Err(error)) if is_rejection(&error) => Err(untrusted(error.to_string())),
         Ok(Err(ConnectionError::TimedOut)) | Err(_) => Err(unreachable()),
         Ok(Err(error)) => Err(JoinError::Broken { address, reason: error.to_string() }),
     }

@@ -59,24 +59,26 @@ mod deprecated;
 #[cfg(test)]
 mod testing;
 
-pub use audit::{Audit, By, Checked, Entry, Mutation};
+pub use audit::{Actor, Audit, Entry, Mutation, VerifiedLog};
 pub use clock::WallClock;
 pub use codes::MESSAGE_MAX;
 pub use deprecated::*;
 pub use encryption::{Encryption, StateKey};
 pub use identity::{Credentials, Grant, Identity, IdentityError, SavedKeys, Succession};
 pub use incoming::{Caller, Incoming};
-pub use join::{Enrolled, JoinAsk, JoinError, JoinHello, JoinRefused, Joined, enrol, join};
+pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;
 pub use notice::ask_removed;
 pub use paths::{Path, Paths, Route};
 pub use peer::{QUEUE_BYTES_MAX, QUEUE_MAX};
-pub use remote::{Remote, RemoteError, answering};
+pub use remote::{Remote, RemoteError, reachable_members};
 pub use state_key::{StateKeyError, state_encryption};
 pub use store::{Durability, Saved, Store, StoreError};
 pub use stream::{CallStream, RecvStream, SendStream};
-pub use tcp_liveness::knock;
+pub use tcp_liveness::tcp_probe;
 pub use token::{Secret, Token, TokenError};
-pub use tokens::{BROWSER, Dependencies, Invitation, Issued, Purpose, RedeemError, Terms, Tokens};
+pub use tokens::{
+    DASHBOARD_ID, Dependencies, Invitation, IssuedToken, Purpose, RedeemError, TokenLimits, Tokens,
+};
 pub use transport::{Transport, TransportError, TransportStart};
 pub use tunnel::{Sent, Tunnel};

@@ -10,8 +10,8 @@ use super::clock::WallClock;
 use super::connection::Link;
 use super::endpoint;
 use super::identity::Identity;
-use super::remote::ANSWER;
-use super::tls::{self, ALPN_MEMBER, Ground, Members};
+use super::remote::RESPONSE_TIMEOUT;
+use super::tls::{self, ALPN_MEMBER, Members, TlsContext};
 use muster_core::model::HostId;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -28,10 +28,10 @@ pub async fn ask_removed(
     request: Bytes,
 ) -> Result<Bytes, Failure> {
     let (_, trust) = watch::channel(identity.trust()?);
-    let (_, shown) = watch::channel(tls::certified(identity)?);
+    let (_, shown) = watch::channel(tls::certified_keys(identity)?);
     let known = [host.clone()].into();
     let (_, members) = watch::channel(Members { known, ..Members::default() });
-    let ground = Ground { trust, shown, members, clock: WallClock::system() };
+    let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
     let config = endpoint::client_config(tls::client(&ground, ALPN_MEMBER)?)?;
     let local: IpAddr = match address {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -39,10 +39,11 @@ pub async fn ask_removed(
     };
     let endpoint = quinn::Endpoint::client((local, 0).into())?;
     let answered = async {
-        let connection = endpoint.connect_with(config, address, &tls::name_of(host))?.await?;
+        let connection =
+            endpoint.connect_with(config, address, &tls::server_name_for(host))?.await?;
         let link = Link::new(connection, host.clone(), identity.host().clone());
         let answer = link.request(request).await;
         answer.map_err(|error| Failure::from(format!("no response: {error:?}")))
     };
-    tokio::time::timeout(ANSWER, answered).await?
+    tokio::time::timeout(RESPONSE_TIMEOUT, answered).await?
 }

@@ -17,7 +17,7 @@ pub(crate) use self::sessions::Batch;
 pub use self::socket::Paths;
 pub(crate) use self::socket::is_alias;
 pub use self::table::{Path, Route};
-pub(crate) use self::wire::{HEADER, Session, data_header, packet_number};
+pub(crate) use self::wire::{HEADER_LEN, Session, data_header, packet_number};
 
 #[cfg(test)]
 mod tests;

@@ -17,7 +17,7 @@ use quinn::{Connection, ConnectionError, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
-use super::codes::{SUPERFLUOUS, refuses};
+use super::codes::{DUPLICATE, is_rejection};
 use super::connection::{Link, LinkError};
 use super::transport::{Shared, TransportError};
 use muster_core::model::HostId;
@@ -27,15 +27,15 @@ pub const QUEUE_MAX: usize = 64;
 /// Maximum number of queued bytes per peer. When exceeded, the oldest message is dropped.
 pub const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Queued messages older than this are dropped: their content is outdated, and newer ones follow.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MESSAGE_TTL: Duration = Duration::from_secs(10);
 /// Timeout for the acknowledgement of a message.
-const DELIVERY: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff between connection attempts: starts at the first and doubles up to the second. The maximum limits how long a
 /// host stays unreachable after it is back.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Age at which duplicate connections are closed. Longer than a dead connection can seem alive.
-const RETIRE: Duration = Duration::from_secs(12);
+const DUPLICATE_TTL: Duration = Duration::from_secs(12);
 /// Maximum number of connections per peer. When exceeded, the oldest is closed.
 const LINKS_MAX: usize = 4;
 
@@ -65,7 +65,7 @@ impl Outgoing {
 pub(super) struct Peer {
     host: HostId,
     state: Mutex<State>,
-    news: watch::Sender<News>,
+    news: watch::Sender<DialStatus>,
 }
 
 #[derive(Default)]
@@ -77,7 +77,7 @@ struct State {
     links: Vec<Arc<Link>>,
     /// A rejection was already logged. Reset when the status changes.
     refusal_said: bool,
-    /// Number of callers that wait in [`Shared::reach`].
+    /// Number of callers that wait in [`Shared::get_or_dial`].
     waiting: usize,
     /// Which tasks are running.
     sending: bool,
@@ -87,13 +87,13 @@ struct State {
 
 /// Notified whenever a connection becomes usable or a dial attempt is rejected.
 #[derive(Debug, Clone, Default)]
-struct News {
+struct DialStatus {
     refusal: Option<ConnectionError>,
 }
 
 impl State {
     fn link(&self) -> Option<&Arc<Link>> {
-        self.links.iter().rev().find(|link| link.is_used() && link.is_live())
+        self.links.iter().rev().find(|link| link.is_active() && link.is_live())
     }
 
     fn drop_oldest_beyond_limits(&mut self) -> usize {
@@ -109,7 +109,7 @@ impl State {
 
 impl Peer {
     pub(super) fn new(host: HostId) -> Self {
-        Self { host, state: Mutex::default(), news: watch::channel(News::default()).0 }
+        Self { host, state: Mutex::default(), news: watch::channel(DialStatus::default()).0 }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -123,7 +123,7 @@ impl Peer {
     }
 
     /// Records a connection that is not used for sending until [`Shared::adopt`].
-    pub(super) fn remember(&self, link: &Arc<Link>) {
+    pub(super) fn add_link(&self, link: &Arc<Link>) {
         let oldest = {
             let mut state = self.state();
             state.links.retain(|link| link.is_live());
@@ -131,18 +131,18 @@ impl Peer {
             (state.links.len() > LINKS_MAX).then(|| state.links.remove(0))
         };
         if let Some(oldest) = oldest {
-            oldest.connection.close(SUPERFLUOUS, b"too many connections");
+            oldest.connection.close(DUPLICATE, b"too many connections");
         }
     }
 
     /// Removes a closed connection.
-    pub(super) fn forget(&self, link: &Arc<Link>) {
+    pub(super) fn remove_link(&self, link: &Arc<Link>) {
         self.state().links.retain(|other| !Arc::ptr_eq(other, link));
     }
 
     /// Returns true if there is no connection.
     #[cfg(test)]
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn is_disconnected(&self) -> bool {
         self.state().links.is_empty()
     }
 
@@ -159,7 +159,7 @@ impl Peer {
     }
 
     /// Returns the address to dial while callers wait and there is no connection.
-    fn wanted(&self) -> Option<SocketAddr> {
+    fn dial_address(&self) -> Option<SocketAddr> {
         let mut state = self.state();
         let wanted = state.waiting > 0 && state.link().is_none();
         let address = state.address.filter(|_| wanted);
@@ -171,7 +171,7 @@ impl Peer {
     fn pending(&self) -> Option<SocketAddr> {
         let mut state = self.state();
         while let Some(oldest) = state.queue.front() {
-            if oldest.since.elapsed() < PATIENCE {
+            if oldest.since.elapsed() < MESSAGE_TTL {
                 break;
             }
             state.bytes -= oldest.bytes.len();
@@ -198,7 +198,7 @@ impl Peer {
 
     /// Returns idle duplicate connections to close, or `None` if there is only one connection left. Both sides make the
     /// same choice: of two connections dialled by different sides, the one dialled by the lower host id is kept.
-    pub(super) fn superfluous(&self) -> Option<Vec<Arc<Link>>> {
+    pub(super) fn duplicates(&self) -> Option<Vec<Arc<Link>>> {
         let mut state = self.state();
         let live: Vec<_> = state.links.iter().filter(|link| link.is_live()).cloned().collect();
         state.retiring = live.len() > 1;
@@ -215,9 +215,9 @@ impl Peer {
 }
 
 /// Counts a caller that waits for a connection, until dropped.
-struct Waiting<'a>(&'a Peer);
+struct WaiterGuard<'a>(&'a Peer);
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.state().waiting -= 1;
     }
@@ -258,28 +258,28 @@ impl Shared {
             }
             state.links.retain(|other| other.is_live() && !Arc::ptr_eq(other, link));
             state.links.push(Arc::clone(link));
-            link.use_it();
+            link.activate();
             state.refusal_said = false;
             let several = state.links.len() > 1;
             several && !std::mem::replace(&mut state.retiring, several)
         };
-        peer.news.send_replace(News::default());
+        peer.news.send_replace(DialStatus::default());
         if retire {
             let peer = Arc::clone(peer);
             self.supervisor.spawn_until_stop("retire", async move {
-                tokio::time::sleep(RETIRE).await;
-                while let Some(superfluous) = peer.superfluous() {
+                tokio::time::sleep(DUPLICATE_TTL).await;
+                while let Some(superfluous) = peer.duplicates() {
                     for link in superfluous {
-                        link.connection.close(SUPERFLUOUS, b"there is a better connection");
+                        link.connection.close(DUPLICATE, b"there is a better connection");
                     }
-                    tokio::time::sleep(RETIRE).await;
+                    tokio::time::sleep(DUPLICATE_TTL).await;
                 }
             });
         }
     }
 
     /// Returns a live connection to a host, or dials it.
-    pub(super) async fn reach(
+    pub(super) async fn get_or_dial(
         self: &Arc<Self>,
         to: &HostId,
         address: SocketAddr,
@@ -288,7 +288,7 @@ impl Shared {
         let peer = self.peer(to);
         let mut news = peer.news.subscribe();
         peer.state().waiting += 1;
-        let _waiting = Waiting(&peer);
+        let _waiting = WaiterGuard(&peer);
         loop {
             let begin = {
                 let mut state = peer.state();
@@ -316,15 +316,15 @@ impl Shared {
     async fn dial(self: Arc<Self>, peer: Arc<Peer>) {
         let mut news = peer.news.subscribe();
         let mut attempts = FuturesUnordered::new();
-        let mut pause = PAUSE_MIN;
-        while let Some(address) = peer.wanted() {
+        let mut pause = BACKOFF_MIN;
+        while let Some(address) = peer.dial_address() {
             attempts.push(self.connect(&peer.host, address, |at| self.member_config(at)).boxed());
-            match round(&mut attempts, &mut news, Instant::now() + pause).await {
-                Round::Connected(connection) => {
+            match dial_round(&mut attempts, &mut news, Instant::now() + pause).await {
+                DialOutcome::Connected(connection) => {
                     let link = Link::new(connection, peer.host.clone(), self.me.clone());
-                    self.take(&link);
+                    self.register(&link);
                 }
-                Round::Refused(error) => {
+                DialOutcome::Refused(error) => {
                     let said = {
                         let mut state = peer.state();
                         state.dialling = false;
@@ -333,10 +333,10 @@ impl Shared {
                     if !said {
                         tracing::warn!(peer = %peer.host, %address, %error, "host refused");
                     }
-                    peer.news.send_replace(News { refusal: Some(error) });
+                    peer.news.send_replace(DialStatus { refusal: Some(error) });
                     return;
                 }
-                Round::Over => pause = (pause * 2).min(PAUSE_MAX),
+                DialOutcome::Over => pause = (pause * 2).min(BACKOFF_MAX),
             }
         }
     }
@@ -345,14 +345,15 @@ impl Shared {
     async fn send_all(self: Arc<Self>, peer: Arc<Peer>) {
         let mut news = peer.news.subscribe();
         while let Some(address) = peer.pending() {
-            let link = match self.reach(&peer.host, address, Instant::now() + PATIENCE).await {
-                Ok(link) => link,
-                Err(error) => {
-                    let n_dropped = peer.drop_all();
-                    tracing::debug!(peer = %peer.host, %error, n_dropped, "messages dropped");
-                    continue;
-                }
-            };
+            let link =
+                match self.get_or_dial(&peer.host, address, Instant::now() + MESSAGE_TTL).await {
+                    Ok(link) => link,
+                    Err(error) => {
+                        let n_dropped = peer.drop_all();
+                        tracing::debug!(peer = %peer.host, %error, n_dropped, "messages dropped");
+                        continue;
+                    }
+                };
             news.mark_unchanged();
             // Both branches are cancel-safe. A hanging connection must not delay a newer one.
             let permit = tokio::select! {
@@ -362,7 +363,7 @@ impl Shared {
             let permit = permit.expect("the semaphore is never closed");
             let Some(mut message) = peer.pop() else { continue };
             if message.datagram {
-                match link.datagram(message.bytes) {
+                match link.send_datagram(message.bytes) {
                     Ok(()) => continue,
                     Err(bytes) => message.bytes = bytes,
                 }
@@ -379,7 +380,8 @@ impl Shared {
         message: Outgoing,
         _permit: OwnedSemaphorePermit,
     ) {
-        match tokio::time::timeout(DELIVERY, link.message(message.bytes.clone())).await {
+        match tokio::time::timeout(DELIVERY_TIMEOUT, link.send_message(message.bytes.clone())).await
+        {
             Ok(Ok(())) => {}
             Ok(Err(LinkError::Lost(_))) if !message.again => {
                 // Messages may be delivered twice. Receivers handle duplicates.
@@ -397,28 +399,28 @@ impl Shared {
     }
 }
 
-enum Round {
+enum DialOutcome {
     Connected(Connection),
     Refused(ConnectionError),
     Over,
 }
 
 /// Waits until an attempt succeeds or is rejected, the peer connects by itself, or the timeout expires.
-async fn round(
+async fn dial_round(
     attempts: &mut FuturesUnordered<BoxFuture<'_, Result<Connection, ConnectionError>>>,
-    news: &mut watch::Receiver<News>,
+    news: &mut watch::Receiver<DialStatus>,
     until: Instant,
-) -> Round {
+) -> DialOutcome {
     loop {
         // All branches are cancel-safe: attempts stay in the set until they complete.
         tokio::select! {
             Some(attempt) = attempts.next() => match attempt {
-                Ok(connection) => return Round::Connected(connection),
-                Err(error) if refuses(&error) => return Round::Refused(error),
+                Ok(connection) => return DialOutcome::Connected(connection),
+                Err(error) if is_rejection(&error) => return DialOutcome::Refused(error),
                 Err(error) => tracing::trace!(%error, "attempt failed"),
             },
-            _ = news.changed() => return Round::Over,
-            () = tokio::time::sleep_until(until) => return Round::Over,
+            _ = news.changed() => return DialOutcome::Over,
+            () = tokio::time::sleep_until(until) => return DialOutcome::Over,
         }
     }
 }

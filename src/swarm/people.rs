@@ -9,20 +9,20 @@ use super::codes::{BUSY, REFUSED};
 use super::endpoint;
 use super::incoming::{Caller, Incoming};
 use super::stream::CallStream;
-use super::tls::{Bearer, Standing};
+use super::tls::{Bearer, BearerRole};
 use super::transport::Shared;
 
 /// Maximum number of connections from all operators. Others are told to retry.
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum number of connections per operator: enough for several terminals, but not for a runaway script.
-const CONNECTIONS_OF_ONE_MAX: usize = 16;
+const CONNECTIONS_PER_OPERATOR_MAX: usize = 16;
 
 impl Shared {
     /// Passes the streams of an operator to the agent until the connection is closed. TLS has verified the certificate.
     pub(super) async fn serve_operator(&self, connection: Connection, bearer: Bearer) {
         let Bearer { id, public_key, standing } = bearer;
-        let Standing::Operator { role, name } = standing else { return };
-        if !self.people.take(&id, &connection, CONNECTIONS_MAX, CONNECTIONS_OF_ONE_MAX) {
+        let BearerRole::Operator { role, name } = standing else { return };
+        if !self.people.try_add(&id, &connection, CONNECTIONS_MAX, CONNECTIONS_PER_OPERATOR_MAX) {
             connection.close(BUSY, b"too many connections");
             return;
         }
@@ -31,16 +31,16 @@ impl Shared {
             connection.close(REFUSED, b"removed from the cluster");
             return;
         }
-        endpoint::widen_for_operator(&connection);
+        endpoint::set_operator_limits(&connection);
         while let Ok((send, receive)) = connection.accept_bi().await {
             let seen = connection.remote_address();
             let address = SocketAddr::new(seen.ip().to_canonical(), seen.port());
             let caller = Caller { id: id.clone(), public_key, name: name.clone(), role, address };
             let stream = CallStream::new(send, receive, Arc::new(()));
             // This only fails when the agent is stopping. Dropping the stream then resets it.
-            let _ = self.hand_in(Incoming::Call { caller, stream }).await;
+            let _ = self.send_to_agent(Incoming::Call { caller, stream }).await;
         }
-        self.people.forget(&connection);
+        self.people.remove(&connection);
     }
 }
 

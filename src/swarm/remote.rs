@@ -13,23 +13,23 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 
 use super::clock::WallClock;
-use super::codes::{BUSY, REFUSED, refuses};
+use super::codes::{BUSY, REFUSED, is_rejection};
 use super::endpoint;
 use super::identity::{Credentials, HostKey, Identity, IdentityError};
 use super::stream::CallStream;
-use super::tls::{self, ALPN_API, Ground, Members, Trust};
+use super::tls::{self, ALPN_API, Members, TlsContext, Trust};
 use muster_core::model::{HostId, Role};
 
 /// Delay before the next member is tried in parallel, in case the previous one is dead.
-const NEXT: Duration = Duration::from_millis(1500);
+const FALLBACK_DELAY: Duration = Duration::from_millis(1500);
 /// Timeout for closing a connection.
-const FAREWELL: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Timeout of one connection attempt.
-const ATTEMPT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of members to look for at other members' addresses. Each costs a handshake.
 const MOVED_MAX: usize = 64;
 /// How long to wait for the first answer of a host that may be dead: enough for a few lost packets.
-pub(super) const ANSWER: Duration = Duration::from_secs(5);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why no member accepts this operator.
 #[derive(Debug, thiserror::Error)]
@@ -96,7 +96,7 @@ impl Remote {
     ) -> Result<Self, RemoteError> {
         let config = config(credentials, members).map_err(RemoteError::Own)?;
         let mut taken = Vec::new();
-        let error = match Self::first(&config, members, &mut taken).await {
+        let error = match Self::connect_first(&config, members, &mut taken).await {
             Err(error @ RemoteError::Refused { .. }) => error,
             reached => return reached,
         };
@@ -105,13 +105,13 @@ impl Remote {
             others.map(|(host, _)| (host.clone(), *address))
         });
         let moved: Vec<_> = moved.take(MOVED_MAX).collect();
-        let reached = Self::first(&config, &moved, &mut taken).await;
+        let reached = Self::connect_first(&config, &moved, &mut taken).await;
         // The error for the host's own address is more helpful.
         reached.map_err(|_| error)
     }
 
     /// Connects to the first of `members` that answers. Adds addresses where another host answers to `taken`.
-    async fn first(
+    async fn connect_first(
         config: &quinn::ClientConfig,
         members: &[(HostId, SocketAddr)],
         taken: &mut Vec<SocketAddr>,
@@ -121,11 +121,11 @@ impl Remote {
         let mut failure = None;
         loop {
             if let Some((host, address)) = waiting.next() {
-                attempts.push(attempt(config.clone(), host.clone(), *address));
+                attempts.push(try_connect(config.clone(), host.clone(), *address));
             } else if attempts.is_empty() {
                 return Err(failure.unwrap_or_else(|| RemoteError::Unreachable(addresses())));
             }
-            let pause = if waiting.len() > 0 { NEXT } else { ATTEMPT };
+            let pause = if waiting.len() > 0 { FALLBACK_DELAY } else { CONNECT_TIMEOUT };
             // An attempt stays in the set until it has ended.
             match tokio::time::timeout(pause, attempts.next()).await {
                 Ok(Some(Ok(remote))) => return Ok(remote),
@@ -165,14 +165,14 @@ impl Remote {
     /// Returns why the connection was closed, or `None` if it is open.
     pub fn end(&self) -> Option<RemoteError> {
         let address = self.connection.remote_address();
-        self.connection.close_reason().map(|reason| failed(address, reason))
+        self.connection.close_reason().map(|reason| connection_error(address, reason))
     }
 
     /// Closes the connection, so that it no longer counts towards the member's limit.
     pub async fn close(self) {
         self.connection.close(VarInt::from_u32(0), b"done");
         // Only the close packet has to be sent; there is no need to wait for a response.
-        let _ = tokio::time::timeout(FAREWELL, self.endpoint.wait_idle()).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.endpoint.wait_idle()).await;
     }
 
     /// Opens a stream for one API request.
@@ -184,7 +184,7 @@ impl Remote {
     pub async fn open(&self) -> Result<CallStream, RemoteError> {
         let address = self.connection.remote_address();
         let opened = self.connection.open_bi().await;
-        let (send, receive) = opened.map_err(|error| failed(address, error))?;
+        let (send, receive) = opened.map_err(|error| connection_error(address, error))?;
         Ok(CallStream::new(send, receive, Arc::new(self.clone())))
     }
 }
@@ -194,20 +194,20 @@ impl Remote {
 /// # Errors
 ///
 /// If the keys of `identity` are invalid.
-pub async fn answering(
+pub async fn reachable_members(
     identity: &Identity,
     members: &[(HostId, SocketAddr)],
 ) -> Result<Vec<HostId>, IdentityError> {
     // Connects as an operator, so that the members do not mistake this host for a new member.
-    let key = HostKey::make()?;
-    let public_key = key.public().try_into().expect("an Ed25519 key has 32 bytes");
+    let key = HostKey::generate()?;
+    let public_key = key.public_key().try_into().expect("an Ed25519 key has 32 bytes");
     let now = WallClock::system().now();
     let grant = identity.grant(public_key, "cluster-restore", Role::Viewer, now)?;
     let credentials = Credentials::new(key, grant).expect("the grant is for this key");
     let credentials = &credentials;
     let asked = members.iter().map(|member| async move {
         let reached = Remote::reach(credentials, std::slice::from_ref(member));
-        match tokio::time::timeout(ANSWER, reached).await {
+        match tokio::time::timeout(RESPONSE_TIMEOUT, reached).await {
             Ok(Ok(remote)) => {
                 remote.close().await;
                 Some(member.0.clone())
@@ -233,12 +233,12 @@ fn config(
         &[],
         BTreeSet::new(),
     )?);
-    let (_, shown) = watch::channel(Arc::new(credentials.certified()?.into()));
-    let ground = Ground { trust, shown, members, clock: WallClock::system() };
+    let (_, shown) = watch::channel(Arc::new(credentials.certified_key()?.into()));
+    let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
     Ok(endpoint::client_config(tls::client(&ground, ALPN_API)?)?)
 }
 
-async fn attempt(
+async fn try_connect(
     config: quinn::ClientConfig,
     host: HostId,
     address: SocketAddr,
@@ -250,19 +250,19 @@ async fn attempt(
     let endpoint = quinn::Endpoint::client((local, 0).into())
         .map_err(|error| RemoteError::Own(error.into()))?;
     let unreachable = || RemoteError::Unreachable(vec![address]);
-    let connecting = endpoint.connect_with(config, address, &tls::name_of(&host));
+    let connecting = endpoint.connect_with(config, address, &tls::server_name_for(&host));
     let connecting = connecting.map_err(|error| {
         tracing::debug!(%address, %error, "cannot dial");
         unreachable()
     })?;
-    match tokio::time::timeout(ATTEMPT, connecting).await {
+    match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(connection)) => Ok(Remote { connection, host, endpoint }),
         Ok(Err(ConnectionError::TimedOut)) | Err(_) => Err(unreachable()),
-        Ok(Err(error)) => Err(failed(address, error)),
+        Ok(Err(error)) => Err(connection_error(address, error)),
     }
 }
 
-fn failed(address: SocketAddr, error: ConnectionError) -> RemoteError {
+fn connection_error(address: SocketAddr, error: ConnectionError) -> RemoteError {
     // TLS alerts as QUIC carries them (RFC 9001, 4.8; RFC 8446, 6).
     const REVOKED: u64 = 0x100 + 44;
     const EXPIRED: u64 = 0x100 + 45;
@@ -279,7 +279,9 @@ fn failed(address: SocketAddr, error: ConnectionError) -> RemoteError {
         ConnectionError::ApplicationClosed(close) if close.error_code == BUSY => {
             RemoteError::Busy(address)
         }
-        error if refuses(error) => RemoteError::Refused { address, cause: error.clone().into() },
+        error if is_rejection(error) => {
+            RemoteError::Refused { address, cause: error.clone().into() }
+        }
         error => RemoteError::Lost { address, cause: error.clone().into() },
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::random::random_bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
 
-use super::encryption::{Encryption, StateKey, ways_out};
+use super::encryption::{Encryption, StateKey, recovery_hint};
 use super::identity::{self, IdentityError};
 use super::key_files::write_private;
 use muster_runtime::config::{DEFAULT_DATA_DIR, StateKeyChoice};
@@ -18,9 +18,9 @@ use muster_runtime::telemetry::chain;
 /// Key file of the default state folder.
 const DEFAULT_FILE: &str = "/etc/muster/state.key";
 /// Name of the credential that systemd decrypts for the agent (`LoadCredentialEncrypted=`).
-const CREDENTIAL: &str = "state-key";
+const CREDENTIAL_NAME: &str = "state-key";
 /// Folder in which systemd provides credentials.
-const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
+const CREDENTIALS_ENV: &str = "CREDENTIALS_DIRECTORY";
 
 /// Why the state key cannot be used. Nothing on disk was changed.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +61,9 @@ impl StateKeyError {
     /// Returns a hint for users.
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::Missing { folder, .. } | Self::Invalid { folder, .. } => Some(ways_out(folder)),
+            Self::Missing { folder, .. } | Self::Invalid { folder, .. } => {
+                Some(recovery_hint(folder))
+            }
             Self::File { .. } => Some("choose another file with `--state-key`".to_owned()),
             Self::Identity(error) => error.hint(),
         }
@@ -77,7 +79,7 @@ pub fn state_encryption(
     folder: &Path,
     choice: &StateKeyChoice,
 ) -> Result<Encryption, StateKeyError> {
-    let credentials = std::env::var_os(CREDENTIALS).map(PathBuf::from);
+    let credentials = std::env::var_os(CREDENTIALS_ENV).map(PathBuf::from);
     find(folder, choice, credentials.as_deref())
 }
 
@@ -87,7 +89,8 @@ fn find(
     credentials: Option<&Path>,
 ) -> Result<Encryption, StateKeyError> {
     let used = identity::key_file(folder)?;
-    let credential = credentials.map(|folder| folder.join(CREDENTIAL)).filter(|file| file.exists());
+    let credential =
+        credentials.map(|folder| folder.join(CREDENTIAL_NAME)).filter(|file| file.exists());
     let usual = || credential.or_else(|| used.clone()).unwrap_or_else(|| default_file(folder));
     let (file, is_on) = match choice {
         StateKeyChoice::Default => (usual(), true),

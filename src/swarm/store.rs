@@ -45,7 +45,7 @@ pub(super) const TOKENS: Table = 6;
 
 /// A lazy write also waits for the disk if the last synced write is older than this, so that a crash loses seconds, not
 /// hours.
-const LAZY_FOR: Duration = Duration::from_secs(2);
+const LAZY_SYNC_INTERVAL: Duration = Duration::from_secs(2);
 /// Separates the parts of a key. No name contains it.
 const SEPARATOR: char = '\0';
 
@@ -86,19 +86,19 @@ pub struct Store {
 struct Inner {
     path: PathBuf,
     /// Not locked together with the state, which a slow disk can block for a long time.
-    counts: Arc<Written>,
-    state: Mutex<Open>,
+    counts: Arc<WriteStats>,
+    state: Mutex<OpenStore>,
 }
 
-struct Open {
+struct OpenStore {
     journal: Journal<Folder>,
     synced: Instant,
-    counts: Arc<Written>,
+    counts: Arc<WriteStats>,
 }
 
 /// Statistics since the store was opened.
 #[derive(Debug, Default)]
-struct Written {
+struct WriteStats {
     writes: AtomicU64,
     syncs: AtomicU64,
     /// Set while changes cannot be written.
@@ -119,7 +119,7 @@ impl Store {
     ///
     /// If the store is completely unreadable, in use, or too new, or the disk fails.
     pub fn open(path: &Path, encryption: &Encryption) -> Result<(Self, Saved), StoreError> {
-        let folder = Folder::lock(path).map_err(|cause| disk(path, cause))?;
+        let folder = Folder::lock(path).map_err(|cause| disk_error(path, cause))?;
         let folder = folder.ok_or_else(|| StoreError::InUse { path: path.to_owned() })?;
         let opened = Journal::open(folder, encryption.clone());
         let (mut journal, damaged) = opened.map_err(|cause| {
@@ -135,9 +135,9 @@ impl Store {
             }
         })?;
         let saved = Saved::begin(&mut journal, damaged).map_err(|cause| cause.at(path))?;
-        let counts = Arc::new(Written::default());
+        let counts = Arc::new(WriteStats::default());
         let of_state = Arc::clone(&counts);
-        let state = Mutex::new(Open { journal, synced: Instant::now(), counts: of_state });
+        let state = Mutex::new(OpenStore { journal, synced: Instant::now(), counts: of_state });
         Ok((Self { inner: Arc::new(Inner { path: path.to_owned(), counts, state }) }, saved))
     }
 
@@ -151,13 +151,15 @@ impl Store {
         for write in writes {
             put_write(&mut batch, write);
         }
-        let written = self.lock().timed(durability, |journal, sync| journal.write(batch, sync));
-        written.map_err(|cause| disk(&self.inner.path, cause))
+        let written = self
+            .lock()
+            .write_with_durability(durability, |journal, sync| journal.write(batch, sync));
+        written.map_err(|cause| disk_error(&self.inner.path, cause))
     }
 
     /// Returns the number of writes since the store was opened, and of those that waited for the disk.
     pub fn counts(&self) -> (u64, u64) {
-        let Written { writes, syncs, is_failing: _ } = &*self.inner.counts;
+        let WriteStats { writes, syncs, is_failing: _ } = &*self.inner.counts;
         (writes.load(Ordering::Relaxed), syncs.load(Ordering::Relaxed))
     }
 
@@ -172,7 +174,7 @@ impl Store {
     ///
     /// `Disk` if writing fails; then none of them is stored.
     pub fn write_or_refuse(&self, writes: &[StoreWrite]) -> Result<(), StoreError> {
-        self.change(Durability::Synced, |change| {
+        self.transact(Durability::Synced, |change| {
             writes.iter().for_each(|write| put_write(&mut change.batch, write));
             Ok(())
         })
@@ -184,7 +186,7 @@ impl Store {
     ///
     /// `Disk` if writing fails.
     pub fn save_settings(&self, settings: &[u8]) -> Result<(), StoreError> {
-        self.change(Durability::Synced, |change| {
+        self.transact(Durability::Synced, |change| {
             change.batch.put(META, "settings", settings.to_vec());
             Ok(())
         })
@@ -196,44 +198,49 @@ impl Store {
     ///
     /// `Disk` if reading fails.
     pub fn load_settings(&self) -> Result<Option<Vec<u8>>, StoreError> {
-        self.lock().journal.get(META, "settings").map_err(|cause| disk(&self.inner.path, cause))
+        self.lock()
+            .journal
+            .get(META, "settings")
+            .map_err(|cause| disk_error(&self.inner.path, cause))
     }
 
     /// Runs `work`, writes its changes atomically, and returns its result.
-    pub(super) fn change<T>(
+    pub(super) fn transact<T>(
         &self,
         durability: Durability,
-        work: impl FnOnce(&mut Change<'_>) -> io::Result<T>,
+        work: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
     ) -> Result<T, StoreError> {
         let mut state = self.lock();
         let run = || {
-            let mut change = Change { journal: &state.journal, batch: Batch::default() };
+            let mut change = Transaction { journal: &state.journal, batch: Batch::default() };
             let result = work(&mut change)?;
             let batch = change.batch;
             if !batch.is_empty() {
-                state.timed(durability, |journal, sync| journal.commit(&batch, sync))?;
+                state.write_with_durability(durability, |journal, sync| {
+                    journal.commit(&batch, sync)
+                })?;
             }
             Ok(result)
         };
-        run().map_err(|cause| disk(&self.inner.path, cause))
+        run().map_err(|cause| disk_error(&self.inner.path, cause))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, OpenStore> {
         // A panic under the lock means that a change was not made, which is harmless.
         self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
+impl OpenStore {
     /// Writes, and waits for the disk if requested or due.
-    fn timed(
+    fn write_with_durability(
         &mut self,
         durability: Durability,
         write: impl FnOnce(&mut Journal<Folder>, bool) -> io::Result<()>,
     ) -> io::Result<()> {
         let sync = match durability {
             Durability::Synced => true,
-            Durability::Lazy => self.synced.elapsed() >= LAZY_FOR,
+            Durability::Lazy => self.synced.elapsed() >= LAZY_SYNC_INTERVAL,
         };
         let written = write(&mut self.journal, sync);
         self.counts.is_failing.store(written.is_err(), Ordering::Relaxed);
@@ -248,13 +255,13 @@ impl Open {
 }
 
 /// A transaction: the current state and the changes to it.
-pub(super) struct Change<'a> {
+pub(super) struct Transaction<'a> {
     journal: &'a Journal<Folder>,
     /// The changes.
     pub(super) batch: Batch,
 }
 
-impl Change<'_> {
+impl Transaction<'_> {
     /// Returns the value of a key before the change.
     pub(super) fn get(&self, table: Table, key: &str) -> io::Result<Option<Vec<u8>>> {
         self.journal.get(table, key)
@@ -267,7 +274,7 @@ impl Change<'_> {
     }
 }
 
-fn disk(path: &Path, cause: io::Error) -> StoreError {
+fn disk_error(path: &Path, cause: io::Error) -> StoreError {
     StoreError::Disk { path: path.to_owned(), cause }
 }
 

@@ -8,16 +8,16 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::codes::GIVEN_UP;
+use super::codes::ABORTED;
 
 /// Held by both halves of a stream, so that its connection is not closed as a duplicate.
 #[derive(Debug)]
-pub(super) struct Busy {
+pub(super) struct BusyGuard {
     streams: Arc<AtomicUsize>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Busy {
+impl BusyGuard {
     /// Increments `streams` until dropped.
     pub(super) fn new(
         streams: &Arc<AtomicUsize>,
@@ -28,7 +28,7 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.streams.fetch_sub(1, Ordering::Relaxed);
     }
@@ -40,26 +40,26 @@ impl Drop for Busy {
 pub struct SendStream {
     stream: quinn::SendStream,
     ended: bool,
-    _busy: Arc<Busy>,
+    _busy: Arc<BusyGuard>,
 }
 
 /// The receiving half. Dropping it tells the peer to stop sending.
 #[derive(Debug)]
 pub struct RecvStream {
     stream: quinn::RecvStream,
-    _busy: Arc<Busy>,
+    _busy: Arc<BusyGuard>,
 }
 
 impl SendStream {
     /// Returns the half of the side that opened the stream. Until it writes something after the header, dropping it
     /// ends the stream properly: nothing is missing, and a reset could overtake the header.
-    pub(super) fn opened(stream: quinn::SendStream, busy: Arc<Busy>) -> Self {
+    pub(super) fn opened(stream: quinn::SendStream, busy: Arc<BusyGuard>) -> Self {
         Self { stream, ended: true, _busy: busy }
     }
 
     /// Returns the half of the side that accepted the stream. It has to send a response, so dropping it resets the
     /// stream.
-    pub(super) fn accepted(stream: quinn::SendStream, busy: Arc<Busy>) -> Self {
+    pub(super) fn accepted(stream: quinn::SendStream, busy: Arc<BusyGuard>) -> Self {
         Self { stream, ended: false, _busy: busy }
     }
 
@@ -76,20 +76,20 @@ pub struct CallStream {
     send: quinn::SendStream,
     receive: quinn::RecvStream,
     ended: bool,
-    _held: Arc<dyn Hold>,
+    _held: Arc<dyn KeepAlive>,
 }
 
 /// Objects that a stream keeps alive.
-pub(super) trait Hold: std::fmt::Debug + Send + Sync {}
+pub(super) trait KeepAlive: std::fmt::Debug + Send + Sync {}
 
-impl<T: std::fmt::Debug + Send + Sync> Hold for T {}
+impl<T: std::fmt::Debug + Send + Sync> KeepAlive for T {}
 
 impl CallStream {
     /// Creates both halves, which keep `held` alive.
     pub(super) fn new(
         send: quinn::SendStream,
         receive: quinn::RecvStream,
-        held: Arc<dyn Hold>,
+        held: Arc<dyn KeepAlive>,
     ) -> Self {
         Self { send, receive, ended: false, _held: held }
     }
@@ -99,7 +99,7 @@ impl Drop for CallStream {
     fn drop(&mut self) {
         if !self.ended {
             // It may have been stopped already. (Unless reset, quinn ends the stream properly on drop.)
-            let _ = self.send.reset(GIVEN_UP);
+            let _ = self.send.reset(ABORTED);
         }
     }
 }
@@ -140,7 +140,7 @@ impl AsyncRead for CallStream {
 }
 
 impl RecvStream {
-    pub(super) fn new(stream: quinn::RecvStream, busy: Arc<Busy>) -> Self {
+    pub(super) fn new(stream: quinn::RecvStream, busy: Arc<BusyGuard>) -> Self {
         Self { stream, _busy: busy }
     }
 }
@@ -149,7 +149,7 @@ impl Drop for SendStream {
     fn drop(&mut self) {
         if !self.ended {
             // It may have been stopped already. (Unless reset, quinn ends the stream properly on drop.)
-            let _ = self.stream.reset(GIVEN_UP);
+            let _ = self.stream.reset(ABORTED);
         }
     }
 }

@@ -8,12 +8,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Timeout. Allows for one lost packet, which the kernel sends again after one second.
-const LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns true if the host at `address` accepts or refuses a TCP connection. Nothing needs to listen there: the kernel
 /// answers for closed ports with a reset (RFC 9293, 3.10.7.1).
-pub async fn knock(address: SocketAddr) -> bool {
-    match timeout(LIMIT, TcpStream::connect(address)).await {
+pub async fn tcp_probe(address: SocketAddr) -> bool {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(_)) => true,
         Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
         Err(_) => false,
@@ -25,17 +25,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_kernel_answers_whether_somebody_listens_or_not() {
+    async fn probe_succeeds_with_or_without_a_listener() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
-        assert!(knock(address).await);
+        assert!(tcp_probe(address).await);
         drop(listener);
-        assert!(knock(address).await);
+        assert!(tcp_probe(address).await);
     }
 
     #[tokio::test]
-    async fn an_address_that_leads_nowhere_does_not_answer() {
+    async fn probe_fails_for_an_unreachable_address() {
         // TCP cannot connect to a broadcast address.
-        assert!(!knock("255.255.255.255:9".parse().expect("an address")).await);
+        assert!(!tcp_probe("255.255.255.255:9".parse().expect("an address")).await);
     }
 }

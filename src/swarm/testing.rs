@@ -23,7 +23,7 @@ use muster_core::model::{HostId, WallSeconds};
 use muster_runtime::supervisor::Supervisor;
 
 /// Longer than anything takes here on a busy machine.
-pub(super) const DEADLINE: Duration = Duration::from_secs(30);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A host with an endpoint on loopback.
 pub(super) struct Host {
@@ -49,18 +49,21 @@ pub(super) fn member(host: &Host) -> Host {
 
 /// Creates another identity in `host`'s cluster, certified at `now`.
 pub(super) fn admitted(host: &Host, now: WallSeconds) -> Identity {
-    let key = HostKey::make().unwrap();
-    let public_key = key.public().try_into().unwrap();
+    let key = HostKey::generate().unwrap();
+    let public_key = key.public_key().try_into().unwrap();
     let admission = host.identity.admit(public_key, now).unwrap();
-    Identity::admitted(key, &admission).unwrap()
+    Identity::from_admission(key, &admission).unwrap()
 }
 
 /// Waits for `what`, and panics with its name after a timeout.
 #[track_caller]
-pub(super) fn soon<F: Future>(what: &'static str, future: F) -> impl Future<Output = F::Output> {
+pub(super) fn with_timeout<F: Future>(
+    what: &'static str,
+    future: F,
+) -> impl Future<Output = F::Output> {
     let caller = std::panic::Location::caller();
     async move {
-        match tokio::time::timeout(DEADLINE, future).await {
+        match tokio::time::timeout(TEST_TIMEOUT, future).await {
             Ok(output) => output,
             Err(_) => panic!("{what} did not come ({caller})"),
         }
@@ -68,20 +71,21 @@ pub(super) fn soon<F: Future>(what: &'static str, future: F) -> impl Future<Outp
 }
 
 /// Opens a tunnel from one host to another. Returns both ends.
-pub(super) async fn opened(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
-    let ours = soon("a tunnel", from.transport.tunnel(to.id(), to.address())).await.unwrap();
+pub(super) async fn tunnel_pair(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
+    let ours =
+        with_timeout("a tunnel", from.transport.tunnel(to.id(), to.address())).await.unwrap();
     (ours, to.tunnel().await)
 }
 
 /// Sends packets of these sizes through a tunnel at once, and checks that they arrive unchanged and in order.
-pub(super) async fn check_carries(from: &Tunnel, to: &Tunnel, sizes: &[usize]) {
+pub(super) async fn assert_delivers(from: &Tunnel, to: &Tunnel, sizes: &[usize]) {
     let packets: Vec<Vec<u8>> = (1..).zip(sizes).map(|(n, size)| vec![n; *size]).collect();
     let packets: Vec<&[u8]> = packets.iter().map(Vec::as_slice).collect();
     let sent = from.send(&packets, &mut Vec::new()).await;
     assert_eq!(sent, Sent { packets: sizes.len(), bytes: sizes.iter().sum(), ..Sent::default() });
     let (mut all, mut more) = (Vec::new(), Vec::new());
     while all.len() < packets.len() {
-        assert!(soon("packets", to.receive(&mut more)).await, "the tunnel ended");
+        assert!(with_timeout("packets", to.receive(&mut more)).await, "the tunnel ended");
         all.append(&mut more);
     }
     assert!(all == packets, "other packets arrived");
@@ -144,7 +148,7 @@ impl Host {
                 }
             }
         };
-        (self.transport, self.inbox) = soon("the port", bind).await;
+        (self.transport, self.inbox) = with_timeout("the port", bind).await;
     }
 
     /// Stops the endpoint, and waits until all of its resources are released.
@@ -159,7 +163,7 @@ impl Host {
 
     /// Returns this host's end of the tunnel that another one has just opened.
     pub(super) async fn tunnel(&mut self) -> Tunnel {
-        match soon("a tunnel's other end", self.inbox.recv()).await {
+        match with_timeout("a tunnel's other end", self.inbox.recv()).await {
             Some(Incoming::Tunnel(tunnel)) => tunnel,
             other => panic!("{other:?}"),
         }
@@ -168,7 +172,7 @@ impl Host {
     /// Returns the next message with its sender. Ignores notifications about a removal.
     pub(super) async fn message(&mut self) -> (HostId, Bytes) {
         loop {
-            match soon("a message", self.inbox.recv()).await {
+            match with_timeout("a message", self.inbox.recv()).await {
                 Some(Incoming::Message { from, bytes, .. }) => return (from, bytes),
                 Some(Incoming::Removed { .. }) => {}
                 other => panic!("not a message: {other:?}"),
@@ -178,19 +182,19 @@ impl Host {
 }
 
 /// A proxy between two hosts that can be disconnected.
-pub(super) struct Wire {
+pub(super) struct UdpProxy {
     pub(super) address: SocketAddr,
     whole: watch::Sender<bool>,
 }
 
-impl Wire {
+impl UdpProxy {
     /// Creates a connected proxy to `to`, which serves one client at a time.
-    pub(super) async fn to(to: SocketAddr, supervisor: &Supervisor) -> Self {
-        Self::with(to, supervisor, |_| {}).await
+    pub(super) async fn new(to: SocketAddr, supervisor: &Supervisor) -> Self {
+        Self::with_tamper(to, supervisor, |_| {}).await
     }
 
     /// Like `to`, but `spoil` may modify the packets in both directions.
-    pub(super) async fn with(
+    pub(super) async fn with_tamper(
         to: SocketAddr,
         supervisor: &Supervisor,
         mut spoil: impl FnMut(&mut [u8]) + Send + 'static,
@@ -227,11 +231,11 @@ impl Wire {
         Self { address, whole }
     }
 
-    pub(super) fn cut(&self) {
+    pub(super) fn disconnect(&self) {
         self.whole.send_replace(false);
     }
 
-    pub(super) fn mend(&self) {
+    pub(super) fn reconnect(&self) {
         self.whole.send_replace(true);
     }
 }

@@ -42,14 +42,14 @@ impl PacketThread {
 
     /// Returns a quinn runtime whose tasks, timers and sockets use the thread.
     pub(super) fn runtime(&self) -> Arc<dyn quinn::Runtime> {
-        Arc::new(OnThread(self.handle.clone()))
+        Arc::new(ThreadRuntime(self.handle.clone()))
     }
 }
 
 #[derive(Debug)]
-struct OnThread(Handle);
+struct ThreadRuntime(Handle);
 
-impl quinn::Runtime for OnThread {
+impl quinn::Runtime for ThreadRuntime {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
         let _on = self.0.enter();
         TokioRuntime.new_timer(at)

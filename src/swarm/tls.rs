@@ -28,7 +28,7 @@ use super::clock::WallClock;
 use super::identity::{FormerHost, Identity};
 use muster_core::model::HostId;
 
-pub(super) use bearer::{Bearer, Standing, bearer_of, cluster_of, host_of, validity};
+pub(super) use bearer::{Bearer, BearerRole, bearer_of, cluster_of, host_of, validity};
 use verifier::MemberVerifier;
 pub(super) use verifier::{Members, PinVerifier, Trust};
 
@@ -65,13 +65,13 @@ pub(super) enum Protocol {
 pub(super) fn protocol(alpn: Option<&[u8]>, bearer: Option<Bearer>) -> Option<Protocol> {
     match (alpn?, bearer) {
         (ALPN_JOIN, _) => Some(Protocol::Join),
-        (ALPN_MEMBER, Some(Bearer { id, standing: Standing::Member, .. })) => {
+        (ALPN_MEMBER, Some(Bearer { id, standing: BearerRole::Member, .. })) => {
             Some(Protocol::Member(id))
         }
-        (ALPN_TUNNEL | ALPN_DATAGRAMS, Some(Bearer { id, standing: Standing::Member, .. })) => {
+        (ALPN_TUNNEL | ALPN_DATAGRAMS, Some(Bearer { id, standing: BearerRole::Member, .. })) => {
             Some(Protocol::Tunnel(id))
         }
-        (ALPN_API, Some(bearer @ Bearer { standing: Standing::Operator { .. }, .. })) => {
+        (ALPN_API, Some(bearer @ Bearer { standing: BearerRole::Operator { .. }, .. })) => {
             Some(Protocol::Api(bearer))
         }
         // Members do not use the API this way, and operators are not hosts.
@@ -85,18 +85,18 @@ pub(super) fn alpn_of(connection: &quinn::Connection) -> Option<Vec<u8>> {
 }
 
 /// The certificates to present, which change on renewal.
-pub(super) type Shown = watch::Receiver<Arc<Certified>>;
+pub(super) type SharedCertificates = watch::Receiver<Arc<CertifiedKeys>>;
 
 /// Keys with their certificates.
 #[derive(Debug)]
-pub(super) struct Certified {
+pub(super) struct CertifiedKeys {
     own: Arc<CertifiedKey>,
     /// Certificates of former hosts that this one replaces, by server name. Only for operators: members would confuse
     /// this host with another one.
     former: BTreeMap<String, Arc<CertifiedKey>>,
 }
 
-impl From<CertifiedKey> for Certified {
+impl From<CertifiedKey> for CertifiedKeys {
     fn from(own: CertifiedKey) -> Self {
         Self { own: Arc::new(own), former: BTreeMap::new() }
     }
@@ -104,21 +104,24 @@ impl From<CertifiedKey> for Certified {
 
 /// Everything that the TLS configurations of this host are built from.
 #[derive(Debug, Clone)]
-pub(super) struct Ground {
+pub(super) struct TlsContext {
     pub(super) trust: watch::Receiver<Trust>,
-    pub(super) shown: Shown,
+    pub(super) shown: SharedCertificates,
     pub(super) members: watch::Receiver<Members>,
     pub(super) clock: WallClock,
 }
 
 /// Returns the certificates to present for `identity`.
-pub(super) fn certified(identity: &Identity) -> Result<Arc<Certified>, Error> {
+pub(super) fn certified_keys(identity: &Identity) -> Result<Arc<CertifiedKeys>, Error> {
     let own = certified_key(&identity.private_key(), identity.chain())?;
     let former = identity.former_hosts().map_err(|error| Error::General(error.to_string()))?;
     let former = former.into_iter().map(|FormerHost { id, key, chain }| {
-        Ok((name_of(&id), Arc::new(certified_key(&key, chain)?)))
+        Ok((server_name_for(&id), Arc::new(certified_key(&key, chain)?)))
     });
-    Ok(Arc::new(Certified { own: Arc::new(own), former: former.collect::<Result<_, Error>>()? }))
+    Ok(Arc::new(CertifiedKeys {
+        own: Arc::new(own),
+        former: former.collect::<Result<_, Error>>()?,
+    }))
 }
 
 /// Returns a key with its certificates.
@@ -130,33 +133,33 @@ pub(super) fn certified_key(
 }
 
 /// Returns the server name for a host, so that its certificate is checked against its id.
-pub(super) fn name_of(host: &HostId) -> String {
+pub(super) fn server_name_for(host: &HostId) -> String {
     format!("{host}.muster")
 }
 
 /// Returns the server configuration for connections from members, operators and clients with a token.
-pub(super) fn server(ground: &Ground) -> Result<rustls::ServerConfig, Error> {
-    server_of(ground, &[ALPN_MEMBER, ALPN_JOIN, ALPN_API])
+pub(super) fn server(ground: &TlsContext) -> Result<rustls::ServerConfig, Error> {
+    server_config(ground, &[ALPN_MEMBER, ALPN_JOIN, ALPN_API])
 }
 
 /// Returns the server configuration for tunnels.
-pub(super) fn tunnel_server(ground: &Ground) -> Result<rustls::ServerConfig, Error> {
-    server_of(ground, &TUNNEL_PROTOCOLS)
+pub(super) fn tunnel_server(ground: &TlsContext) -> Result<rustls::ServerConfig, Error> {
+    server_config(ground, &TUNNEL_PROTOCOLS)
 }
 
 /// Returns the client configuration for tunnels.
-pub(super) fn tunnel_client(ground: &Ground) -> Result<rustls::ClientConfig, Error> {
+pub(super) fn tunnel_client(ground: &TlsContext) -> Result<rustls::ClientConfig, Error> {
     let mut config = client(ground, ALPN_TUNNEL)?;
     config.alpn_protocols = TUNNEL_PROTOCOLS.map(<[u8]>::to_vec).into();
     Ok(config)
 }
 
-fn server_of(ground: &Ground, protocols: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {
+fn server_config(ground: &TlsContext, protocols: &[&[u8]]) -> Result<rustls::ServerConfig, Error> {
     let verifier = MemberVerifier::new(ground);
     let mut config = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(Shows(ground.shown.clone())));
+        .with_cert_resolver(Arc::new(CertificateResolver(ground.shown.clone())));
     config.time_provider = Arc::new(ground.clock.clone());
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     // Resumption would skip the check whether the host is still a member.
@@ -168,13 +171,13 @@ fn server_of(ground: &Ground, protocols: &[&[u8]]) -> Result<rustls::ServerConfi
 
 /// Returns the client configuration for connecting to members, as a member ([`ALPN_MEMBER`], [`ALPN_TUNNEL`]) or as an
 /// operator ([`ALPN_API`]).
-pub(super) fn client(ground: &Ground, alpn: &[u8]) -> Result<rustls::ClientConfig, Error> {
+pub(super) fn client(ground: &TlsContext, alpn: &[u8]) -> Result<rustls::ClientConfig, Error> {
     let verifier = MemberVerifier::new(ground);
     let mut config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_cert_resolver(Arc::new(Shows(ground.shown.clone())));
+        .with_client_cert_resolver(Arc::new(CertificateResolver(ground.shown.clone())));
     config.time_provider = Arc::new(ground.clock.clone());
     config.alpn_protocols = vec![alpn.to_vec()];
     config.resumption = Resumption::disabled();
@@ -183,7 +186,7 @@ pub(super) fn client(ground: &Ground, alpn: &[u8]) -> Result<rustls::ClientConfi
 }
 
 /// Returns the client configuration for joining, without a certificate and with only the pin to verify the issuer.
-pub(super) fn joiner(verifier: Arc<PinVerifier>) -> Result<rustls::ClientConfig, Error> {
+pub(super) fn join_client(verifier: Arc<PinVerifier>) -> Result<rustls::ClientConfig, Error> {
     let mut config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -204,7 +207,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
 }
 
 /// Returns true if `signature` over `message` was made with this Ed25519 key.
-pub(super) fn signed_by(public_key: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
+pub(super) fn verify_signature(public_key: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
     let algorithms = algorithms();
     let ed25519 = algorithms.mapping.iter().find(|(s, _)| *s == SignatureScheme::ED25519);
     ed25519.is_some_and(|(_, all)| {
@@ -214,9 +217,9 @@ pub(super) fn signed_by(public_key: &[u8; 32], message: &[u8], signature: &[u8])
 
 /// Presents the current certificate of this host.
 #[derive(Debug)]
-struct Shows(Shown);
+struct CertificateResolver(SharedCertificates);
 
-impl ResolvesServerCert for Shows {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let shown = self.0.borrow();
         let is_operator = hello.alpn().is_some_and(|mut all| all.any(|one| one == ALPN_API));
@@ -226,7 +229,7 @@ impl ResolvesServerCert for Shows {
     }
 }
 
-impl ResolvesClientCert for Shows {
+impl ResolvesClientCert for CertificateResolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0.borrow().own))
     }

@@ -14,9 +14,9 @@ use sha2::{Digest, Sha256};
 
 const PREFIX: &str = "muster-";
 const VERSION: u8 = 1;
-const CHECK: usize = 4;
+const CHECKSUM_LEN: usize = 4;
 /// Length of version, checksum, pin, secret and number of addresses.
-const HEAD: usize = 1 + CHECK + 32 + 16 + 1;
+const HEADER_LEN: usize = 1 + CHECKSUM_LEN + 32 + 16 + 1;
 /// Maximum number of addresses, so that the token fits on a line.
 const ADDRESSES_MAX: usize = 8;
 /// Number of hexadecimal digits in the id of a token.
@@ -99,7 +99,7 @@ pub(super) fn id_of(hash: &str) -> String {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut body = Vec::with_capacity(HEAD + self.addresses.len() * 19);
+        let mut body = Vec::with_capacity(HEADER_LEN + self.addresses.len() * 19);
         body.extend_from_slice(&self.pin);
         body.extend_from_slice(&self.secret.0);
         let addresses = &self.addresses[..self.addresses.len().min(ADDRESSES_MAX)];
@@ -118,7 +118,7 @@ impl fmt::Display for Token {
             body.extend_from_slice(&address.port().to_be_bytes());
         }
         let mut bytes = vec![VERSION];
-        bytes.extend_from_slice(&check(VERSION, &body));
+        bytes.extend_from_slice(&checksum(VERSION, &body));
         bytes.extend_from_slice(&body);
         write!(f, "{PREFIX}{}", BASE32_NOPAD.encode(&bytes).to_ascii_lowercase())
     }
@@ -135,10 +135,10 @@ impl FromStr for Token {
         let bytes = BASE32_NOPAD.decode(encoded.to_ascii_uppercase().as_bytes());
         let bytes = bytes.map_err(|_| TokenError::Mistyped)?;
         let (version, rest) = bytes.split_first().ok_or(TokenError::Mistyped)?;
-        let (sum, body) = rest.split_at_checked(CHECK).ok_or(TokenError::Mistyped)?;
+        let (sum, body) = rest.split_at_checked(CHECKSUM_LEN).ok_or(TokenError::Mistyped)?;
         // The checksum has the same position in every version, so that a typing mistake in the version is not reported
         // as a newer token.
-        if sum != check(*version, body) {
+        if sum != checksum(*version, body) {
             return Err(TokenError::Mistyped);
         }
         if *version != VERSION {
@@ -175,13 +175,13 @@ fn parse_body(body: &[u8]) -> Option<Token> {
     usable.then_some(Token { addresses, pin: *pin, secret: Secret(*secret) })
 }
 
-fn check(version: u8, body: &[u8]) -> [u8; CHECK] {
+fn checksum(version: u8, body: &[u8]) -> [u8; CHECKSUM_LEN] {
     let mut digest = Sha256::new();
     digest.update([version]);
     digest.update(body);
     let sum = digest.finalize();
-    let mut check = [0; CHECK];
-    check.copy_from_slice(&sum[..CHECK]);
+    let mut check = [0; CHECKSUM_LEN];
+    check.copy_from_slice(&sum[..CHECKSUM_LEN]);
     check
 }
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_survives_its_text() {
+    fn token_round_trips_through_text() {
         let text = sample().to_string();
         assert!(text.starts_with("muster-"), "{text}");
         assert_eq!(text.parse(), Ok(sample()));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_letter_is_noticed() {
+    fn any_changed_character_is_detected() {
         let text = sample().to_string();
         for index in PREFIX.len()..text.len() {
             let mut letters: Vec<u8> = text.clone().into_bytes();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_was_cut_is_noticed() {
+    fn truncated_token_is_detected() {
         let text = sample().to_string();
         for length in PREFIX.len()..text.len() {
             assert_eq!(text[..length].parse::<Token>(), Err(TokenError::Mistyped), "{length}");
@@ -225,17 +225,17 @@ mod tests {
     }
 
     #[test]
-    fn something_else_is_no_token() {
+    fn arbitrary_text_is_rejected() {
         for text in ["", "hello", "SWMTKN-1-abc", "muster"] {
             assert_eq!(text.parse::<Token>(), Err(TokenError::NotAToken), "{text}");
         }
     }
 
     #[test]
-    fn a_newer_token_says_so() {
+    fn newer_token_version_is_reported() {
         let body = [1, 2, 3];
         let mut bytes = vec![9];
-        bytes.extend_from_slice(&check(9, &body));
+        bytes.extend_from_slice(&checksum(9, &body));
         bytes.extend_from_slice(&body);
         let text = format!("muster-{}", BASE32_NOPAD.encode(&bytes));
         assert_eq!(text.parse::<Token>(), Err(TokenError::Newer(9)));

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::issued::{BROWSER, Dependencies, Issued};
-use super::audit::{Audit, By, Mutation};
+pub use self::issued::{DASHBOARD_ID, Dependencies, IssuedToken};
+use super::audit::{Actor, Audit, Mutation};
 use super::identity::Identity;
 use super::random::random_bytes;
 use super::store::{Durability, Store, StoreError, TOKENS, json};
@@ -18,7 +18,7 @@ use super::token::{Secret, Token, id_of};
 use muster_core::model::{HostId, Role, WallSeconds};
 
 /// How long used and expired tokens are kept, to explain why they are rejected.
-const REMEMBERED: Duration = Duration::from_secs(7 * 24 * 3600);
+const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Why a token is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub enum RedeemError {
 
 /// Lifetime of a token, and number of uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Terms {
+pub struct TokenLimits {
     /// Start of the `lifetime`.
     pub now: WallSeconds,
     /// Time until it expires.
@@ -67,7 +67,7 @@ pub enum Purpose {
 
 impl Purpose {
     /// Returns the text for messages.
-    pub(super) fn words(&self) -> &'static str {
+    pub(super) fn describe(&self) -> &'static str {
         match self {
             Self::Host => "a host",
             Self::Operator(_) => "an operator",
@@ -77,7 +77,7 @@ impl Purpose {
 
 /// What a client requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum TokenClaim {
     /// To join as a host.
     Host,
     /// To become an operator.
@@ -159,7 +159,7 @@ impl Tokens {
 
     /// Returns a handle whose new tokens have these dependencies.
     #[must_use]
-    pub fn depending_on(&self, dependencies: Dependencies) -> Self {
+    pub fn with_dependencies(&self, dependencies: Dependencies) -> Self {
         Self { dependencies, ..self.clone() }
     }
 
@@ -172,11 +172,11 @@ impl Tokens {
         &self,
         identity: &Identity,
         addresses: Vec<SocketAddr>,
-        terms: Terms,
-        by: &By,
+        terms: TokenLimits,
+        by: &Actor,
     ) -> Result<Token, StoreError> {
         let what = format!("token create, for {}", terms.uses);
-        self.make(identity, addresses, terms, Purpose::Host, what, by)
+        self.create(identity, addresses, terms, Purpose::Host, what, by)
     }
 
     /// Creates a token that admits one operator. Ignores the uses in `terms`.
@@ -188,33 +188,34 @@ impl Tokens {
         &self,
         identity: &Identity,
         addresses: Vec<SocketAddr>,
-        terms: Terms,
+        terms: TokenLimits,
         invitation: Invitation,
-        by: &By,
+        by: &Actor,
     ) -> Result<Token, StoreError> {
         let what = format!("operator create {}, {}", invitation.name, invitation.role);
-        let terms = Terms { uses: 1, ..terms };
-        self.make(identity, addresses, terms, Purpose::Operator(invitation), what, by)
+        let terms = TokenLimits { uses: 1, ..terms };
+        self.create(identity, addresses, terms, Purpose::Operator(invitation), what, by)
     }
 
-    fn make(
+    fn create(
         &self,
         identity: &Identity,
         addresses: Vec<SocketAddr>,
-        terms: Terms,
+        terms: TokenLimits,
         purpose: Purpose,
         what: String,
-        by: &By,
+        by: &Actor,
     ) -> Result<Token, StoreError> {
-        let Terms { now, lifetime, uses } = terms;
+        let TokenLimits { now, lifetime, uses } = terms;
         let secret = Secret::random();
         let expires = WallSeconds(now.0.saturating_add(lifetime.as_secs()));
         let (dependencies, pin) = (self.dependencies.clone(), identity.pin());
         let creation = Some(Creation { by: by.who.clone(), dependencies, pin, run: self.run });
         let entry = Entry { expires, used_by: None, uses, users: Vec::new(), purpose, creation };
-        self.store.change(Durability::Synced, |change| {
+        self.store.transact(Durability::Synced, |change| {
             for (key, value) in change.scan(TOKENS)? {
-                let until = |entry: Entry| entry.expires.0.saturating_add(REMEMBERED.as_secs());
+                let until =
+                    |entry: Entry| entry.expires.0.saturating_add(RETENTION_PERIOD.as_secs());
                 // Keep fields written by a newer version.
                 let kept: Result<Entry, _> = serde_json::from_slice(&value);
                 if kept.is_ok_and(|kept| until(kept) <= now.0) {
@@ -243,7 +244,7 @@ impl Tokens {
     /// # Errors
     ///
     /// If they cannot be read.
-    pub fn usable(&self, pin: [u8; 32], now: WallSeconds) -> Result<Vec<Issued>, StoreError> {
+    pub fn usable(&self, pin: [u8; 32], now: WallSeconds) -> Result<Vec<IssuedToken>, StoreError> {
         let is_usable = |entry: &Entry| {
             let is_current = entry.creation.as_ref().is_none_or(|creation| creation.pin == pin);
             is_current && entry.uses_left() > 0 && entry.expires > now
@@ -256,7 +257,7 @@ impl Tokens {
     /// # Errors
     ///
     /// If they cannot be read.
-    pub fn used_by(&self, key: &HostId) -> Result<Vec<Issued>, StoreError> {
+    pub fn used_by(&self, key: &HostId) -> Result<Vec<IssuedToken>, StoreError> {
         Ok(self.describe(self.find(|entry| entry.users.contains(key))?))
     }
 
@@ -265,8 +266,8 @@ impl Tokens {
     /// # Errors
     ///
     /// If it cannot be written; then the token stays valid.
-    pub fn revoke(&self, id: &str) -> Result<Vec<Issued>, StoreError> {
-        let revoked = self.store.change(Durability::Synced, |change| {
+    pub fn revoke(&self, id: &str) -> Result<Vec<IssuedToken>, StoreError> {
+        let revoked = self.store.transact(Durability::Synced, |change| {
             let mut found = parse(change.scan(TOKENS)?);
             found.retain(|(hash, _)| id_of(hash) == id);
             for (hash, entry) in &mut found {
@@ -279,12 +280,12 @@ impl Tokens {
     }
 
     fn find(&self, is_wanted: impl Fn(&Entry) -> bool) -> Result<Vec<(String, Entry)>, StoreError> {
-        let mut all = parse(self.store.change(Durability::Synced, |change| change.scan(TOKENS))?);
+        let mut all = parse(self.store.transact(Durability::Synced, |change| change.scan(TOKENS))?);
         all.retain(|(_, entry)| is_wanted(entry));
         Ok(all)
     }
 
-    fn describe(&self, entries: Vec<(String, Entry)>) -> Vec<Issued> {
+    fn describe(&self, entries: Vec<(String, Entry)>) -> Vec<IssuedToken> {
         // Older versions did not store who created a token for hosts, but they logged it.
         let log = LazyCell::new(|| self.audit.check(usize::MAX).map(|checked| checked.entries));
         let logged_creator = |id: &str| {
@@ -295,13 +296,21 @@ impl Tokens {
             let (id, uses_left) = (id_of(&hash), entry.uses_left());
             let Entry { expires, purpose, creation, .. } = entry;
             let is_since_start = creation.as_ref().map(|creation| creation.run == self.run);
-            let inferred = |who: String| (Dependencies::of_creator(&who), who);
+            let inferred = |who: String| (Dependencies::from_creator(&who), who);
             let (dependencies, created_by) = match (creation, &purpose) {
                 (Some(Creation { by, dependencies, .. }), _) => (dependencies, by),
                 (None, Purpose::Operator(invitation)) => inferred(invitation.invited_by.clone()),
                 (None, Purpose::Host) => inferred(logged_creator(&id)),
             };
-            Issued { id, purpose, expires, uses_left, created_by, dependencies, is_since_start }
+            IssuedToken {
+                id,
+                purpose,
+                expires,
+                uses_left,
+                created_by,
+                dependencies,
+                is_since_start,
+            }
         };
         entries.into_iter().map(describe).collect()
     }
@@ -314,12 +323,12 @@ impl Tokens {
     pub(super) fn redeem(
         &self,
         secret: &Secret,
-        wish: Wish,
+        wish: TokenClaim,
         host: &HostId,
         from: SocketAddr,
         now: WallSeconds,
     ) -> Result<Purpose, RedeemError> {
-        let redeemed = self.spend(secret, wish, host, now);
+        let redeemed = self.consume(secret, wish, host, now);
         let result = match &redeemed {
             Ok(_) => "done".to_owned(),
             Err(error) => format!("refused: {error}"),
@@ -336,24 +345,26 @@ impl Tokens {
         redeemed
     }
 
-    fn spend(
+    fn consume(
         &self,
         secret: &Secret,
-        wish: Wish,
+        wish: TokenClaim,
         host: &HostId,
         now: WallSeconds,
     ) -> Result<Purpose, RedeemError> {
         let hash = secret.hash();
-        self.store.change(Durability::Synced, |change| {
+        self.store.transact(Durability::Synced, |change| {
             let kept = change.get(TOKENS, hash.as_str())?;
             let Some(mut entry) = kept.and_then(|v| serde_json::from_slice::<Entry>(&v).ok())
             else {
                 return Ok(Err(RedeemError::Unknown));
             };
             match (wish, &entry.purpose) {
-                (Wish::Host, Purpose::Host) | (Wish::Operator, Purpose::Operator(_)) => {}
-                (Wish::Host, Purpose::Operator(_)) | (Wish::Operator, Purpose::Host) => {
-                    return Ok(Err(RedeemError::OtherPurpose(entry.purpose.words())));
+                (TokenClaim::Host, Purpose::Host)
+                | (TokenClaim::Operator, Purpose::Operator(_)) => {}
+                (TokenClaim::Host, Purpose::Operator(_))
+                | (TokenClaim::Operator, Purpose::Host) => {
+                    return Ok(Err(RedeemError::OtherPurpose(entry.purpose.describe())));
                 }
             }
             if entry.uses == 0 {
@@ -376,9 +387,9 @@ impl Tokens {
     /// # Errors
     ///
     /// If it cannot be written; then the token stays used.
-    pub(super) fn give_back(&self, secret: &Secret, host: &HostId) -> Result<(), StoreError> {
+    pub(super) fn refund(&self, secret: &Secret, host: &HostId) -> Result<(), StoreError> {
         let hash = secret.hash();
-        self.store.change(Durability::Synced, |change| {
+        self.store.transact(Durability::Synced, |change| {
             let kept = change.get(TOKENS, hash.as_str())?;
             let entry = kept.and_then(|v| serde_json::from_slice::<Entry>(&v).ok());
             if let Some(mut entry) = entry {

@@ -15,9 +15,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
 use super::clock::WallClock;
-use super::codes::{MESSAGE_MAX, NOT_A_MEMBER, REFUSED, STOPPING, refuses, tells_of_removal};
+use super::codes::{MESSAGE_MAX, NOT_A_MEMBER, REFUSED, STOPPING, is_rejection, is_removal};
 use super::connection::{HEADER_MAX, Link, LinkError, Reader};
-use super::connection_limits::Open;
+use super::connection_limits::ConnectionSet;
 use super::endpoint::{self, INCOMING_MAX};
 use super::identity::Identity;
 use super::incoming::Incoming;
@@ -26,23 +26,23 @@ use super::paths::{Paths, is_alias};
 use super::peer::{Outgoing, Peer};
 use super::stream::{RecvStream, SendStream};
 use super::thread::PacketThread;
-use super::tls::{self, ALPN_MEMBER, Bearer, Certified, Ground, Members, Protocol, Trust};
+use super::tls::{self, ALPN_MEMBER, Bearer, CertifiedKeys, Members, Protocol, TlsContext, Trust};
 use super::tokens::Tokens;
 use super::tunnel;
 use muster_core::model::HostId;
 use muster_runtime::supervisor::Supervisor;
 
 /// Capacity of the queue to the agent. When it is full, peers have to wait.
-const QUEUE: usize = 1024;
+const QUEUE_LEN: usize = 1024;
 /// Timeout of an incoming handshake. A client considers it complete one round trip earlier, and then waits for as long
 /// as [`endpoint::IDLE`]. On a slow line, a few lost packets take more than half of that.
-const HANDSHAKE: Duration = Duration::from_secs(20);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of concurrent handshakes above which clients have to validate their address first.
 const UNVALIDATED_MAX: usize = 32;
 /// Timeout of [`Transport::open`].
-const OPEN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for closing connections when the agent stops.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a request to another host failed.
 #[derive(Debug, thiserror::Error)]
@@ -155,10 +155,10 @@ pub(super) struct Shared {
     peers: Mutex<BTreeMap<HostId, Arc<Peer>>>,
     members: watch::Sender<Members>,
     identity: watch::Sender<Identity>,
-    shown: watch::Sender<Arc<Certified>>,
+    shown: watch::Sender<Arc<CertifiedKeys>>,
     issuer: Issuer,
-    pub(super) people: Open,
-    pub(super) tunnels: Open,
+    pub(super) people: ConnectionSet,
+    pub(super) tunnels: ConnectionSet,
     pub(super) dial_tunnel: quinn::ClientConfig,
     take_tunnels: Arc<quinn::ServerConfig>,
     take_aliases: Arc<quinn::ServerConfig>,
@@ -184,12 +184,12 @@ impl Transport {
     ) -> Result<(Self, mpsc::Receiver<Incoming>), TransportError> {
         let TransportStart { identity, listen, tokens, clock } = start;
         let (members, watched) = watch::channel(Members::default());
-        let certified = tls::certified(&identity).map_err(unusable)?;
+        let certified = tls::certified_keys(&identity).map_err(unusable)?;
         let (shown, watched_shown) = watch::channel(certified);
         let (current, watched_identity) = watch::channel(identity.clone());
         let trust = identity.trust().map_err(unusable)?;
         let (trust, watched_trust) = watch::channel(trust);
-        let ground = Ground {
+        let ground = TlsContext {
             trust: watched_trust,
             shown: watched_shown,
             members: watched,
@@ -209,7 +209,7 @@ impl Transport {
             .and_then(|thread| Ok((endpoint::bind(&identity, server, listen, &thread)?, thread)));
         let ((endpoint, paths), thread) =
             bound.map_err(|cause| TransportError::Bind { address: listen, cause })?;
-        let (incoming, inbox) = mpsc::channel(QUEUE);
+        let (incoming, inbox) = mpsc::channel(QUEUE_LEN);
         let shared = Arc::new(Shared {
             me: identity.host().clone(),
             endpoint,
@@ -223,8 +223,8 @@ impl Transport {
             identity: current,
             shown,
             issuer: Issuer::new(watched_identity, tokens, clock, incoming),
-            people: Open::default(),
-            tunnels: Open::default(),
+            people: ConnectionSet::default(),
+            tunnels: ConnectionSet::default(),
             dial_tunnel,
             take_tunnels: Arc::new(take_tunnels),
             take_aliases: Arc::new(take_aliases),
@@ -233,7 +233,7 @@ impl Transport {
         });
         supervisor.keep_running_with("accept", &shared, Shared::accept);
         supervisor.keep_running_with("outdated connections", &shared, Shared::close_outdated);
-        supervisor.keep_running_with("losses", &shared, Shared::forget_old_losses);
+        supervisor.keep_running_with("losses", &shared, Shared::rotate_loss_periods);
         {
             // On that thread, probes are not delayed by a busy agent.
             let _on = shared.thread.handle().enter();
@@ -246,7 +246,7 @@ impl Transport {
             // Peers notice at once that this agent stops, without waiting for a timeout.
             ending.close(STOPPING, b"the agent is stopping");
             // A peer that does not acknowledge is dead.
-            let _ = tokio::time::timeout(FAREWELL, ending.wait_idle()).await;
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, ending.wait_idle()).await;
         });
         Ok((Self { shared }, inbox))
     }
@@ -267,7 +267,7 @@ impl Transport {
     pub fn send_datagram(&self, to: &HostId, address: SocketAddr, bytes: Bytes) {
         let peer = self.shared.peer(to);
         let bytes = match peer.link() {
-            Some(link) => match link.datagram(bytes) {
+            Some(link) => match link.send_datagram(bytes) {
                 Ok(()) => return,
                 Err(bytes) => bytes,
             },
@@ -304,7 +304,7 @@ impl Transport {
         }
         let deadline = Instant::now() + limit;
         loop {
-            let link = self.shared.reach(to, address, deadline).await?;
+            let link = self.shared.get_or_dial(to, address, deadline).await?;
             let answer = tokio::time::timeout_at(deadline, link.request(bytes.clone())).await;
             match answer {
                 Ok(Ok(answer)) => return Ok(answer),
@@ -330,14 +330,14 @@ impl Transport {
         if header.len() > HEADER_MAX {
             return Err(TransportError::TooLarge);
         }
-        let deadline = Instant::now() + OPEN;
+        let deadline = Instant::now() + OPEN_TIMEOUT;
         loop {
-            let link = self.shared.reach(to, address, deadline).await?;
+            let link = self.shared.get_or_dial(to, address, deadline).await?;
             match tokio::time::timeout_at(deadline, link.open(header.clone())).await {
                 Ok(Ok(streams)) => return Ok(streams),
                 Ok(Err(LinkError::Lost(quinn::ConnectionError::Reset))) => {}
                 Ok(Err(error)) => return Err(failed(address, error)),
-                Err(_) => return Err(TransportError::Late { address, limit: OPEN }),
+                Err(_) => return Err(TransportError::Late { address, limit: OPEN_TIMEOUT }),
             }
         }
     }
@@ -382,7 +382,7 @@ impl Transport {
     ///
     /// `Identity` if TLS rejects it; the old one stays in use.
     pub fn set_identity(&self, identity: Identity) -> Result<(), TransportError> {
-        let certified = tls::certified(&identity).map_err(unusable)?;
+        let certified = tls::certified_keys(&identity).map_err(unusable)?;
         let trust = identity.trust().map_err(unusable)?;
         self.shared.trust.send_replace(trust);
         self.shared.shown.send_replace(certified);
@@ -397,7 +397,7 @@ fn unusable(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Trans
 
 fn failed(address: SocketAddr, error: LinkError) -> TransportError {
     match error {
-        LinkError::Lost(cause) if refuses(&cause) => {
+        LinkError::Lost(cause) if is_rejection(&cause) => {
             TransportError::Refused { address, cause: cause.into() }
         }
         LinkError::Lost(cause) => TransportError::Lost { address, cause: cause.into() },
@@ -424,9 +424,9 @@ impl Shared {
 
     /// Starts to use a connection: reads from it, and sends on it. An incoming one is only used for sending after the
     /// peer has used it, because a peer that dials several times keeps only one.
-    pub(super) fn take(self: &Arc<Self>, link: &Arc<Link>) {
+    pub(super) fn register(self: &Arc<Self>, link: &Arc<Link>) {
         let peer = self.peer(&link.peer);
-        peer.remember(link);
+        peer.add_link(link);
         // Check only now: whoever rejects the host from here on also closes the registered connections.
         if self.is_refused(&link.peer) {
             link.connection.close(REFUSED, b"removed from the cluster");
@@ -447,11 +447,11 @@ impl Shared {
             let adopting = (Arc::clone(&shared), Arc::clone(&peer), Arc::clone(&link));
             let reason = reader.run(move || adopting.0.adopt(&adopting.1, &adopting.2)).await;
             tracing::debug!(peer = %link.peer, %reason, "connection ended");
-            peer.forget(&link);
+            peer.remove_link(&link);
             if reason == quinn::ConnectionError::Reset {
-                shared.test_tunnels(&link.peer);
+                shared.probe_tunnels(&link.peer);
             }
-            if tells_of_removal(&reason) {
+            if is_removal(&reason) {
                 // This only fails when the agent is stopping.
                 let _ = shared.incoming.send(Incoming::Removed { by: link.peer.clone() }).await;
             }
@@ -482,14 +482,14 @@ impl Shared {
         let address = incoming.remote_address();
         let accepted = if tunnel::is_marked(&incoming) {
             let path = self.tunnel_path(address);
-            incoming.accept_with(endpoint::tunnel_from(&self.take_tunnels, path))
+            incoming.accept_with(endpoint::for_incoming_tunnel(&self.take_tunnels, path))
         } else if is_alias(address) {
             incoming.accept_with(Arc::clone(&self.take_aliases))
         } else {
             incoming.accept()
         };
         let connection = match accepted {
-            Ok(connecting) => tokio::time::timeout(HANDSHAKE, connecting).await,
+            Ok(connecting) => tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await,
             Err(error) => Ok(Err(error)),
         };
         drop(permit);
@@ -502,9 +502,9 @@ impl Shared {
             Err(_) => return,
         };
         match tls::protocol(tls::alpn_of(&connection).as_deref(), bearer(&connection)) {
-            Some(Protocol::Member(host)) if host != self.me => self.welcome(connection, host),
+            Some(Protocol::Member(host)) if host != self.me => self.accept_member(connection, host),
             Some(Protocol::Tunnel(host)) if host != self.me => {
-                self.welcome_tunnel(connection, host).await;
+                self.accept_tunnel(connection, host).await;
             }
             Some(Protocol::Api(bearer)) => self.serve_operator(connection, bearer).await,
             Some(Protocol::Join) => self.issuer.serve(connection).await,
@@ -519,7 +519,7 @@ impl Shared {
     }
 
     /// Passes something to the agent, and waits while its queue is full.
-    pub(super) async fn hand_in(
+    pub(super) async fn send_to_agent(
         &self,
         incoming: Incoming,
     ) -> Result<(), mpsc::error::SendError<Incoming>> {
@@ -532,10 +532,10 @@ impl Shared {
     }
 
     /// Accepts a member's connection. TLS has verified the certificate.
-    fn welcome(self: &Arc<Self>, connection: quinn::Connection, host: HostId) {
-        endpoint::widen(&connection);
+    fn accept_member(self: &Arc<Self>, connection: quinn::Connection, host: HostId) {
+        endpoint::set_member_limits(&connection);
         let link = Link::new(connection, host.clone(), host);
-        self.take(&link);
+        self.register(&link);
     }
 }
 

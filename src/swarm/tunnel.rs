@@ -17,16 +17,16 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use self::datagrams::Datagrams;
-pub(super) use self::no_pace::NoPace;
-use self::sealed::Sealed;
-use super::codes::SUPERFLUOUS;
+pub(super) use self::no_pace::NoCongestionControl;
+use self::sealed::SealedChannel;
+use super::codes::DUPLICATE;
 use super::endpoint;
 use super::paths::Paths;
 use super::tls::{self, ALPN_TUNNEL};
 use muster_core::model::HostId;
 
 /// Target batch size of [`Tunnel::receive`], in packets.
-const TOGETHER: usize = 128;
+const BATCH_SIZE: usize = 128;
 
 /// Carries packets to another member. Cheap to clone. Stays open until [`Tunnel::close`].
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct Tunnel {
 /// How packets travel, as agreed in the handshake.
 #[derive(Clone)]
 enum Carrier {
-    Sealed(Arc<Sealed>),
+    Sealed(Arc<SealedChannel>),
     Datagrams(Arc<Datagrams>),
 }
 
@@ -68,7 +68,7 @@ impl Tunnel {
     /// Sets up a tunnel on a new connection. Returns `None` if its session id is taken; a redial gets a new one.
     pub(super) fn new(peer: HostId, connection: Connection, paths: &Arc<Paths>) -> Option<Self> {
         let carrier = match tls::alpn_of(&connection).as_deref() {
-            Some(ALPN_TUNNEL) => Carrier::Sealed(Arc::new(Sealed::new(&connection, paths)?)),
+            Some(ALPN_TUNNEL) => Carrier::Sealed(Arc::new(SealedChannel::new(&connection, paths)?)),
             _ => Carrier::Datagrams(Arc::default()),
         };
         Some(Self { peer, connection, carrier })
@@ -129,24 +129,24 @@ impl Tunnel {
 
     /// Closes the tunnel as a duplicate.
     pub fn close(&self) {
-        self.connection.close(SUPERFLUOUS, b"there is a better tunnel");
+        self.connection.close(DUPLICATE, b"there is a better tunnel");
     }
 }
 
 /// First bytes of the initial destination connection id of a tunnel. They tell the server which limits to apply before
 /// anything is known about the client. They grant no rights; TLS decides what the client may do.
-const MARK: [u8; 4] = *b"mstT";
+const ID_PREFIX: [u8; 4] = *b"mstT";
 
 /// Returns a connection id that marks a tunnel.
 pub(super) fn marked_id() -> quinn::ConnectionId {
     let mut bytes = endpoint::random_id();
-    bytes[..MARK.len()].copy_from_slice(&MARK);
+    bytes[..ID_PREFIX.len()].copy_from_slice(&ID_PREFIX);
     quinn::ConnectionId::new(&bytes)
 }
 
 /// Returns true if the client marks the connection as a tunnel.
 pub(super) fn is_marked(incoming: &quinn::Incoming) -> bool {
-    incoming.orig_dst_cid().starts_with(&MARK)
+    incoming.orig_dst_cid().starts_with(&ID_PREFIX)
 }
 
 #[cfg(test)]

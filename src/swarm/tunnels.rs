@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use quinn::Connection;
 
-use super::codes::{BUSY, REFUSED, refuses};
+use super::codes::{BUSY, REFUSED, is_rejection};
 use super::endpoint;
 use super::incoming::Incoming;
 use super::paths::is_alias;
@@ -15,7 +15,7 @@ use muster_core::model::HostId;
 
 /// Maximum number of tunnels with one member: one dialled by each side, and as many that are dead but not yet timed
 /// out.
-pub(super) const TUNNELS_OF_ONE_MAX: usize = 4;
+pub(super) const TUNNELS_PER_PEER_MAX: usize = 4;
 /// Twice the maximum number of members in a pool.
 const TUNNELS_MAX: usize = 8192;
 
@@ -44,19 +44,19 @@ impl Shared {
         to: &HostId,
         address: SocketAddr,
     ) -> Result<Tunnel, TransportError> {
-        let config = |at| endpoint::tunnel_to(client, self.tunnel_path(at));
+        let config = |at| endpoint::for_outgoing_tunnel(client, self.tunnel_path(at));
         let connected = self.connect(to, address, config).await;
-        let connection = connected.map_err(|error| match refuses(&error) {
+        let connection = connected.map_err(|error| match is_rejection(&error) {
             true => TransportError::Refused { address, cause: error.into() },
             false => TransportError::Unreachable { address },
         })?;
         let refused = || TransportError::Refused { address, cause: "too many tunnels".into() };
-        self.take_tunnel(connection, to.clone()).ok_or_else(refused)
+        self.register_tunnel(connection, to.clone()).ok_or_else(refused)
     }
 
     /// Registers a tunnel, unless the member was removed or has too many.
-    fn take_tunnel(&self, connection: Connection, peer: HostId) -> Option<Tunnel> {
-        if !self.tunnels.take(&peer, &connection, TUNNELS_MAX, TUNNELS_OF_ONE_MAX) {
+    fn register_tunnel(&self, connection: Connection, peer: HostId) -> Option<Tunnel> {
+        if !self.tunnels.try_add(&peer, &connection, TUNNELS_MAX, TUNNELS_PER_PEER_MAX) {
             connection.close(BUSY, b"too many tunnels");
             return None;
         }
@@ -74,7 +74,7 @@ impl Shared {
 
     /// Sends an empty packet through the tunnels to a member whose agent may have restarted. The new agent then resets
     /// them, long before the next keep-alive.
-    pub(super) fn test_tunnels(&self, peer: &HostId) {
+    pub(super) fn probe_tunnels(&self, peer: &HostId) {
         let tunnels = self.tunnels.connections(|id| id == peer).into_iter();
         for tunnel in tunnels.filter(|tunnel| is_alias(tunnel.remote_address())) {
             // It may be closed already.
@@ -83,10 +83,10 @@ impl Shared {
     }
 
     /// Passes a tunnel opened by a member to the agent. TLS has verified the certificate.
-    pub(super) async fn welcome_tunnel(&self, connection: Connection, peer: HostId) {
-        if let Some(tunnel) = self.take_tunnel(connection, peer) {
+    pub(super) async fn accept_tunnel(&self, connection: Connection, peer: HostId) {
+        if let Some(tunnel) = self.register_tunnel(connection, peer) {
             // This only fails when the agent is stopping.
-            let _ = self.hand_in(Incoming::Tunnel(tunnel)).await;
+            let _ = self.send_to_agent(Incoming::Tunnel(tunnel)).await;
         }
     }
 }

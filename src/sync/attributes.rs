@@ -14,14 +14,14 @@ use rustix::fs::{
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use crate::name::Name;
+use crate::name::RelativePath;
 
 /// Two changes within this number of seconds may get the same timestamp.
-const TICK: u64 = 2;
+const TIMESTAMP_GRANULARITY: u64 = 2;
 /// Maximum size of an extended attribute in bytes.
 const VALUE_MAX: usize = 64 * 1024;
 /// Docker sets this label itself.
-const LABEL: &[u8] = b"security.selinux";
+const SELINUX_LABEL: &[u8] = b"security.selinux";
 
 /// Attributes of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,14 +34,14 @@ pub(crate) struct Attributes {
     pub(crate) changed: (i64, i64),
     /// Extended attributes, which include access control lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    extended: Vec<(Name, Name)>,
+    extended: Vec<(RelativePath, RelativePath)>,
 }
 
 impl Attributes {
     /// Reads the attributes of an open file. `path` refers to it.
     pub(crate) fn read(found: &Metadata, path: &Path) -> io::Result<Self> {
         // Extended attributes of links do not matter.
-        let extended = if found.is_symlink() { Vec::new() } else { extended(path)? };
+        let extended = if found.is_symlink() { Vec::new() } else { read_xattrs(path)? };
         Ok(Self {
             mode: found.mode(),
             uid: found.uid(),
@@ -67,7 +67,7 @@ impl Attributes {
         }
         // A change of the owner removes some permissions.
         chmod(path, Mode::from_raw_mode(self.mode & 0o7777))?;
-        let before = extended(path)?;
+        let before = read_xattrs(path)?;
         for (name, _) in before.iter().filter(|(name, _)| !self.has(name)) {
             removexattr(path, name.0.as_path())?;
         }
@@ -77,7 +77,7 @@ impl Attributes {
         Ok(())
     }
 
-    fn has(&self, name: &Name) -> bool {
+    fn has(&self, name: &RelativePath) -> bool {
         self.extended.iter().any(|(known, _)| known == name)
     }
 
@@ -91,7 +91,7 @@ impl Attributes {
 /// the disk at `synced`, or shortly before.
 pub(crate) fn is_recent(seconds: i64, synced: SystemTime) -> bool {
     let synced = synced.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    u64::try_from(seconds).unwrap_or_default() + TICK >= synced
+    u64::try_from(seconds).unwrap_or_default() + TIMESTAMP_GRANULARITY >= synced
 }
 
 /// Sets the time of a file's last change, without following links.
@@ -102,7 +102,7 @@ pub(crate) fn set_time(path: &Path, (seconds, nanoseconds): (i64, i64)) -> io::R
 }
 
 /// Reads the extended attributes of a file. File systems without any have none.
-fn extended(path: &Path) -> io::Result<Vec<(Name, Name)>> {
+fn read_xattrs(path: &Path) -> io::Result<Vec<(RelativePath, RelativePath)>> {
     // Most files have none, and need no buffer.
     match listxattr_query(path) {
         Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(Vec::new()),
@@ -111,9 +111,10 @@ fn extended(path: &Path) -> io::Result<Vec<(Name, Name)>> {
     let mut names = vec![0; VALUE_MAX];
     let length = listxattr(path, names.as_mut_slice())?;
     names.truncate(length);
-    let name = |bytes: &[u8]| Name(PathBuf::from(std::ffi::OsStr::from_bytes(bytes)));
+    let name = |bytes: &[u8]| RelativePath(PathBuf::from(std::ffi::OsStr::from_bytes(bytes)));
     let mut found = Vec::new();
-    for one in names.split(|byte| *byte == 0).filter(|one| !one.is_empty() && *one != LABEL) {
+    for one in names.split(|byte| *byte == 0).filter(|one| !one.is_empty() && *one != SELINUX_LABEL)
+    {
         let mut value = vec![0; VALUE_MAX];
         match getxattr(path, one, value.as_mut_slice()) {
             Ok(length) => found.push((name(one), name(&value[..length]))),

@@ -13,7 +13,7 @@ use rustix::fs::{Mode, OFlags, openat};
 /// # Errors
 ///
 /// If there is no such path, or it leads out of the folder.
-pub fn below(folder: &File, path: &Path) -> io::Result<File> {
+pub fn open_beneath(folder: &File, path: &Path) -> io::Result<File> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut found = folder.try_clone()?;
     for part in path.components() {

@@ -8,21 +8,21 @@ use std::os::unix::fs::FileExt;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 
-use crate::wire::{self, BLOCK, BYTES_MAX, HASH, invalid};
+use crate::wire::{self, BLOCK_SIZE, HASH_LEN, PAYLOAD_MAX, invalid};
 
 /// Size of the smallest hole in bytes.
-const PAGE: usize = 4096;
+const PAGE_SIZE: usize = 4096;
 /// Size of the header of an encoded run in bytes: its first block and its length.
-const HEADER: usize = 16;
+const RUN_HEADER_LEN: usize = 16;
 
-static ZEROS: [u8; BLOCK] = [0; BLOCK];
+static ZEROS: [u8; BLOCK_SIZE] = [0; BLOCK_SIZE];
 
 fn is_zeros(bytes: &[u8]) -> bool {
     *bytes == ZEROS[..bytes.len()]
 }
 
 /// Reads the non-zero blocks of a file.
-pub(crate) struct Blocks<'f> {
+pub(crate) struct BlockReader<'f> {
     file: &'f File,
     block: Vec<u8>,
     /// Offset of the next block. After the last one, the size of the file.
@@ -30,8 +30,8 @@ pub(crate) struct Blocks<'f> {
     is_at_end: bool,
 }
 
-impl<'f> Blocks<'f> {
-    /// Starts at the beginning of a file. `size` is that of a block, at most [`BLOCK`].
+impl<'f> BlockReader<'f> {
+    /// Starts at the beginning of a file. `size` is that of a block, at most [`BLOCK_SIZE`].
     pub(crate) fn new(file: &'f File, size: usize) -> Self {
         Self { file, block: vec![0; size], offset: 0, is_at_end: false }
     }
@@ -84,25 +84,25 @@ impl<'f> Blocks<'f> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hashes {
     /// Runs of consecutive blocks, by the index of the first one.
-    runs: BTreeMap<u64, Vec<[u8; HASH]>>,
+    runs: BTreeMap<u64, Vec<[u8; HASH_LEN]>>,
 }
 
 impl Hashes {
     /// Hashes the non-zero blocks of a file.
-    pub(crate) fn of(file: &File, size: usize) -> io::Result<Self> {
-        let (mut hashes, mut blocks) = (Self::default(), Blocks::new(file, size));
+    pub(crate) fn compute(file: &File, size: usize) -> io::Result<Self> {
+        let (mut hashes, mut blocks) = (Self::default(), BlockReader::new(file, size));
         while let Some((offset, block)) = blocks.read()? {
             hashes.set(offset / size as u64, wire::hash(block));
         }
         Ok(hashes)
     }
 
-    pub(crate) fn get(&self, index: u64) -> Option<&[u8; HASH]> {
+    pub(crate) fn get(&self, index: u64) -> Option<&[u8; HASH_LEN]> {
         let (first, run) = self.runs.range(..=index).next_back()?;
         run.get(usize::try_from(index - first).ok()?)
     }
 
-    pub(crate) fn set(&mut self, index: u64, hash: [u8; HASH]) {
+    pub(crate) fn set(&mut self, index: u64, hash: [u8; HASH_LEN]) {
         match self.runs.range_mut(..=index).next_back() {
             Some((first, run)) if index - first < run.len() as u64 => {
                 run[(index - first) as usize] = hash;
@@ -118,10 +118,10 @@ impl Hashes {
         let mut bytes = Vec::new();
         for (first, run) in &self.runs {
             let start = match as_runs {
-                true => (bytes.len() + HEADER) as u64,
-                false => first.saturating_mul(HASH as u64),
+                true => (bytes.len() + RUN_HEADER_LEN) as u64,
+                false => first.saturating_mul(HASH_LEN as u64),
             };
-            let room = u64::from(BYTES_MAX).saturating_sub(start) as usize / HASH;
+            let room = u64::from(PAYLOAD_MAX).saturating_sub(start) as usize / HASH_LEN;
             let run = &run[..run.len().min(room)];
             if run.is_empty() {
                 break;
@@ -147,7 +147,7 @@ impl Hashes {
             let length = usize::try_from(u64::from_be_bytes(*length)).map_err(|_| truncated())?;
             let run = rest.as_chunks().0.get(..length).ok_or_else(truncated)?;
             runs.insert(u64::from_be_bytes(*first), run.to_vec());
-            bytes = &rest[length * HASH..];
+            bytes = &rest[length * HASH_LEN..];
         }
         Ok(Self { runs })
     }
@@ -155,11 +155,11 @@ impl Hashes {
 
 /// Writes a block, with holes for its pages of zeros. Zeros at the end do not extend the file.
 pub(crate) fn write(file: &File, mut offset: u64, mut block: &[u8]) -> io::Result<()> {
-    while let Some(is_hole) = block.chunks(PAGE).next().map(is_zeros) {
-        let alike = block.chunks(PAGE).take_while(|page| is_zeros(page) == is_hole);
+    while let Some(is_hole) = block.chunks(PAGE_SIZE).next().map(is_zeros) {
+        let alike = block.chunks(PAGE_SIZE).take_while(|page| is_zeros(page) == is_hole);
         let (part, rest) = block.split_at(alike.map(<[u8]>::len).sum());
         match is_hole {
-            true => punch(file, offset, part.len() as u64)?,
+            true => punch_hole(file, offset, part.len() as u64)?,
             false => file.write_all_at(part, offset)?,
         }
         (offset, block) = (offset.saturating_add(part.len() as u64), rest);
@@ -168,21 +168,21 @@ pub(crate) fn write(file: &File, mut offset: u64, mut block: &[u8]) -> io::Resul
 }
 
 /// Replaces a part of a file with zeros, as a hole if the file system supports this. Does not extend the file.
-pub(crate) fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
+pub(crate) fn punch_hole(file: &File, offset: u64, length: u64) -> io::Result<()> {
     let length = length.min(file.metadata()?.len().saturating_sub(offset));
     if length == 0 {
         return Ok(());
     }
     let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     match fallocate(file, flags, offset, length) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => overwrite(file, offset, offset + length),
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => zero_fill(file, offset, offset + length),
         result => Ok(result?),
     }
 }
 
 /// Writes zeros over the data in a part of a file, and leaves its holes alone.
-pub(crate) fn overwrite(file: &File, start: u64, end: u64) -> io::Result<()> {
-    let mut blocks = Blocks { offset: start, ..Blocks::new(file, PAGE) };
+pub(crate) fn zero_fill(file: &File, start: u64, end: u64) -> io::Result<()> {
+    let mut blocks = BlockReader { offset: start, ..BlockReader::new(file, PAGE_SIZE) };
     while let Some((offset, block)) = blocks.read()?.filter(|(offset, _)| *offset < end) {
         let length = (block.len() as u64).min(end - offset) as usize;
         file.write_all_at(&ZEROS[..length], offset)?;

@@ -12,16 +12,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::blocks::Hashes;
 use crate::index::Stamp;
-use crate::wire::{self, BLOCK, HASH, Listed};
+use crate::wire::{self, BLOCK_SIZE, HASH_LEN, ListedFile};
 
 /// Smallest size of blocks in bytes. Databases change pages of about this size.
-const BLOCK_SMALL: usize = 8 * 1024;
+const SMALL_BLOCK_SIZE: usize = 8 * 1024;
 /// Number of blocks of a file above which they are larger, so that their hashes take up to 16 MB.
 const BLOCKS_MAX: u64 = 1 << 20;
 
 /// A received block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub(crate) struct StoredBlock {
     /// Place in the journal.
     pub(crate) at: u64,
     /// Size in bytes.
@@ -50,7 +50,7 @@ pub(crate) struct Draft {
     /// Place of the hashes of that file in [`Drafts`].
     base: Option<u64>,
     /// Received blocks by their place in the file.
-    blocks: BTreeMap<u64, Stored>,
+    blocks: BTreeMap<u64, StoredBlock>,
     /// Places and lengths of zeros.
     holes: Vec<(u64, u64)>,
     /// `None` until all content was received.
@@ -60,8 +60,8 @@ pub(crate) struct Draft {
 impl Draft {
     /// Begins a file that occupies this many bytes.
     pub(crate) fn new(inode: Option<u64>, occupied: u64) -> Self {
-        let mut block = BLOCK_SMALL;
-        while block < BLOCK && occupied / block as u64 > BLOCKS_MAX {
+        let mut block = SMALL_BLOCK_SIZE;
+        while block < BLOCK_SIZE && occupied / block as u64 > BLOCKS_MAX {
             block *= 2;
         }
         Self { inode, block, base: None, blocks: BTreeMap::new(), holes: Vec::new(), version: None }
@@ -73,7 +73,7 @@ impl Draft {
     }
 
     /// Returns true if the complete content of this version of the file was received.
-    pub(crate) fn is_complete(&self, listed: &Listed) -> bool {
+    pub(crate) fn is_complete(&self, listed: &ListedFile) -> bool {
         let Some(Version { size, changed, recent, stamp }) = self.version else {
             return false;
         };
@@ -96,12 +96,12 @@ impl Draft {
     }
 
     /// Adds a block.
-    pub(crate) fn add(&mut self, offset: u64, stored: Stored) {
+    pub(crate) fn add(&mut self, offset: u64, stored: StoredBlock) {
         self.blocks.insert(offset, stored);
     }
 
     /// Adds zeros.
-    pub(crate) fn empty(&mut self, offset: u64, length: u64) {
+    pub(crate) fn add_hole(&mut self, offset: u64, length: u64) {
         let covered = self.blocks.range(offset..offset.saturating_add(length));
         let covered: Vec<u64> = covered.map(|(offset, _)| *offset).collect();
         covered.iter().for_each(|offset| _ = self.blocks.remove(offset));
@@ -114,7 +114,7 @@ impl Draft {
         self.version = Some(version);
     }
 
-    pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, Stored)> {
+    pub(crate) fn blocks(&self) -> impl Iterator<Item = (u64, StoredBlock)> {
         self.blocks.iter().map(|(offset, stored)| (*offset, *stored))
     }
 
@@ -130,7 +130,7 @@ pub(crate) struct Drafts {
     file: File,
     length: u64,
     /// Place of the latest draft, by the hash of its path.
-    places: BTreeMap<[u8; HASH], u64>,
+    places: BTreeMap<[u8; HASH_LEN], u64>,
 }
 
 impl Drafts {
@@ -163,7 +163,7 @@ impl Drafts {
         if let Some(at) = draft.base {
             return Hashes::decode(&self.read(at)?, true);
         }
-        let hashes = Hashes::of(&File::open(copy)?, draft.block)?;
+        let hashes = Hashes::compute(&File::open(copy)?, draft.block)?;
         draft.base = Some(self.append(&hashes.encode(true))?);
         Ok(hashes)
     }
@@ -184,6 +184,6 @@ impl Drafts {
     }
 }
 
-fn key(path: &Path) -> [u8; HASH] {
+fn key(path: &Path) -> [u8; HASH_LEN] {
     wire::hash(path.as_os_str().as_bytes())
 }

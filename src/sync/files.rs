@@ -8,17 +8,19 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
 
-use crate::below::{below, path_of};
+use crate::below::{open_beneath, path_of};
 
 /// Number of characters that errors show of each end of a long path.
-const SHOWN_MAX: usize = 300;
+const PATH_DISPLAY_MAX: usize = 300;
 
 /// Returns a function that adds the action and the path to an error.
-pub(crate) fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+pub(crate) fn error_context(action: &str, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
         let path: Vec<char> = path.to_string_lossy().trim_end_matches('/').chars().collect();
-        let path: String = match path.len() > 2 * SHOWN_MAX {
-            true => [&path[..SHOWN_MAX], &['…'], &path[path.len() - SHOWN_MAX..]].concat(),
+        let path: String = match path.len() > 2 * PATH_DISPLAY_MAX {
+            true => {
+                [&path[..PATH_DISPLAY_MAX], &['…'], &path[path.len() - PATH_DISPLAY_MAX..]].concat()
+            }
             false => path,
         }
         .into_iter()
@@ -28,7 +30,7 @@ pub(crate) fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> io:
 }
 
 /// Returns `None` if a file does not exist, also because a folder above it was replaced. No other error may be skipped.
-pub(crate) fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     use io::ErrorKind::{NotADirectory, NotFound};
     match result {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
@@ -44,7 +46,7 @@ pub(crate) fn open_root(path: &Path) -> io::Result<File> {
 
 /// Opens a folder below another one, without following links.
 pub(crate) fn open_folder(root: &File, path: &Path) -> io::Result<File> {
-    let folder = below(root, path)?;
+    let folder = open_beneath(root, path)?;
     match folder.metadata()?.is_dir() {
         true => Ok(folder),
         false => Err(io::ErrorKind::NotADirectory.into()),
@@ -52,35 +54,35 @@ pub(crate) fn open_folder(root: &File, path: &Path) -> io::Result<File> {
 }
 
 /// Returns a short path to an entry of an open folder. It is valid while the folder stays open.
-pub(crate) fn inside(folder: &File, name: impl AsRef<Path>) -> PathBuf {
+pub(crate) fn entry_path(folder: &File, name: impl AsRef<Path>) -> PathBuf {
     path_of(folder).join(name)
 }
 
 /// A file below a folder, with a path that is short however deep the file is.
 #[derive(Debug)]
-pub(crate) struct Located {
+pub(crate) struct ResolvedPath {
     pub(crate) path: PathBuf,
     /// Keeps `path` valid.
     _parent: File,
 }
 
-impl Located {
+impl ResolvedPath {
     pub(crate) fn new(root: &File, path: &Path) -> io::Result<Self> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(io::ErrorKind::InvalidFilename.into());
         };
         let parent = open_folder(root, parent)?;
-        Ok(Self { path: inside(&parent, name), _parent: parent })
+        Ok(Self { path: entry_path(&parent, name), _parent: parent })
     }
 }
 
 /// Returns the metadata of whatever is at a path, without following a link.
 pub(crate) fn find(path: &Path) -> io::Result<Option<Metadata>> {
-    existing(fs::symlink_metadata(path))
+    if_exists(fs::symlink_metadata(path))
 }
 
 /// Deletes whatever is at a path.
-pub(crate) fn clear(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_path(path: &Path) -> io::Result<()> {
     match find(path)? {
         Some(found) if found.is_dir() => {
             empty_folder(path)?;
@@ -115,11 +117,11 @@ pub fn empty_folder(path: &Path) -> io::Result<()> {
         let Some((expected, name, remaining)) = above.pop() else {
             return Ok(());
         };
-        (subfolders, folder) = (remaining, open_root(&inside(&folder, ".."))?);
+        (subfolders, folder) = (remaining, open_root(&entry_path(&folder, ".."))?);
         if identity(&folder)? != expected {
             return Err(io::Error::other("a folder was moved while it was being deleted"));
         }
-        fs::remove_dir(inside(&folder, name))?;
+        fs::remove_dir(entry_path(&folder, name))?;
     }
 }
 

@@ -15,14 +15,14 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::attributes::is_recent;
-use crate::files::{cannot, existing};
-use crate::wire::{self, HASH};
+use crate::files::{error_context, if_exists};
+use crate::wire::{self, HASH_LEN};
 
 /// Bytes that are reserved for a list of fingerprints; only those in use take memory. glibc returns allocations of this
 /// size to the kernel. It keeps smaller ones for the thread that freed them, and each pass may run on another thread.
-const RESERVED: usize = 32 << 20;
+const RESERVED_BYTES: usize = 32 << 20;
 
-type Fingerprint = [u8; HASH];
+type Fingerprint = [u8; HASH_LEN];
 
 /// Identifies one version of a file of the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,14 +72,19 @@ impl Index {
         let mut name = OsString::from(".");
         name.extend([copy.file_name().unwrap_or_default(), ".muster-index".as_ref()]);
         let path = copy.with_file_name(name);
-        let mut known = Vec::with_capacity(RESERVED);
+        let mut known = Vec::with_capacity(RESERVED_BYTES);
         let read = File::open(&path).and_then(|mut file| file.read_to_end(&mut known));
-        existing(read).map_err(cannot("read", &path))?;
-        Ok(Self { known, next: Vec::with_capacity(RESERVED / HASH), linked: Vec::new(), path })
+        if_exists(read).map_err(error_context("read", &path))?;
+        Ok(Self {
+            known,
+            next: Vec::with_capacity(RESERVED_BYTES / HASH_LEN),
+            linked: Vec::new(),
+            path,
+        })
     }
 
     /// Returns true if the last pass left this file as a copy of this version.
-    pub(crate) fn has(&self, stamp: Stamp, copy: &Metadata) -> bool {
+    pub(crate) fn contains(&self, stamp: Stamp, copy: &Metadata) -> bool {
         self.known.as_chunks().0.binary_search(&stamp.fingerprint(copy)).is_ok()
     }
 
@@ -113,12 +118,14 @@ impl Index {
         match fs::write(&self.path, self.next.as_flattened()) {
             // The copy is complete, and a takeover must not fail for lack of a cache.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
-            written => written.map_err(cannot("write", &self.path)),
+            written => written.map_err(error_context("write", &self.path)),
         }
     }
 
     /// Deletes the file.
     pub(crate) fn remove(self) -> io::Result<()> {
-        existing(fs::remove_file(&self.path)).map(drop).map_err(cannot("delete", &self.path))
+        if_exists(fs::remove_file(&self.path))
+            .map(drop)
+            .map_err(error_context("delete", &self.path))
     }
 }

@@ -12,37 +12,37 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::draft::{Draft, Drafts, Stored};
-use crate::files::cannot;
+use crate::draft::{Draft, Drafts, StoredBlock};
+use crate::files::error_context;
 use crate::pass::Pass;
 use crate::receive::{Progress, Receiver};
 use crate::record::Recorder;
-use crate::wire::{self, Item, Name, invalid};
+use crate::wire::{self, Item, RelativePath, invalid};
 
 /// File with the changed blocks.
-const BLOCKS: &str = "blocks";
+const BLOCKS_FILE: &str = "blocks";
 /// File with the list. It exists under this name once the journal is complete.
-const STEPS: &str = "steps";
+const STEPS_FILE: &str = "steps";
 /// File with the [`State`] of the copies.
-const STATE: &str = "state";
+const STATE_FILE: &str = "state";
 /// Temporary file with the [`Drafts`].
-const DRAFTS: &str = "drafts";
+const DRAFTS_FILE: &str = "drafts";
 /// Suffix of files that are not complete.
-const NEW: &str = ".new";
+const TEMP_SUFFIX: &str = ".new";
 
 /// An entry of the list.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Entry {
     /// The next entries belong to this copy.
-    Part(Name),
+    Part(RelativePath),
     /// A message of the sender, without its bytes.
     Item(Item),
     /// A block of the current file.
     Stored {
         /// Place in the file.
         offset: u64,
-        /// Place in [`BLOCKS`].
+        /// Place in [`BLOCKS_FILE`].
         at: u64,
         /// Size in bytes.
         length: usize,
@@ -57,25 +57,25 @@ struct State {
     /// The caller's description of the copies.
     note: String,
     /// Files whose next change may not change their time.
-    unsure: HashSet<Name>,
+    unsure: HashSet<RelativePath>,
 }
 
 impl State {
     fn load(at: &Path) -> io::Result<Option<Self>> {
-        let path = at.join(STATE);
+        let path = at.join(STATE_FILE);
         let state = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)),
         };
-        state.map(Some).map_err(cannot("read", &path))
+        state.map(Some).map_err(error_context("read", &path))
     }
 
     fn save(&self, at: &Path) -> io::Result<()> {
-        let new = at.join(format!("{STATE}{NEW}"));
+        let new = at.join(format!("{STATE_FILE}{TEMP_SUFFIX}"));
         let mut file = File::create(&new)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.sync_all()?;
-        rename(at, &new, STATE)
+        rename(at, &new, STATE_FILE)
     }
 }
 
@@ -99,9 +99,9 @@ pub struct Journal {
     is_partial: bool,
     pub(crate) drafts: Drafts,
     /// Files of the copies whose time does not prove that they are unchanged. It matters for senders without stamps.
-    pub(crate) unsure: HashSet<Name>,
+    pub(crate) unsure: HashSet<RelativePath>,
     /// The same after this journal was applied.
-    next_unsure: HashSet<Name>,
+    next_unsure: HashSet<RelativePath>,
 }
 
 impl Journal {
@@ -112,22 +112,22 @@ impl Journal {
     /// If the files cannot be created, or a complete journal has not been applied yet.
     pub fn begin(root: &Path, at: &Path) -> io::Result<Self> {
         let unsure = State::load(at)?.unwrap_or_default().unsure;
-        Self::create(root, at, unsure).map_err(cannot("write", at))
+        Self::create(root, at, unsure).map_err(error_context("write", at))
     }
 
-    fn create(root: &Path, at: &Path, unsure: HashSet<Name>) -> io::Result<Self> {
+    fn create(root: &Path, at: &Path, unsure: HashSet<RelativePath>) -> io::Result<Self> {
         fs::create_dir_all(at)?;
-        if at.join(STEPS).try_exists()? {
+        if at.join(STEPS_FILE).try_exists()? {
             return Err(io::Error::other("the last update has not been applied"));
         }
         Ok(Self {
             root: root.to_owned(),
             at: at.to_owned(),
-            blocks: File::create(at.join(BLOCKS))?,
+            blocks: File::create(at.join(BLOCKS_FILE))?,
             length: 0,
-            steps: BufWriter::new(File::create(at.join(format!("{STEPS}{NEW}")))?),
+            steps: BufWriter::new(File::create(at.join(format!("{STEPS_FILE}{TEMP_SUFFIX}")))?),
             is_partial: false,
-            drafts: Drafts::create(&at.join(DRAFTS))?,
+            drafts: Drafts::create(&at.join(DRAFTS_FILE))?,
             unsure,
             next_unsure: HashSet::new(),
         })
@@ -139,8 +139,8 @@ impl Journal {
     ///
     /// If the file cannot be created.
     pub fn restart(&mut self) -> io::Result<()> {
-        let steps = File::create(self.at.join(format!("{STEPS}{NEW}")));
-        let steps = BufWriter::new(steps.map_err(cannot("write", &self.at))?);
+        let steps = File::create(self.at.join(format!("{STEPS_FILE}{TEMP_SUFFIX}")));
+        let steps = BufWriter::new(steps.map_err(error_context("write", &self.at))?);
         // Dropping the old writer would flush its buffer into the new list.
         drop(std::mem::replace(&mut self.steps, steps).into_parts());
         self.is_partial = false;
@@ -166,47 +166,47 @@ impl Journal {
         (from, to): (impl Read, impl Write),
         progress: &Progress,
     ) -> io::Result<()> {
-        let name = Name(PathBuf::from(part));
-        name.below(&self.root)?;
+        let name = RelativePath(PathBuf::from(part));
+        name.resolve_in(&self.root)?;
         let was_partial = self.is_partial;
         if pass == Pass::Last {
             self.is_partial = true;
-            self.note(&Entry::Part(name))?;
+            self.append_entry(&Entry::Part(name))?;
         }
         Recorder::new(self, Path::new(part), pass, to, progress)?.run(from)?;
         self.is_partial = was_partial;
         Ok(())
     }
 
-    fn note(&mut self, entry: &Entry) -> io::Result<()> {
-        wire::write(&mut self.steps, entry, &[]).map_err(cannot("write", &self.at))
+    fn append_entry(&mut self, entry: &Entry) -> io::Result<()> {
+        wire::write(&mut self.steps, entry, &[]).map_err(error_context("write", &self.at))
     }
 
     /// Adds a message of the sender to the list.
-    pub(crate) fn keep(&mut self, item: Item) -> io::Result<()> {
-        self.note(&Entry::Item(item))
+    pub(crate) fn append_item(&mut self, item: Item) -> io::Result<()> {
+        self.append_entry(&Entry::Item(item))
     }
 
     /// Notes that the next change of a file may not change its time.
-    pub(crate) fn doubt(&mut self, path: &Path) {
-        self.next_unsure.insert(Name(path.to_owned()));
+    pub(crate) fn mark_racy(&mut self, path: &Path) {
+        self.next_unsure.insert(RelativePath(path.to_owned()));
     }
 
     /// Stores a block, and returns its place.
-    pub(crate) fn store(&mut self, block: &[u8]) -> io::Result<Stored> {
+    pub(crate) fn store(&mut self, block: &[u8]) -> io::Result<StoredBlock> {
         let at = self.length;
-        self.blocks.write_all_at(block, at).map_err(cannot("write", &self.at))?;
+        self.blocks.write_all_at(block, at).map_err(error_context("write", &self.at))?;
         self.length += block.len() as u64;
-        Ok(Stored { at, length: block.len(), hash: u128::from_le_bytes(wire::hash(block)) })
+        Ok(StoredBlock { at, length: block.len(), hash: u128::from_le_bytes(wire::hash(block)) })
     }
 
     /// Adds the holes and blocks of a file to the list.
-    pub(crate) fn keep_blocks(&mut self, draft: &Draft) -> io::Result<()> {
+    pub(crate) fn append_blocks(&mut self, draft: &Draft) -> io::Result<()> {
         for (offset, length) in draft.holes() {
-            self.keep(Item::Hole { offset, length })?;
+            self.append_item(Item::Hole { offset, length })?;
         }
-        for (offset, Stored { at, length, .. }) in draft.blocks() {
-            self.note(&Entry::Stored { offset, at, length })?;
+        for (offset, StoredBlock { at, length, .. }) in draft.blocks() {
+            self.append_entry(&Entry::Stored { offset, at, length })?;
         }
         Ok(())
     }
@@ -217,7 +217,7 @@ impl Journal {
     ///
     /// If a last pass failed since the restart, or it cannot be written to the disk. Then the copies keep their state.
     pub fn commit(mut self, note: &str) -> io::Result<()> {
-        self.write_end(note).map_err(cannot("write", &self.at))
+        self.write_end(note).map_err(error_context("write", &self.at))
     }
 
     fn write_end(&mut self, note: &str) -> io::Result<()> {
@@ -229,7 +229,7 @@ impl Journal {
         self.steps.flush()?;
         self.steps.get_ref().sync_all()?;
         self.blocks.sync_all()?;
-        rename(&self.at, &self.at.join(format!("{STEPS}{NEW}")), STEPS)
+        rename(&self.at, &self.at.join(format!("{STEPS_FILE}{TEMP_SUFFIX}")), STEPS_FILE)
     }
 }
 
@@ -240,22 +240,23 @@ impl Journal {
 ///
 /// If a file cannot be written. The copies are incomplete until another attempt succeeds.
 pub fn apply(root: &Path, at: &Path) -> io::Result<Option<String>> {
-    let steps = at.join(STEPS);
+    let steps = at.join(STEPS_FILE);
     match File::open(&steps) {
         Ok(list) => {
-            let blocks = at.join(BLOCKS);
-            let blocks = File::open(&blocks).map_err(cannot("read", &blocks))?;
-            let state = replay(root, BufReader::new(list), &blocks).map_err(cannot("apply", at))?;
+            let blocks = at.join(BLOCKS_FILE);
+            let blocks = File::open(&blocks).map_err(error_context("read", &blocks))?;
+            let state =
+                replay(root, BufReader::new(list), &blocks).map_err(error_context("apply", at))?;
             let saved = state.save(at).and_then(|()| fs::remove_file(&steps));
-            saved.and_then(|()| File::open(at)?.sync_all()).map_err(cannot("write", at))?;
+            saved.and_then(|()| File::open(at)?.sync_all()).map_err(error_context("write", at))?;
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(cannot("read", &steps)(error)),
+        Err(error) => return Err(error_context("read", &steps)(error)),
     }
-    for path in [at.join(BLOCKS), at.join(format!("{STEPS}{NEW}"))] {
+    for path in [at.join(BLOCKS_FILE), at.join(format!("{STEPS_FILE}{TEMP_SUFFIX}"))] {
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => result.map_err(cannot("delete", &path))?,
+            result => result.map_err(error_context("delete", &path))?,
         }
     }
     Ok(State::load(at)?.map(|state| state.note))
@@ -270,9 +271,9 @@ fn replay(root: &Path, mut steps: impl Read, blocks: &File) -> io::Result<State>
         let (entry, bytes) = wire::read(&mut steps)?;
         match entry {
             Entry::Part(name) => {
-                let copy = name.below(root)?;
+                let copy = name.resolve_in(root)?;
                 fs::create_dir_all(&copy)?;
-                receiver = Some(Receiver::replaying(copy, &progress)?);
+                receiver = Some(Receiver::for_replay(copy, &progress)?);
             }
             Entry::Item(Item::End) => receiver.take().ok_or_else(missing)?.finish()?,
             Entry::Item(item) => receiver.as_mut().ok_or_else(missing)?.handle(&item, &[])?,

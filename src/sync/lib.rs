@@ -19,6 +19,7 @@ mod attributes;
 mod below;
 mod blocks;
 mod copy;
+mod deprecated;
 mod draft;
 mod files;
 mod index;
@@ -32,7 +33,8 @@ mod send;
 mod tests;
 mod wire;
 
-pub use below::{below, path_of};
+pub use crate::deprecated::*;
+pub use below::{open_beneath, path_of};
 pub use copy::copy;
 pub use files::empty_folder;
 pub use journal::{Journal, apply};

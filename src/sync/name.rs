@@ -10,28 +10,28 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A relative path, which may not be UTF-8.
 #[derive(Debug, Clone, Eq)]
-pub(crate) struct Name(pub(crate) PathBuf);
+pub(crate) struct RelativePath(pub(crate) PathBuf);
 
 /// Compares bytes. As paths, `a` and `a/` would be equal, but as values of extended attributes they are not.
-impl PartialEq for Name {
+impl PartialEq for RelativePath {
     fn eq(&self, other: &Self) -> bool {
         self.0.as_os_str() == other.0.as_os_str()
     }
 }
 
-impl std::hash::Hash for Name {
+impl std::hash::Hash for RelativePath {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.0.as_os_str().hash(state);
     }
 }
 
-impl Serialize for Name {
+impl Serialize for RelativePath {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&BASE64.encode(self.0.as_os_str().as_bytes()))
     }
 }
 
-impl<'de> Deserialize<'de> for Name {
+impl<'de> Deserialize<'de> for RelativePath {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let bytes = BASE64.decode(text.as_bytes()).map_err(serde::de::Error::custom)?;
@@ -39,13 +39,13 @@ impl<'de> Deserialize<'de> for Name {
     }
 }
 
-impl Name {
+impl RelativePath {
     /// Returns the path below a folder.
     ///
     /// # Errors
     ///
     /// If it leads out of the folder.
-    pub(crate) fn below(&self, folder: &Path) -> io::Result<PathBuf> {
+    pub(crate) fn resolve_in(&self, folder: &Path) -> io::Result<PathBuf> {
         let is_inside = self.0.components().all(|part| matches!(part, Component::Normal(_)));
         if !is_inside {
             return Err(invalid("a path leads out of the folder"));

@@ -13,13 +13,15 @@ use rustix::fs::{CWD, FileType, Mode, mknodat, syncfs};
 use crate::attributes::{Attributes, set_time};
 use crate::below::path_of;
 use crate::blocks::{self, Hashes};
-use crate::files::{Located, cannot, clear, find, inside, open_folder, open_root};
+use crate::files::{
+    ResolvedPath, entry_path, error_context, find, open_folder, open_root, remove_path,
+};
 use crate::index::{Index, Stamp};
 use crate::pass::Pass;
-use crate::wire::{self, BLOCK, HASH, Item, Listed, Name, invalid};
+use crate::wire::{self, BLOCK_SIZE, HASH_LEN, Item, ListedFile, RelativePath, invalid};
 
 /// Time of files that may have changed while they were sent, so that they are compared again.
-const UNSURE: (i64, i64) = (0, 0);
+const RACY_MTIME: (i64, i64) = (0, 0);
 
 /// Progress of a copy, in bytes. Holes do not count.
 #[derive(Debug, Default)]
@@ -69,14 +71,14 @@ struct Folder {
     file: File,
     about: Attributes,
     /// Hashes of the names that the sender has listed. The names themselves would take too much memory.
-    listed: Vec<[u8; HASH]>,
+    listed: Vec<[u8; HASH_LEN]>,
 }
 
 /// The file whose content is being received.
 #[derive(Debug)]
-struct Open {
+struct OpenFile {
     path: PathBuf,
-    located: Located,
+    located: ResolvedPath,
     file: File,
 }
 
@@ -94,14 +96,14 @@ pub(crate) struct Receiver<'r, W: Write> {
     current: Option<Folder>,
     /// Inodes of files with several names that already belong to one of the sender's files.
     seen: HashSet<u64>,
-    open: Option<Open>,
+    open: Option<OpenFile>,
     /// Sizes of requested files.
     requested: HashMap<PathBuf, u64>,
 }
 
 impl<'r> Receiver<'r, Sink> {
     /// Creates a receiver for the messages in a journal.
-    pub(crate) fn replaying(root: PathBuf, progress: &'r Progress) -> io::Result<Self> {
+    pub(crate) fn for_replay(root: PathBuf, progress: &'r Progress) -> io::Result<Self> {
         Ok(Self { replays: true, ..Self::new(root, Pass::Last, io::sink(), progress)? })
     }
 }
@@ -110,7 +112,7 @@ impl<'r, W: Write> Receiver<'r, W> {
     fn new(root_path: PathBuf, pass: Pass, to: W, progress: &'r Progress) -> io::Result<Self> {
         Ok(Self {
             // Opened first, because `syncfs` reports the write errors since then.
-            root: open_root(&root_path).map_err(cannot("open", &root_path))?,
+            root: open_root(&root_path).map_err(error_context("open", &root_path))?,
             index: Index::load(&root_path)?,
             root_path,
             pass,
@@ -128,23 +130,23 @@ impl<'r, W: Write> Receiver<'r, W> {
         if *item == Item::ListEnd {
             return wire::end_requests(&mut self.to);
         }
-        let path = self.subject(item);
+        let path = self.item_path(item);
         let missing = self.update(item, bytes);
-        let missing = missing.map_err(cannot("write", &self.root_path.join(&path)))?;
+        let missing = missing.map_err(error_context("write", &self.root_path.join(&path)))?;
         if let (Some(hashes), Item::File(listed)) = (missing, item) {
-            wire::request(&mut self.to, &path, listed, BLOCK, &hashes)?;
-            self.requested.insert(path, listed.occupied());
+            wire::request(&mut self.to, &path, listed, BLOCK_SIZE, &hashes)?;
+            self.requested.insert(path, listed.allocated_size());
         }
         Ok(())
     }
 
     /// Returns the path that a message is about.
-    fn subject(&self, item: &Item) -> PathBuf {
+    fn item_path(&self, item: &Item) -> PathBuf {
         let folder = self.current.as_ref().map_or(Path::new(""), |folder| &folder.path);
         match item {
             Item::Folder { path, .. } | Item::Content { path } => path.0.clone(),
             Item::Subfolder { name }
-            | Item::File(Listed { name, .. })
+            | Item::File(ListedFile { name, .. })
             | Item::Link { name, .. }
             | Item::Special { name, .. } => folder.join(&name.0),
             Item::Block { .. } | Item::Hole { .. } | Item::ContentEnd { .. } => {
@@ -165,7 +167,7 @@ impl<'r, W: Write> Receiver<'r, W> {
             Item::Subfolder { name } => {
                 let path = self.entry(name)?;
                 if !find(&path)?.is_some_and(|found| found.is_dir()) {
-                    clear(&path)?;
+                    remove_path(&path)?;
                     fs::create_dir(&path)?;
                 }
             }
@@ -176,22 +178,28 @@ impl<'r, W: Write> Receiver<'r, W> {
                     None => return self.file(&path, listed),
                 }
             }
-            Item::Link { name, target, about } => link(&self.entry(name)?, &target.0, about)?,
-            Item::Special { name, device, about } => special(&self.entry(name)?, *device, about)?,
-            Item::FolderEnd => self.leave()?,
+            Item::Link { name, target, about } => {
+                ensure_symlink(&self.entry(name)?, &target.0, about)?
+            }
+            Item::Special { name, device, about } => {
+                ensure_special(&self.entry(name)?, *device, about)?
+            }
+            Item::FolderEnd => self.finish_folder()?,
             Item::Content { path } => {
-                let located = Located::new(&self.root, &path.0)?;
+                let located = ResolvedPath::new(&self.root, &path.0)?;
                 if !fs::symlink_metadata(&located.path)?.is_file() {
                     return Err(invalid("content belongs to no file"));
                 }
                 let file = OpenOptions::new().read(true).write(true).open(&located.path)?;
-                self.open = Some(Open { path: path.0.clone(), located, file });
+                self.open = Some(OpenFile { path: path.0.clone(), located, file });
             }
             Item::Block { offset } => {
                 self.progress.received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
-                blocks::write(self.file_in_use()?, *offset, bytes)?;
+                blocks::write(self.current_file()?, *offset, bytes)?;
             }
-            Item::Hole { offset, length } => blocks::punch(self.file_in_use()?, *offset, *length)?,
+            Item::Hole { offset, length } => {
+                blocks::punch_hole(self.current_file()?, *offset, *length)?
+            }
             Item::ContentEnd { size, about, recent, stamp } => {
                 self.complete(*size, about.as_ref(), *recent, *stamp)?;
             }
@@ -201,14 +209,14 @@ impl<'r, W: Write> Receiver<'r, W> {
     }
 
     /// Returns a short path to an entry of the current folder.
-    fn entry(&mut self, name: &Name) -> io::Result<PathBuf> {
+    fn entry(&mut self, name: &RelativePath) -> io::Result<PathBuf> {
         let folder = self.current.as_mut().ok_or_else(|| invalid("an entry is in no folder"))?;
         folder.listed.push(wire::hash(name.0.as_os_str().as_bytes()));
-        Ok(inside(&folder.file, name.entry()?))
+        Ok(entry_path(&folder.file, name.entry()?))
     }
 
     /// Deletes the entries of the current folder that were not listed, and sets its attributes.
-    fn leave(&mut self) -> io::Result<()> {
+    fn finish_folder(&mut self) -> io::Result<()> {
         let folder = self.current.take().ok_or_else(|| invalid("the end belongs to no folder"))?;
         let Folder { file, about, mut listed, path: _ } = folder;
         listed.sort_unstable();
@@ -216,50 +224,57 @@ impl<'r, W: Write> Receiver<'r, W> {
             let entry = entry?;
             let name = entry.file_name();
             if listed.binary_search(&wire::hash(name.as_bytes())).is_err() {
-                clear(&entry.path()).map_err(cannot("delete", name.as_ref()))?;
+                remove_path(&entry.path()).map_err(error_context("delete", name.as_ref()))?;
             }
         }
-        let path = inside(&file, ".");
+        let path = entry_path(&file, ".");
         about.apply(&path)?;
         about.apply_time(&path)
     }
 
     /// Creates a file if it is missing. Returns the hashes of its blocks if its content may differ.
-    fn file(&mut self, path: &Path, listed: &Listed) -> io::Result<Option<Hashes>> {
-        let Listed { size, about, linked, stamp, .. } = listed;
-        self.progress.total.fetch_add(listed.occupied(), Ordering::Relaxed);
-        let Some(found) = updated(path, *linked, &mut self.seen)? else {
-            clear(path)?;
+    fn file(&mut self, path: &Path, listed: &ListedFile) -> io::Result<Option<Hashes>> {
+        let ListedFile { size, about, linked, stamp, .. } = listed;
+        self.progress.total.fetch_add(listed.allocated_size(), Ordering::Relaxed);
+        let Some(found) = existing_copy(path, *linked, &mut self.seen)? else {
+            remove_path(path)?;
             let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
             if *linked {
                 self.seen.insert(file.metadata()?.ino());
             }
             return match size {
-                0 => self.set(path, about, *stamp).map(|()| None),
+                0 => self.set_attributes(path, about, *stamp).map(|()| None),
                 _ => Ok(Some(Hashes::default())),
             };
         };
         match (has_size_and_time(&found, listed), stamp) {
-            (true, Some(stamp)) if self.index.has(*stamp, &found) => self.index.add(*stamp, &found),
+            (true, Some(stamp)) if self.index.contains(*stamp, &found) => {
+                self.index.add(*stamp, &found)
+            }
             // An older sender tells no more than size and time.
             (true, None) => about.apply(path)?,
             // If the content differs all the same, it follows in the journal.
-            (true, Some(_)) if self.replays => self.set(path, about, *stamp)?,
+            (true, Some(_)) if self.replays => self.set_attributes(path, about, *stamp)?,
             _ if self.replays => return Ok(Some(Hashes::default())),
-            _ => return Hashes::of(&File::open(path)?, BLOCK).map(Some),
+            _ => return Hashes::compute(&File::open(path)?, BLOCK_SIZE).map(Some),
         }
-        self.progress.done.fetch_add(listed.occupied(), Ordering::Relaxed);
+        self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
         Ok(None)
     }
 
     /// Makes `path` a hard link to `first`.
-    fn hard_link(&mut self, first: &Name, path: &Path, stamp: Option<Stamp>) -> io::Result<()> {
-        let first = Located::new(&self.root, &first.0)?;
+    fn hard_link(
+        &mut self,
+        first: &RelativePath,
+        path: &Path,
+        stamp: Option<Stamp>,
+    ) -> io::Result<()> {
+        let first = ResolvedPath::new(&self.root, &first.0)?;
         let before = fs::symlink_metadata(&first.path)?;
         if find(path)?.is_some_and(|found| found.ino() == before.ino()) {
             return Ok(());
         }
-        clear(path)?;
+        remove_path(path)?;
         fs::hard_link(&first.path, path)?;
         if let Some(stamp) = stamp {
             self.index.renew(stamp, &before, &fs::symlink_metadata(path)?);
@@ -267,7 +282,7 @@ impl<'r, W: Write> Receiver<'r, W> {
         Ok(())
     }
 
-    fn file_in_use(&self) -> io::Result<&File> {
+    fn current_file(&self) -> io::Result<&File> {
         let open = self.open.as_ref().map(|open| &open.file);
         open.ok_or_else(|| invalid("a block belongs to no file"))
     }
@@ -287,20 +302,25 @@ impl<'r, W: Write> Receiver<'r, W> {
         let Some(about) = about else {
             return match self.pass {
                 // The next pass removes it.
-                Pass::Early => set_time(path, UNSURE),
-                Pass::Last => Err(deleted()),
+                Pass::Early => set_time(path, RACY_MTIME),
+                Pass::Last => Err(deleted_error()),
             };
         };
         open.file.set_len(size)?;
         if recent && self.pass == Pass::Early {
             about.apply(path)?;
-            return set_time(path, UNSURE);
+            return set_time(path, RACY_MTIME);
         }
-        self.set(path, about, stamp)
+        self.set_attributes(path, about, stamp)
     }
 
     /// Sets the attributes of a file whose content is up to date, and adds it to the index.
-    fn set(&mut self, path: &Path, about: &Attributes, stamp: Option<Stamp>) -> io::Result<()> {
+    fn set_attributes(
+        &mut self,
+        path: &Path,
+        about: &Attributes,
+        stamp: Option<Stamp>,
+    ) -> io::Result<()> {
         about.apply(path)?;
         about.apply_time(path)?;
         if let Some(stamp) = stamp {
@@ -311,9 +331,11 @@ impl<'r, W: Write> Receiver<'r, W> {
 
     pub(crate) fn finish(self) -> io::Result<()> {
         if let Some(path) = self.requested.keys().next() {
-            return Err(cannot("write", &self.root_path.join(path))(content_missing()));
+            return Err(error_context("write", &self.root_path.join(path))(content_missing()));
         }
-        syncfs(&self.root).map_err(io::Error::from).map_err(cannot("write", &self.root_path))?;
+        syncfs(&self.root)
+            .map_err(io::Error::from)
+            .map_err(error_context("write", &self.root_path))?;
         match self.pass == Pass::Early || self.replays {
             true => self.index.save(),
             false => self.index.remove(),
@@ -322,7 +344,7 @@ impl<'r, W: Write> Receiver<'r, W> {
 }
 
 /// Returns the error for a file that disappeared in the last pass.
-pub(crate) fn deleted() -> io::Error {
+pub(crate) fn deleted_error() -> io::Error {
     io::Error::other("the original was deleted during the copy")
 }
 
@@ -332,7 +354,7 @@ pub(crate) fn content_missing() -> io::Error {
 }
 
 /// Returns the file of the copy that a listed one updates, if there is one.
-pub(crate) fn updated(
+pub(crate) fn existing_copy(
     path: &Path,
     linked: bool,
     seen: &mut HashSet<u64>,
@@ -343,15 +365,15 @@ pub(crate) fn updated(
 }
 
 /// Returns true if a file of the copy has the size and modification time of a listed one.
-pub(crate) fn has_size_and_time(found: &Metadata, listed: &Listed) -> bool {
+pub(crate) fn has_size_and_time(found: &Metadata, listed: &ListedFile) -> bool {
     found.size() == listed.size && (found.mtime(), found.mtime_nsec()) == listed.about.changed
 }
 
 /// Makes `path` a symbolic link.
-fn link(path: &Path, target: &Path, about: &Attributes) -> io::Result<()> {
+fn ensure_symlink(path: &Path, target: &Path, about: &Attributes) -> io::Result<()> {
     let is_link = find(path)?.is_some_and(|found| found.is_symlink());
     if !is_link || fs::read_link(path)?.as_os_str() != target.as_os_str() {
-        clear(path)?;
+        remove_path(path)?;
         symlink(target, path)?;
     }
     about.apply(path)?;
@@ -359,13 +381,13 @@ fn link(path: &Path, target: &Path, about: &Attributes) -> io::Result<()> {
 }
 
 /// Makes `path` a pipe, socket or device.
-fn special(path: &Path, device: u64, about: &Attributes) -> io::Result<()> {
+fn ensure_special(path: &Path, device: u64, about: &Attributes) -> io::Result<()> {
     let kind = FileType::from_raw_mode(about.mode);
     let is_same = find(path)?.is_some_and(|found| {
         FileType::from_raw_mode(found.mode()) == kind && found.rdev() == device
     });
     if !is_same {
-        clear(path)?;
+        remove_path(path)?;
         mknodat(CWD, path, kind, Mode::from_raw_mode(0o600), device)?;
     }
     about.apply(path)?;

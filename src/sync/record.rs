@@ -10,12 +10,12 @@ use std::sync::atomic::Ordering;
 use crate::attributes::Attributes;
 use crate::blocks::Hashes;
 use crate::draft::{Draft, Version};
-use crate::files::{cannot, existing, inside, open_folder, open_root};
+use crate::files::{entry_path, error_context, if_exists, open_folder, open_root};
 use crate::index::{Index, Stamp};
 use crate::journal::Journal;
 use crate::pass::Pass;
-use crate::receive::{Progress, content_missing, deleted, has_size_and_time, updated};
-use crate::wire::{self, Item, Listed, Name, invalid};
+use crate::receive::{Progress, content_missing, deleted_error, existing_copy, has_size_and_time};
+use crate::wire::{self, Item, ListedFile, RelativePath, invalid};
 
 /// Processes the sender's messages. Stored paths are relative to the copy.
 pub(crate) struct Recorder<'j, W: Write> {
@@ -50,7 +50,7 @@ impl<'j, W: Write> Recorder<'j, W> {
         Ok(Self {
             journal,
             part,
-            root: existing(open_root(&copy)).map_err(cannot("open", &copy))?,
+            root: if_exists(open_root(&copy)).map_err(error_context("open", &copy))?,
             index: Index::load(&copy)?,
             pass,
             to: BufWriter::new(to),
@@ -69,9 +69,9 @@ impl<'j, W: Write> Recorder<'j, W> {
         let saved = self.open.take().map_or(Ok(()), |(path, draft)| self.save(&path, &draft));
         result.and(saved)?;
         if let Some(path) = self.requested.keys().next() {
-            return Err(self.failed(path, content_missing()));
+            return Err(self.path_error(path, content_missing()));
         }
-        self.keep(&Item::End)
+        self.record_item(&Item::End)
     }
 
     fn read(&mut self, mut from: BufReader<impl Read>) -> io::Result<()> {
@@ -90,22 +90,22 @@ impl<'j, W: Write> Recorder<'j, W> {
 
     fn handle(&mut self, item: &Item, bytes: &[u8]) -> io::Result<()> {
         match item {
-            Item::Folder { path: Name(path), .. } => {
+            Item::Folder { path: RelativePath(path), .. } => {
                 let found =
-                    self.root.as_ref().map_or(Ok(None), |root| existing(open_folder(root, path)));
-                self.folder = (path.clone(), found.map_err(|error| self.failed(path, error))?);
-                self.keep(item)
+                    self.root.as_ref().map_or(Ok(None), |root| if_exists(open_folder(root, path)));
+                self.folder = (path.clone(), found.map_err(|error| self.path_error(path, error))?);
+                self.record_item(item)
             }
             Item::File(listed) if listed.first.is_none() => {
-                self.keep(item)?;
+                self.record_item(item)?;
                 let path = self.folder.0.join(listed.name.entry()?);
                 let missing =
-                    self.file(&path, listed).map_err(|error| self.failed(&path, error))?;
+                    self.file(&path, listed).map_err(|error| self.path_error(&path, error))?;
                 if let Some((block, hashes)) = missing {
                     wire::request(&mut self.to, &path, listed, block, &hashes)?;
-                    self.requested.insert(path, listed.occupied());
+                    self.requested.insert(path, listed.allocated_size());
                 } else {
-                    self.progress.done.fetch_add(listed.occupied(), Ordering::Relaxed);
+                    self.progress.done.fetch_add(listed.allocated_size(), Ordering::Relaxed);
                 }
                 Ok(())
             }
@@ -113,12 +113,13 @@ impl<'j, W: Write> Recorder<'j, W> {
             | Item::Subfolder { .. }
             | Item::Link { .. }
             | Item::Special { .. }
-            | Item::FolderEnd => self.keep(item),
+            | Item::FolderEnd => self.record_item(item),
             Item::ListEnd => wire::end_requests(&mut self.to),
-            Item::Content { path: Name(path) } => {
+            Item::Content { path: RelativePath(path) } => {
                 let draft = self.journal.drafts.get(&self.part.join(path));
                 let draft = draft.and_then(|draft| draft.ok_or_else(unexpected));
-                self.open = Some((path.clone(), draft.map_err(|error| self.failed(path, error))?));
+                self.open =
+                    Some((path.clone(), draft.map_err(|error| self.path_error(path, error))?));
                 Ok(())
             }
             Item::Block { offset } => {
@@ -132,7 +133,7 @@ impl<'j, W: Write> Recorder<'j, W> {
             }
             Item::Hole { offset, length } => {
                 let (_, draft) = self.open.as_mut().ok_or_else(unexpected)?;
-                draft.empty(*offset, *length);
+                draft.add_hole(*offset, *length);
                 Ok(())
             }
             Item::ContentEnd { size, about, recent, stamp } => {
@@ -143,36 +144,37 @@ impl<'j, W: Write> Recorder<'j, W> {
     }
 
     /// Adds the path of a file of the copy to an error.
-    fn failed(&self, path: &Path, error: io::Error) -> io::Error {
-        cannot("update", &self.journal.root.join(self.part).join(path))(error)
+    fn path_error(&self, path: &Path, error: io::Error) -> io::Error {
+        error_context("update", &self.journal.root.join(self.part).join(path))(error)
     }
 
     /// Adds a message to the journal's list in the last pass.
-    fn keep(&mut self, item: &Item) -> io::Result<()> {
+    fn record_item(&mut self, item: &Item) -> io::Result<()> {
         match self.pass {
             Pass::Early => Ok(()),
-            Pass::Last => self.journal.keep(item.clone()),
+            Pass::Last => self.journal.append_item(item.clone()),
         }
     }
 
     fn save(&mut self, path: &Path, draft: &Draft) -> io::Result<()> {
         let saved = self.journal.drafts.insert(&self.part.join(path), draft);
-        saved.map_err(|error| self.failed(path, error))
+        saved.map_err(|error| self.path_error(path, error))
     }
 
     /// If neither the copy nor the journal has the content of a file, returns the size and hashes of the blocks that
     /// they have.
-    fn file(&mut self, path: &Path, listed: &Listed) -> io::Result<Option<(usize, Hashes)>> {
-        self.progress.total.fetch_add(listed.occupied(), Ordering::Relaxed);
-        let key = Name(self.part.join(path));
+    fn file(&mut self, path: &Path, listed: &ListedFile) -> io::Result<Option<(usize, Hashes)>> {
+        self.progress.total.fetch_add(listed.allocated_size(), Ordering::Relaxed);
+        let key = RelativePath(self.part.join(path));
         if listed.recent && self.pass == Pass::Last {
-            self.journal.doubt(&key.0);
+            self.journal.mark_racy(&key.0);
         }
-        let copy = self.folder.1.as_ref().map(|folder| inside(folder, &listed.name.0));
-        let old =
-            copy.as_ref().map_or(Ok(None), |copy| updated(copy, listed.linked, &mut self.seen))?;
+        let copy = self.folder.1.as_ref().map(|folder| entry_path(folder, &listed.name.0));
+        let old = copy
+            .as_ref()
+            .map_or(Ok(None), |copy| existing_copy(copy, listed.linked, &mut self.seen))?;
         let is_unchanged = |old: &Metadata| match listed.stamp {
-            Some(stamp) => self.index.has(stamp, old),
+            Some(stamp) => self.index.contains(stamp, old),
             None => !self.journal.unsure.contains(&key),
         };
         if old.as_ref().is_some_and(|old| has_size_and_time(old, listed) && is_unchanged(old)) {
@@ -181,9 +183,9 @@ impl<'j, W: Write> Recorder<'j, W> {
         }
         let inode = old.as_ref().map(Metadata::ino);
         let known = self.journal.drafts.get(&key.0)?.filter(|draft| draft.updates(inode));
-        let mut draft = known.unwrap_or_else(|| Draft::new(inode, listed.occupied()));
+        let mut draft = known.unwrap_or_else(|| Draft::new(inode, listed.allocated_size()));
         if draft.is_complete(listed) {
-            self.keep_content(path, &draft, listed.size, &listed.about, listed.stamp)?;
+            self.record_content(path, &draft, listed.size, &listed.about, listed.stamp)?;
             return Ok(None);
         }
         let base = match copy.filter(|_| old.is_some()) {
@@ -209,16 +211,16 @@ impl<'j, W: Write> Recorder<'j, W> {
         let Some(about) = about else {
             return match self.pass {
                 Pass::Early => Ok(()),
-                Pass::Last => Err(self.failed(&path, deleted())),
+                Pass::Last => Err(self.path_error(&path, deleted_error())),
             };
         };
         draft.complete(Version { size, changed: about.changed, recent, stamp });
         self.save(&path, &draft)?;
-        self.keep_content(&path, &draft, size, about, stamp)
+        self.record_content(&path, &draft, size, about, stamp)
     }
 
     /// Adds the content of a file to the journal's list in the last pass.
-    fn keep_content(
+    fn record_content(
         &mut self,
         path: &Path,
         draft: &Draft,
@@ -229,10 +231,10 @@ impl<'j, W: Write> Recorder<'j, W> {
         if self.pass == Pass::Early {
             return Ok(());
         }
-        self.journal.keep(Item::Content { path: Name(path.to_owned()) })?;
-        self.journal.keep_blocks(draft)?;
+        self.journal.append_item(Item::Content { path: RelativePath(path.to_owned()) })?;
+        self.journal.append_blocks(draft)?;
         let about = Some(about.clone());
-        self.journal.keep(Item::ContentEnd { size, about, recent: false, stamp })
+        self.journal.append_item(Item::ContentEnd { size, about, recent: false, stamp })
     }
 }
 

@@ -13,15 +13,17 @@ use std::time::SystemTime;
 use rustix::fs::{readlinkat, syncfs};
 
 use crate::attributes::Attributes;
-use crate::below::{below, path_of};
-use crate::blocks::{Blocks, Hashes};
-use crate::files::{cannot, existing, open_folder, open_root};
+use crate::below::{open_beneath, path_of};
+use crate::blocks::{BlockReader, Hashes};
+use crate::files::{error_context, if_exists, open_folder, open_root};
 use crate::index::Stamp;
 use crate::pass::Pass;
-use crate::wire::{self, Ask, BLOCK, BLOCK_MIN, Item, Listed, Name, invalid};
+use crate::wire::{
+    self, BLOCK_SIZE, BLOCK_SIZE_MIN, Item, ListedFile, ReceiverMessage, RelativePath, invalid,
+};
 
 /// Size of the buffer for outgoing messages.
-const BUFFER: usize = 256 * 1024;
+const BUFFER_SIZE: usize = 256 * 1024;
 
 /// Sends a folder to [`receive`](crate::receive()). If it may change meanwhile, first syncs its file system.
 ///
@@ -40,9 +42,9 @@ pub(crate) fn send_at(
     from: impl Read + Send,
     to: impl Write,
 ) -> io::Result<()> {
-    let asks = Asks::default();
-    let mut to = BufWriter::with_capacity(BUFFER, to);
-    let root = match open(folder, pass).map_err(cannot("read", folder)) {
+    let asks = RequestQueue::default();
+    let mut to = BufWriter::with_capacity(BUFFER_SIZE, to);
+    let root = match open(folder, pass).map_err(error_context("read", folder)) {
         Ok(root) => root,
         Err(error) => return fail(&mut to, error),
     };
@@ -89,7 +91,7 @@ fn fail(to: &mut impl Write, error: io::Error) -> io::Result<()> {
 /// A file that the receiver requests.
 #[derive(Debug)]
 struct Request {
-    path: Name,
+    path: RelativePath,
     /// Size of the blocks.
     block: usize,
     /// Hashes of the blocks that the receiver has.
@@ -98,20 +100,20 @@ struct Request {
 
 /// Requests of the receiver that are not answered yet.
 #[derive(Debug, Default)]
-struct Asks {
-    waiting: Mutex<Waiting>,
+struct RequestQueue {
+    waiting: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct QueueState {
     files: VecDeque<Request>,
     /// Set after the last request, with the error if the connection broke.
     ended: Option<Result<(), String>>,
 }
 
-impl Asks {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+impl RequestQueue {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -153,10 +155,10 @@ impl Asks {
 
 /// Reads the next request. Returns `None` after the last one.
 fn read_request(from: &mut impl Read) -> io::Result<Option<Request>> {
-    let (Ask::Content { path, block, runs }, hashes) = wire::read(from)? else {
+    let (ReceiverMessage::Content { path, block, runs }, hashes) = wire::read(from)? else {
         return Ok(None);
     };
-    if !(BLOCK_MIN..=BLOCK).contains(&block) {
+    if !(BLOCK_SIZE_MIN..=BLOCK_SIZE).contains(&block) {
         return Err(invalid("the size of a block is invalid"));
     }
     Ok(Some(Request { path, block, hashes: Hashes::decode(&hashes, runs)? }))
@@ -169,7 +171,7 @@ struct Sender<'s, W: Write> {
     root: File,
     /// When its file system began to be written to the disk.
     synced: SystemTime,
-    asks: &'s Asks,
+    asks: &'s RequestQueue,
     /// Files with several names, by device and inode: the first path.
     linked: HashMap<(u64, u64), PathBuf>,
 }
@@ -178,14 +180,14 @@ impl<W: Write> Sender<'_, W> {
     fn run(&mut self) -> io::Result<()> {
         let mut folders = vec![PathBuf::new()];
         while let Some(path) = folders.pop() {
-            let folder = existing(open_folder(&self.root, &path));
-            if let Some(folder) = folder.map_err(self.unreadable(&path))? {
+            let folder = if_exists(open_folder(&self.root, &path));
+            if let Some(folder) = folder.map_err(self.read_error(&path))? {
                 self.list(&path, &folder, &mut folders)?;
             }
         }
         // A deleted folder looks like an empty one, which would empty the copy.
-        if self.root.metadata().map_err(cannot("read", self.root_path))?.nlink() == 0 {
-            return Err(cannot("read", self.root_path)(io::Error::other("it was deleted")));
+        if self.root.metadata().map_err(error_context("read", self.root_path))?.nlink() == 0 {
+            return Err(error_context("read", self.root_path)(io::Error::other("it was deleted")));
         }
         self.send(&Item::ListEnd)?;
         loop {
@@ -193,13 +195,13 @@ impl<W: Write> Sender<'_, W> {
             let Some(request) = self.asks.wait()? else {
                 return Ok(());
             };
-            self.content(request)?;
+            self.send_content(request)?;
         }
     }
 
     /// Returns a function that adds a path below the folder to an error.
-    fn unreadable(&self, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
-        move |error| cannot("read", &self.root_path.join(path))(error)
+    fn read_error(&self, path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+        move |error| error_context("read", &self.root_path.join(path))(error)
     }
 
     fn send(&mut self, item: &Item) -> io::Result<()> {
@@ -207,41 +209,46 @@ impl<W: Write> Sender<'_, W> {
     }
 
     /// Sends the message that lists a path.
-    fn send_about(&mut self, path: &Path, item: &Item) -> io::Result<()> {
-        self.send(item).map_err(|error| cannot("send", &self.root_path.join(path))(error))
+    fn send_entry(&mut self, path: &Path, item: &Item) -> io::Result<()> {
+        self.send(item).map_err(|error| error_context("send", &self.root_path.join(path))(error))
     }
 
     /// Lists a folder, and adds the folders in it to `more`.
     fn list(&mut self, path: &Path, folder: &File, more: &mut Vec<PathBuf>) -> io::Result<()> {
         let about = folder.metadata().and_then(|found| Attributes::read(&found, &path_of(folder)));
-        let about = about.map_err(self.unreadable(path))?;
-        self.send_about(path, &Item::Folder { path: Name(path.to_owned()), about })?;
+        let about = about.map_err(self.read_error(path))?;
+        self.send_entry(path, &Item::Folder { path: RelativePath(path.to_owned()), about })?;
         let entries = match fs::read_dir(path_of(folder)) {
             Err(_) if folder.metadata().is_ok_and(|found| found.nlink() == 0) => None,
-            entries => Some(entries.map_err(self.unreadable(path))?),
+            entries => Some(entries.map_err(self.read_error(path))?),
         };
         for entry in entries.into_iter().flatten() {
-            let name = PathBuf::from(entry.map_err(self.unreadable(path))?.file_name());
+            let name = PathBuf::from(entry.map_err(self.read_error(path))?.file_name());
             let path = path.join(&name);
-            let item = self.entry(folder, Name(name), &path);
-            let Some(item) = item.map_err(self.unreadable(&path))? else {
+            let item = self.entry(folder, RelativePath(name), &path);
+            let Some(item) = item.map_err(self.read_error(&path))? else {
                 continue;
             };
-            self.send_about(&path, &item)?;
+            self.send_entry(&path, &item)?;
             if matches!(item, Item::Subfolder { .. }) {
                 more.push(path);
             }
             // Answer requests early, so that they do not pile up.
             while let Some(request) = self.asks.next() {
-                self.content(request)?;
+                self.send_content(request)?;
             }
         }
         self.send(&Item::FolderEnd)
     }
 
     /// Describes an entry of a folder. Returns `None` if it no longer exists.
-    fn entry(&mut self, folder: &File, name: Name, path: &Path) -> io::Result<Option<Item>> {
-        let Some(file) = existing(below(folder, &name.0))? else {
+    fn entry(
+        &mut self,
+        folder: &File,
+        name: RelativePath,
+        path: &Path,
+    ) -> io::Result<Option<Item>> {
+        let Some(file) = if_exists(open_beneath(folder, &name.0))? else {
             return Ok(None);
         };
         let found = file.metadata()?;
@@ -251,7 +258,7 @@ impl<W: Write> Sender<'_, W> {
         let about = Attributes::read(&found, &path_of(&file))?;
         if found.is_symlink() {
             let target = OsString::from_vec(readlinkat(&file, "", Vec::new())?.into_bytes());
-            return Ok(Some(Item::Link { name, target: Name(target.into()), about }));
+            return Ok(Some(Item::Link { name, target: RelativePath(target.into()), about }));
         }
         if !found.is_file() {
             return Ok(Some(Item::Special { name, device: found.rdev(), about }));
@@ -261,17 +268,26 @@ impl<W: Write> Sender<'_, W> {
         if linked {
             let known =
                 self.linked.entry((found.dev(), found.ino())).or_insert_with(|| path.to_owned());
-            first = (known != path).then(|| Name(known.clone()));
+            first = (known != path).then(|| RelativePath(known.clone()));
         }
         let (size, recent) = (found.size(), about.is_recent(self.synced));
         let stamp = Some(Stamp::new(&found, self.synced));
         let allocated = Some(found.blocks().saturating_mul(512)).filter(|bytes| *bytes < size);
-        Ok(Some(Item::File(Listed { name, size, about, recent, linked, first, stamp, allocated })))
+        Ok(Some(Item::File(ListedFile {
+            name,
+            size,
+            about,
+            recent,
+            linked,
+            first,
+            stamp,
+            allocated,
+        })))
     }
 
     /// Opens a file for reading. Returns `None` if it no longer exists.
     fn open_file(&self, path: &Path) -> io::Result<Option<(File, Metadata, Attributes)>> {
-        let Some(file) = existing(below(&self.root, path))? else {
+        let Some(file) = if_exists(open_beneath(&self.root, path))? else {
             return Ok(None);
         };
         let found = file.metadata()?;
@@ -291,8 +307,8 @@ impl<W: Write> Sender<'_, W> {
     }
 
     /// Sends the blocks of a file that the receiver does not have.
-    fn content(&mut self, Request { path, block: size, hashes }: Request) -> io::Result<()> {
-        let opened = self.open_file(&path.0).map_err(self.unreadable(&path.0))?;
+    fn send_content(&mut self, Request { path, block: size, hashes }: Request) -> io::Result<()> {
+        let opened = self.open_file(&path.0).map_err(self.read_error(&path.0))?;
         self.send(&Item::Content { path: path.clone() })?;
         let Some((file, found, about)) = opened else {
             return self.send(&Item::ContentEnd {
@@ -302,8 +318,8 @@ impl<W: Write> Sender<'_, W> {
                 stamp: None,
             });
         };
-        let (mut blocks, mut end) = (Blocks::new(&file, size), 0);
-        while let Some((offset, block)) = blocks.read().map_err(self.unreadable(&path.0))? {
+        let (mut blocks, mut end) = (BlockReader::new(&file, size), 0);
+        while let Some((offset, block)) = blocks.read().map_err(self.read_error(&path.0))? {
             self.send_hole(end, offset)?;
             if hashes.get(offset / size as u64).is_none_or(|known| *known != wire::hash(block)) {
                 wire::write(&mut self.to, &Item::Block { offset }, block)?;

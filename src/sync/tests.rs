@@ -21,10 +21,10 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::attributes::set_time;
-use crate::wire::BLOCK;
+use crate::wire::BLOCK_SIZE;
 
 /// A time long before the test, so that files do not count as recently changed.
-const OLD: (i64, i64) = (1_000_000_000, 5);
+const OLD_MTIME: (i64, i64) = (1_000_000_000, 5);
 
 fn folders() -> (TempDir, TempDir) {
     (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap())
@@ -52,16 +52,17 @@ pub(crate) fn content(folder: &Path) -> BTreeMap<PathBuf, String> {
         for path in paths {
             let about = fs::symlink_metadata(&path).unwrap();
             let name = path.strip_prefix(folder).unwrap().to_owned();
-            let mut words = format!("{:o} {}.{}", about.mode(), about.mtime(), about.mtime_nsec());
+            let mut message =
+                format!("{:o} {}.{}", about.mode(), about.mtime(), about.mtime_nsec());
             if about.is_dir() {
                 folders.push(path);
             } else if about.is_symlink() {
-                words += &format!(" -> {}", fs::read_link(&path).unwrap().display());
+                message += &format!(" -> {}", fs::read_link(&path).unwrap().display());
             } else if about.is_file() {
                 let first = inodes.entry(about.ino()).or_insert_with(|| name.clone());
-                words += &format!(" {} {:?}", first.display(), fs::read(&path).unwrap());
+                message += &format!(" {} {:?}", first.display(), fs::read(&path).unwrap());
             }
-            found.insert(name, words);
+            found.insert(name, message);
         }
     }
     found
@@ -69,26 +70,26 @@ pub(crate) fn content(folder: &Path) -> BTreeMap<PathBuf, String> {
 
 pub(crate) fn write(path: &Path, content: &[u8]) {
     fs::write(path, content).unwrap();
-    set_time(path, OLD).unwrap();
+    set_time(path, OLD_MTIME).unwrap();
 }
 
 #[test]
 fn only_changed_blocks_are_sent_again() {
     let (from, to) = folders();
-    let blocks: Vec<u8> = (0..8u8).flat_map(|block| vec![block + 1; BLOCK]).collect();
+    let blocks: Vec<u8> = (0..8u8).flat_map(|block| vec![block + 1; BLOCK_SIZE]).collect();
     write(&from.path().join("large"), &blocks);
     write(&from.path().join("small"), b"small");
     assert_eq!(copy(from.path(), to.path(), Pass::Early), blocks.len() as u64 + 5);
     assert_eq!(copy(from.path(), to.path(), Pass::Early), 0);
     let mut file = File::options().write(true).open(from.path().join("large")).unwrap();
-    file.seek(SeekFrom::Start(3 * BLOCK as u64)).unwrap();
+    file.seek(SeekFrom::Start(3 * BLOCK_SIZE as u64)).unwrap();
     file.write_all(b"changed").unwrap();
-    assert_eq!(copy(from.path(), to.path(), Pass::Last), BLOCK as u64);
+    assert_eq!(copy(from.path(), to.path(), Pass::Last), BLOCK_SIZE as u64);
     assert_eq!(content(to.path()), content(from.path()));
 }
 
 #[test]
-fn a_file_that_was_just_written_is_compared_again() {
+fn recently_written_file_is_compared_again() {
     let (from, to) = folders();
     let path = from.path().join("file");
     fs::write(&path, "before").unwrap();
@@ -111,7 +112,7 @@ with open(sys.argv[1], 'r+b') as file:
 ";
 
 #[test]
-fn a_file_that_changes_through_mapped_memory_is_compared_again() {
+fn file_modified_through_mmap_is_compared_again() {
     // Only file systems on a disk note the time of such changes.
     let [from, to] = [(); 2].map(|()| tempfile::tempdir_in("/var/tmp").unwrap());
     let path = from.path().join("file");
@@ -127,7 +128,7 @@ fn a_file_that_changes_through_mapped_memory_is_compared_again() {
     };
     change("b");
     // As if it had happened a while ago. The kernel does not note the time of another change until the next sync.
-    set_time(&path, OLD).unwrap();
+    set_time(&path, OLD_MTIME).unwrap();
     copy(from.path(), to.path(), Pass::Early);
     change("c");
     copy(from.path(), to.path(), Pass::Last);
@@ -137,7 +138,7 @@ fn a_file_that_changes_through_mapped_memory_is_compared_again() {
 }
 
 #[test]
-fn everything_about_a_file_survives() {
+fn all_file_metadata_is_preserved() {
     let (from, to) = folders();
     let at = |name: &str| from.path().join(name);
     write(&at("first"), b"shared");
@@ -151,10 +152,10 @@ fn everything_about_a_file_survives() {
     sparse.set_len(1 << 30).unwrap();
     rustix::fs::mkfifoat(rustix::fs::CWD, at("pipe"), rustix::fs::Mode::RUSR).unwrap();
     fs::create_dir(at("empty")).unwrap();
-    set_time(&at("empty"), OLD).unwrap();
+    set_time(&at("empty"), OLD_MTIME).unwrap();
     for _ in 0..2 {
         copy(from.path(), to.path(), Pass::Last);
-        assert_eq!(content_but(to.path(), "sparse"), content_but(from.path(), "sparse"));
+        assert_eq!(content_except(to.path(), "sparse"), content_except(from.path(), "sparse"));
         let copied = fs::metadata(to.path().join("sparse")).unwrap();
         assert_eq!(copied.size(), 1 << 30);
         assert!(copied.blocks() < 1000, "{} blocks", copied.blocks());
@@ -165,7 +166,7 @@ fn everything_about_a_file_survives() {
 }
 
 /// Like [`content`], without a file that is too large.
-fn content_but(folder: &Path, name: &str) -> BTreeMap<PathBuf, String> {
+fn content_except(folder: &Path, name: &str) -> BTreeMap<PathBuf, String> {
     let hidden = tempfile::tempdir_in(folder.parent().unwrap()).unwrap();
     let (path, aside) = (folder.join(name), hidden.path().join(name));
     fs::rename(&path, &aside).unwrap();
@@ -175,7 +176,7 @@ fn content_but(folder: &Path, name: &str) -> BTreeMap<PathBuf, String> {
 }
 
 #[test]
-fn a_folder_that_cannot_be_read_is_an_error_on_both_sides() {
+fn unreadable_folder_fails_on_both_sides() {
     let (from, to) = folders();
     let (here, there) = UnixStream::pair().unwrap();
     let missing = from.path().join("missing");
@@ -213,7 +214,7 @@ pub(crate) fn change(folder: &Path, change: &Change) {
         Change::Extend(name, byte) => File::options()
             .append(true)
             .open(at(*name))
-            .and_then(|mut file| file.write_all(&vec![*byte; BLOCK + 1])),
+            .and_then(|mut file| file.write_all(&vec![*byte; BLOCK_SIZE + 1])),
         Change::Remove(name) => {
             fs::remove_file(at(*name)).or_else(|_| fs::remove_dir_all(at(*name)))
         }
@@ -245,7 +246,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn after_the_last_pass_both_folders_are_the_same(passes in prop::collection::vec(changes(), 1..4)) {
+    fn folders_are_identical_after_the_final_pass(passes in prop::collection::vec(changes(), 1..4)) {
         let (from, to) = folders();
         for (index, changes) in passes.iter().enumerate() {
             changes.iter().for_each(|one| change(from.path(), one));

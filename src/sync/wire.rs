@@ -10,28 +10,28 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::attributes::Attributes;
 use crate::blocks::Hashes;
 use crate::index::Stamp;
-pub(crate) use crate::name::{Name, invalid};
+pub(crate) use crate::name::{RelativePath, invalid};
 
 /// Maximum size of the blocks that are compared in bytes, and the usual one.
-pub(crate) const BLOCK: usize = 128 * 1024;
+pub(crate) const BLOCK_SIZE: usize = 128 * 1024;
 /// Minimum size of the blocks. Smaller ones are hardly smaller than their hashes and messages.
-pub(crate) const BLOCK_MIN: usize = 4 * 1024;
+pub(crate) const BLOCK_SIZE_MIN: usize = 4 * 1024;
 /// Size of a block's hash in bytes.
-pub(crate) const HASH: usize = 16;
+pub(crate) const HASH_LEN: usize = 16;
 /// Maximum size of a message in bytes.
 const MESSAGE_MAX: u32 = 1 << 20;
 /// Maximum number of bytes after a message: the hashes of a file of 2 TB.
-pub(crate) const BYTES_MAX: u32 = 1 << 28;
+pub(crate) const PAYLOAD_MAX: u32 = 1 << 28;
 
 /// Returns the hash of a block.
-pub(crate) fn hash(block: &[u8]) -> [u8; HASH] {
+pub(crate) fn hash(block: &[u8]) -> [u8; HASH_LEN] {
     xxh3_128(block).to_le_bytes()
 }
 
 /// A file in the sender's list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Listed {
-    pub(crate) name: Name,
+pub(crate) struct ListedFile {
+    pub(crate) name: RelativePath,
     pub(crate) size: u64,
     pub(crate) about: Attributes,
     /// Whether another change may not change its modification time.
@@ -39,7 +39,7 @@ pub(crate) struct Listed {
     /// Whether it has other names.
     pub(crate) linked: bool,
     /// Path of another name of the same file.
-    pub(crate) first: Option<Name>,
+    pub(crate) first: Option<RelativePath>,
     /// Older senders have no stamps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stamp: Option<Stamp>,
@@ -48,9 +48,9 @@ pub(crate) struct Listed {
     pub(crate) allocated: Option<u64>,
 }
 
-impl Listed {
+impl ListedFile {
     /// Returns the size without holes.
-    pub(crate) fn occupied(&self) -> u64 {
+    pub(crate) fn allocated_size(&self) -> u64 {
         self.allocated.unwrap_or(self.size)
     }
 }
@@ -60,21 +60,21 @@ impl Listed {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Item {
     /// The next entries are in this folder.
-    Folder { path: Name, about: Attributes },
+    Folder { path: RelativePath, about: Attributes },
     /// A folder, whose entries follow later.
-    Subfolder { name: Name },
+    Subfolder { name: RelativePath },
     /// A file.
-    File(Listed),
+    File(ListedFile),
     /// A symbolic link.
-    Link { name: Name, target: Name, about: Attributes },
+    Link { name: RelativePath, target: RelativePath, about: Attributes },
     /// A pipe, socket or device.
-    Special { name: Name, device: u64, about: Attributes },
+    Special { name: RelativePath, device: u64, about: Attributes },
     /// The folder has no other entries.
     FolderEnd,
     /// There are no more folders.
     ListEnd,
     /// The next blocks belong to this file.
-    Content { path: Name },
+    Content { path: RelativePath },
     /// A block, which follows this message.
     Block { offset: u64 },
     /// Zeros.
@@ -97,12 +97,12 @@ pub(crate) enum Item {
 /// Messages from the receiver.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Ask {
+pub(crate) enum ReceiverMessage {
     /// Requests the content of a file, except for blocks with the hashes after this message.
     Content {
-        path: Name,
-        /// Size of these blocks in bytes. Older versions always use [`BLOCK`].
-        #[serde(default = "usual_block", skip_serializing_if = "is_usual_block")]
+        path: RelativePath,
+        /// Size of these blocks in bytes. Older versions always use [`BLOCK_SIZE`].
+        #[serde(default = "default_block_size", skip_serializing_if = "is_default_block_size")]
         block: usize,
         /// Whether the hashes are encoded as runs, which leave out holes.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -112,30 +112,34 @@ pub(crate) enum Ask {
     End,
 }
 
-fn usual_block() -> usize {
-    BLOCK
+fn default_block_size() -> usize {
+    BLOCK_SIZE
 }
 
-fn is_usual_block(block: &usize) -> bool {
-    *block == BLOCK
+fn is_default_block_size(block: &usize) -> bool {
+    *block == BLOCK_SIZE
 }
 
 /// Requests the content of a listed file, except for the blocks of this size that have these hashes.
 pub(crate) fn request(
     to: &mut impl Write,
     path: &Path,
-    listed: &Listed,
+    listed: &ListedFile,
     block: usize,
     hashes: &Hashes,
 ) -> io::Result<()> {
     // Exactly the senders with stamps understand runs.
     let runs = listed.stamp.is_some();
-    write(to, &Ask::Content { path: Name(path.to_owned()), block, runs }, &hashes.encode(runs))
+    write(
+        to,
+        &ReceiverMessage::Content { path: RelativePath(path.to_owned()), block, runs },
+        &hashes.encode(runs),
+    )
 }
 
 /// Tells the sender that there are no more requests.
 pub(crate) fn end_requests(to: &mut impl Write) -> io::Result<()> {
-    write(to, &Ask::End, &[])?;
+    write(to, &ReceiverMessage::End, &[])?;
     to.flush()
 }
 
@@ -168,7 +172,7 @@ pub(crate) fn read_into<T: DeserializeOwned>(
     let mut message = Vec::new();
     read_part(from, MESSAGE_MAX, &mut message)?;
     let message = serde_json::from_slice(&message)?;
-    read_part(from, BYTES_MAX, bytes)?;
+    read_part(from, PAYLOAD_MAX, bytes)?;
     Ok(message)
 }
 

@@ -8,12 +8,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::Ipv4Net;
 
 use super::scope::Scope;
-use super::service::{is_shared, own_network_mode};
+use super::service::{is_shared, local_network_mode};
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Attachment, Ipam, Project, Service};
 
 /// Returns the static address of a service on a network. [`check`] reports invalid ones.
-pub(super) fn fixed(attachment: &Attachment) -> Option<Ipv4Addr> {
+pub(super) fn static_address(attachment: &Attachment) -> Option<Ipv4Addr> {
     attachment.ipv4_address.as_deref()?.parse().ok()
 }
 
@@ -25,13 +25,13 @@ pub(super) fn check(project: &Project, notes: &mut Notes) {
             let Some(text) = attachment.ipv4_address.as_deref() else { continue };
             let problem = match text.parse::<Ipv4Addr>() {
                 Err(_) => {
-                    Some((format!("`{text}` is not an IPv4 address"), ONE_OF_SUBNET.to_owned()))
+                    Some((format!("`{text}` is not an IPv4 address"), SUBNET_REMEDY.to_owned()))
                 }
                 Ok(fixed) => {
                     let other = taken.insert((network, fixed), name);
-                    impossible(project, service, network, fixed)
-                        .or_else(|| other.map(|other| twice(other, network, fixed)))
-                        .or_else(|| out_of_reach(project, name, network, fixed))
+                    invalid_address(project, service, network, fixed)
+                        .or_else(|| other.map(|other| duplicate_address(other, network, fixed)))
+                        .or_else(|| unreachable_address(project, name, network, fixed))
                 }
             };
             if let Some((reason, remedy)) = problem {
@@ -45,7 +45,8 @@ pub(super) fn check(project: &Project, notes: &mut Notes) {
 /// Returns the DNS servers that the host's resolver asks for a service on cluster networks.
 pub(super) fn name_servers(scope: &mut Scope<'_>) -> Vec<IpAddr> {
     let service = scope.service;
-    if own_network_mode(service).is_some() || service.network_mode.as_deref().is_some_and(is_shared)
+    if local_network_mode(service).is_some()
+        || service.network_mode.as_deref().is_some_and(is_shared)
     {
         return Vec::new();
     }
@@ -68,12 +69,12 @@ pub(super) fn name_servers(scope: &mut Scope<'_>) -> Vec<IpAddr> {
     servers
 }
 
-const ONE_OF_SUBNET: &str = "use an address in the subnet of the network, or remove it";
+const SUBNET_REMEDY: &str = "use an address in the subnet of the network, or remove it";
 
 /// Reason and remedy.
 type Problem = (String, String);
 
-fn impossible(
+fn invalid_address(
     project: &Project,
     service: &Service,
     network: &str,
@@ -87,7 +88,7 @@ fn impossible(
     if not_for_one {
         return Some((
             format!("`{fixed}` is not a valid address for a container"),
-            ONE_OF_SUBNET.to_owned(),
+            SUBNET_REMEDY.to_owned(),
         ));
     }
     let deploy = service.deploy.as_ref();
@@ -109,14 +110,14 @@ fn impossible(
             "`{fixed}` is not in {}, the subnet in `networks.{network}.ipam`",
             subnets.join(" or ")
         );
-        return Some((reason, ONE_OF_SUBNET.to_owned()));
+        return Some((reason, SUBNET_REMEDY.to_owned()));
     }
     let is_gateway = |text: &str| text.parse() == Ok(fixed);
     let gateways = ipam.into_iter().flat_map(|ipam| &ipam.config);
     let mut gateways = gateways.filter_map(|pool| pool.gateway.as_deref());
     gateways
         .any(is_gateway)
-        .then(|| (format!("`{fixed}` is the gateway of the network"), ONE_OF_SUBNET.to_owned()))
+        .then(|| (format!("`{fixed}` is the gateway of the network"), SUBNET_REMEDY.to_owned()))
 }
 
 fn subnets(ipam: &Ipam) -> Vec<Ipv4Net> {
@@ -124,16 +125,22 @@ fn subnets(ipam: &Ipam) -> Vec<Ipv4Net> {
     texts.filter_map(|text| text.parse().ok()).collect()
 }
 
-fn twice(other: &str, network: &str, fixed: Ipv4Addr) -> Problem {
+fn duplicate_address(other: &str, network: &str, fixed: Ipv4Addr) -> Problem {
     let reason = format!("`{fixed}` is already the address of `{other}` on `{network}`");
     (reason, "use a different address for each service".to_owned())
 }
 
 /// Refuses an address that a service uses without being on its network.
-fn out_of_reach(project: &Project, name: &str, network: &str, fixed: Ipv4Addr) -> Option<Problem> {
-    let outside = project.services.iter().filter(|(_, user)| !is_on(project, user, network));
+fn unreachable_address(
+    project: &Project,
+    name: &str,
+    network: &str,
+    fixed: Ipv4Addr,
+) -> Option<Problem> {
+    let outside =
+        project.services.iter().filter(|(_, user)| !is_on_network(project, user, network));
     let (user, key) = outside.into_iter().find_map(|(user, service)| {
-        Some((user, places(service).find(|(_, text)| mentions(text, fixed))?.0))
+        Some((user, candidate_strings(service).find(|(_, text)| mentions(text, fixed))?.0))
     })?;
     let reason = format!(
         "`{fixed}` is only reachable on network `{network}`, but `services.{user}.{key}` uses it \
@@ -146,14 +153,14 @@ fn out_of_reach(project: &Project, name: &str, network: &str, fixed: Ipv4Addr) -
 }
 
 /// Returns true if a service is on a network, either itself or through `network_mode: service:x`.
-fn is_on(project: &Project, service: &Service, network: &str) -> bool {
+fn is_on_network(project: &Project, service: &Service, network: &str) -> bool {
     let leader = service.network_mode.as_deref().and_then(|mode| mode.strip_prefix("service:"));
     let led_by = leader.and_then(|leader| project.services.get(leader));
     led_by.unwrap_or(service).networks.contains_key(network)
 }
 
 /// Returns the texts that can contain an address of another service, with their keys.
-fn places(service: &Service) -> impl Iterator<Item = (&'static str, &str)> {
+fn candidate_strings(service: &Service) -> impl Iterator<Item = (&'static str, &str)> {
     let environment = service.environment.values().flatten().map(|text| ("environment", text));
     let command = service.command.iter().flatten().map(|text| ("command", text));
     let entrypoint = service.entrypoint.iter().flatten().map(|text| ("entrypoint", text));
@@ -184,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_found_where_it_stands_alone() {
+    fn address_matches_only_as_a_whole_token() {
         let at = |text: &str| mentions(text, Ipv4Addr::new(172, 20, 0, 5));
         for text in [
             "172.20.0.5",

@@ -16,10 +16,11 @@ pub mod vertical;
 
 use serde_json::{Map, Value};
 
-use self::values::{Found, percent, whole};
+use self::values::{Problems, integer, percent};
 use super::pods;
 use super::scope::{Scope, millis};
-use super::service::count;
+use super::service::replica_count;
+pub use crate::deprecated::autoscale::*;
 use muster_compose::project::{Service, parse_duration};
 use muster_core::logic::autoscale::Basis;
 use muster_core::model::limits::{REPLICAS_MAX, SCALE_INTERVALS_MS, SCALE_RULES_MAX};
@@ -33,9 +34,9 @@ pub const KEY: &str = "x-autoscale";
 /// Example for error messages.
 pub const EXAMPLE: &str = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
 /// Default target for CPU utilisation, in percent.
-const CPU: f64 = 80.0;
+const DEFAULT_CPU_PERCENT: f64 = 80.0;
 /// Maximum length of a window in milliseconds, the same as in Kubernetes.
-const TIME_MAX: u64 = *SCALE_INTERVALS_MS.end();
+const WINDOW_MAX: u64 = *SCALE_INTERVALS_MS.end();
 /// Minimum time between two decisions in milliseconds. Hosts do not measure more often.
 const INTERVAL_MIN: u64 = *SCALE_INTERVALS_MS.start();
 
@@ -52,7 +53,7 @@ pub struct Problem {
 
 /// Autoscaling of a service.
 #[derive(Debug, Default)]
-pub struct Asked {
+pub struct AutoscaleConfig {
     /// Rules for the number of replicas; `None` if it is fixed.
     pub rules: Option<Autoscale>,
     /// Bounds for the limits of replicas.
@@ -62,29 +63,29 @@ pub struct Asked {
 }
 
 /// Reads the autoscaling of a service.
-pub fn read(name: &str, service: &Service) -> Asked {
-    let Some(value) = service.other.get(KEY) else { return Asked::default() };
-    let mut found = Found::default();
+pub fn read(name: &str, service: &Service) -> AutoscaleConfig {
+    let Some(value) = service.other.get(KEY) else { return AutoscaleConfig::default() };
+    let mut found = Problems::default();
     let (mut number, mut size) = (None, None);
     match value.as_object() {
-        None => found.wrong("", format!("`{value}` is not a mapping"), EXAMPLE),
+        None => found.add("", format!("`{value}` is not a mapping"), EXAMPLE),
         Some(all) => {
             size = all.get("vertical").and_then(|value| vertical::read(value, &mut found));
             let is_all = all.len() == 1 && all.contains_key("vertical");
             if !is_all {
-                let replicas = count(service);
+                let replicas = replica_count(service);
                 number = rules(name, replicas, all, &mut found);
             }
         }
     }
-    Asked { rules: number, vertical: size, problems: found.problems }
+    AutoscaleConfig { rules: number, vertical: size, problems: found.problems }
 }
 
 fn rules(
     name: &str,
     replicas: u32,
     all: &Map<String, Value>,
-    found: &mut Found,
+    found: &mut Problems,
 ) -> Option<Autoscale> {
     let known = [
         "min",
@@ -99,46 +100,46 @@ fn rules(
         "behavior",
         "vertical",
     ];
-    found.only("", all, &known);
-    let max = match all.get("max").map(whole) {
+    found.check_keys("", all, &known);
+    let max = match all.get("max").map(integer) {
         Some(Some(max)) if (1..=REPLICAS_MAX).contains(&max) => max,
         Some(Some(max)) if max > REPLICAS_MAX => {
-            found.wrong("max", format!("`{max}` is more than {REPLICAS_MAX} replicas"), "");
+            found.add("max", format!("`{max}` is more than {REPLICAS_MAX} replicas"), "");
             return None;
         }
         Some(_) => {
-            found.wrong("max", "it is not a positive number of replicas", EXAMPLE);
+            found.add("max", "it is not a positive number of replicas", EXAMPLE);
             return None;
         }
         None => {
-            found.wrong("", "it has no `max`", EXAMPLE);
+            found.add("", "it has no `max`", EXAMPLE);
             return None;
         }
     };
     let min = match all.get("min") {
         None => replicas.clamp(1, max),
-        Some(value) => match whole(value) {
+        Some(value) => match integer(value) {
             Some(min) if min <= max => min,
             Some(min) => {
                 let reason = format!("`min` is {min}, but `max` is only {max}");
-                found.wrong("min", reason, "increase `max`");
+                found.add("min", reason, "increase `max`");
                 return None;
             }
             None => {
-                found.wrong("min", format!("`{value}` is not a number of replicas"), EXAMPLE);
+                found.add("min", format!("`{value}` is not a number of replicas"), EXAMPLE);
                 return None;
             }
         },
     };
     let rules = metrics::rules(name, all, found);
-    let time = |key: &str, least: u64, found: &mut Found| {
-        all.get(key).and_then(|value| found.time(key, value, least, TIME_MAX))
+    let time = |key: &str, least: u64, found: &mut Problems| {
+        all.get(key).and_then(|value| found.duration(key, value, least, WINDOW_MAX))
     };
     let interval = time("interval", INTERVAL_MIN, found);
     let tolerance = all.get("tolerance").and_then(|value| {
         let part = percent(value).map(|percent| percent / 100.0).filter(|part| *part < 1.0);
         if part.is_none() {
-            found.wrong(
+            found.add(
                 "tolerance",
                 format!("`{value}` is not a percentage below 100 %"),
                 "use a value such as `10%`",
@@ -159,50 +160,55 @@ fn rules(
     })
 }
 
-fn behavior(value: Option<&Value>, found: &mut Found) -> (ScaleBehavior, ScaleBehavior) {
+fn behavior(value: Option<&Value>, found: &mut Problems) -> (ScaleBehavior, ScaleBehavior) {
     let (mut up, mut down) = (ScaleBehavior::up(), ScaleBehavior::down());
     let Some(value) = value else { return (up, down) };
     let remedy = "use for example `behavior: {down: {window: 10m, steps: [1 per 1m]}}`";
     let Some(all) = value.as_object() else {
-        found.wrong("behavior", "it has neither `up` nor `down`", remedy);
+        found.add("behavior", "it has neither `up` nor `down`", remedy);
         return (up, down);
     };
-    found.only("behavior", all, &["up", "down"]);
+    found.check_keys("behavior", all, &["up", "down"]);
     for (word, side) in [("up", &mut up), ("down", &mut down)] {
         let path = format!("behavior.{word}");
         match all.get(word) {
             None => {}
             Some(Value::Object(one)) => one_behavior(&path, one, side, found),
-            Some(_) => found.wrong(&path, "it is not a mapping", remedy),
+            Some(_) => found.add(&path, "it is not a mapping", remedy),
         }
     }
     (up, down)
 }
 
-fn one_behavior(path: &str, all: &Map<String, Value>, side: &mut ScaleBehavior, found: &mut Found) {
-    found.only(path, all, &["window", "steps", "select"]);
+fn one_behavior(
+    path: &str,
+    all: &Map<String, Value>,
+    side: &mut ScaleBehavior,
+    found: &mut Problems,
+) {
+    found.check_keys(path, all, &["window", "steps", "select"]);
     if let Some(value) = all.get("window") {
-        let window = found.time(&format!("{path}.window"), value, 0, TIME_MAX);
+        let window = found.duration(&format!("{path}.window"), value, 0, WINDOW_MAX);
         side.window_ms = window.unwrap_or(side.window_ms);
     }
     let steps = format!("{path}.steps");
     match all.get("steps") {
         None => {}
         Some(Value::Array(all)) => {
-            let read = all.iter().map(step).collect::<Option<Vec<_>>>();
+            let read = all.iter().map(parse_step).collect::<Option<Vec<_>>>();
             match read {
                 Some(read) => side.steps = read,
-                None => found.wrong(&steps, "it contains an invalid step", values::STEPS),
+                None => found.add(&steps, "it contains an invalid step", values::STEPS_EXAMPLE),
             }
         }
-        Some(_) => found.wrong(&steps, "it is not a list", values::STEPS),
+        Some(_) => found.add(&steps, "it is not a list", values::STEPS_EXAMPLE),
     }
     match all.get("select").map(Value::as_str) {
         None => {}
         Some(Some("max")) => side.select = Select::Max,
         Some(Some("min")) => side.select = Select::Min,
         Some(Some("disabled")) => side.select = Select::Disabled,
-        Some(_) => found.wrong(
+        Some(_) => found.add(
             &format!("{path}.select"),
             "it is not a valid choice",
             "use `max`, `min` or `disabled`",
@@ -211,14 +217,14 @@ fn one_behavior(path: &str, all: &Map<String, Value>, side: &mut ScaleBehavior, 
 }
 
 /// Parses a step: `4 per 15s`, `100% per 1m`.
-fn step(value: &Value) -> Option<ScaleStep> {
+fn parse_step(value: &Value) -> Option<ScaleStep> {
     let (size, per) = value.as_str()?.split_once(" per ")?;
     let per_ms = millis(parse_duration(per.trim())?);
     let size = match size.trim().strip_suffix('%') {
         Some(percent) => StepSize::Percent(percent.trim().parse().ok()?),
         None => StepSize::Replicas(size.trim().parse().ok()?),
     };
-    let is_known = (INTERVAL_MIN..=TIME_MAX).contains(&per_ms);
+    let is_known = (INTERVAL_MIN..=WINDOW_MAX).contains(&per_ms);
     is_known.then_some(ScaleStep { size, per_ms })
 }
 
@@ -227,7 +233,7 @@ pub(super) fn convert(
     scope: &mut Scope<'_>,
     resources: &Resources,
 ) -> (Option<Autoscale>, Option<Vertical>) {
-    let Asked { rules, vertical, problems } = read(scope.key, scope.service);
+    let AutoscaleConfig { rules, vertical, problems } = read(scope.key, scope.service);
     for Problem { key, reason, remedy } in &problems {
         scope.refused(key, reason.as_str(), remedy);
     }
@@ -278,7 +284,7 @@ fn check(scope: &mut Scope<'_>, rules: &Autoscale, resources: &Resources) {
             scope.refused(&format!("{KEY}.metrics"), reason, "use an enabled service");
         }
     }
-    if rules.min == 0 && !rules.rules.iter().any(|rule| wakes(&rule.metric, scope.key)) {
+    if rules.min == 0 && !rules.rules.iter().any(|rule| scales_from_zero(&rule.metric, scope.key)) {
         scope.refused(
             &format!("{KEY}.min"),
             "the service would stay at 0 replicas, because its metrics need a replica",
@@ -288,7 +294,7 @@ fn check(scope: &mut Scope<'_>, rules: &Autoscale, resources: &Resources) {
 }
 
 /// Returns true if a metric has a value while the service has no replicas.
-fn wakes(metric: &ScaleMetric, own: &str) -> bool {
+fn scales_from_zero(metric: &ScaleMetric, own: &str) -> bool {
     let is_own = |url: &str| HttpUrl::parse(url).is_ok_and(|url| url.host == own);
     match metric {
         ScaleMetric::Cpu | ScaleMetric::Memory | ScaleMetric::Connections => false,
@@ -300,10 +306,10 @@ fn wakes(metric: &ScaleMetric, own: &str) -> bool {
 
 /// Returns the rule for files without any.
 fn default_rule() -> ScaleRule {
-    ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(CPU) }
+    ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(DEFAULT_CPU_PERCENT) }
 }
 
 /// Returns the maximum number of replicas; `None` without autoscaling.
-pub(super) fn most(service: &Service) -> Option<u32> {
-    service.other.get(KEY)?.get("max").and_then(whole)
+pub(super) fn replicas_max(service: &Service) -> Option<u32> {
+    service.other.get(KEY)?.get("max").and_then(integer)
 }

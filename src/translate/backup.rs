@@ -15,10 +15,10 @@ pub const KEY: &str = "x-backup";
 const REMEDY: &str = "use for example `x-backup: {before: \"pg_dumpall -U postgres -f /data/dump.sql\", exclude: \
      [cache]}`, or `x-backup: false`";
 /// Prefix of the labels that we understand.
-const LABELS: &str = "docker-volume-backup.";
+const LABEL_PREFIX: &str = "docker-volume-backup.";
 
 /// Returns the rules of the service in scope.
-pub(super) fn of_service(scope: &mut Scope<'_>, is_one_shot: bool) -> ServiceRules {
+pub(super) fn service_rules(scope: &mut Scope<'_>, is_one_shot: bool) -> ServiceRules {
     let (key, found) = match scope.service.other.get(KEY) {
         Some(value) => (KEY, read(value)),
         None => ("labels", from_labels(&scope.service.labels)),
@@ -40,7 +40,7 @@ pub(super) fn of_service(scope: &mut Scope<'_>, is_one_shot: bool) -> ServiceRul
 }
 
 /// Returns the rules of a volume.
-pub(super) fn of_volume(project: &Project, key: &str, notes: &mut Notes) -> VolumeRules {
+pub(super) fn volume_rules(project: &Project, key: &str, notes: &mut Notes) -> VolumeRules {
     let value = project.volumes.get(key).and_then(|volume| volume.other.get(KEY));
     let found = value.map(read).unwrap_or_else(|| Ok(ServiceRules::default()));
     let (reason, remedy) = match found {
@@ -71,7 +71,7 @@ fn read(value: &Value) -> Result<ServiceRules, String> {
         let is_valid = match key.as_str() {
             "before" => command(value).map(|hook| rules.before = vec![hook]).is_some(),
             "after" => command(value).map(|hook| rules.after = vec![hook]).is_some(),
-            "exclude" => words(value).map(|all| rules.volumes.exclude = all).is_some(),
+            "exclude" => string_list(value).map(|all| rules.volumes.exclude = all).is_some(),
             "stop" => value.as_bool().map(|stop| rules.volumes.stop = Some(stop)).is_some(),
             _ => return Err(format!("`{key}` is not a part of `{KEY}`")),
         };
@@ -87,13 +87,13 @@ fn command(value: &Value) -> Option<Hook> {
     let command = match value.as_str() {
         Some(line) if line.trim().is_empty() => return None,
         Some(line) => vec!["/bin/sh".to_owned(), "-c".to_owned(), line.to_owned()],
-        None => words(value)?,
+        None => string_list(value)?,
     };
     Some(Hook { command, ..Hook::default() })
 }
 
 /// Reads a text, or a list of texts, none of which may be empty.
-fn words(value: &Value) -> Option<Vec<String>> {
+fn string_list(value: &Value) -> Option<Vec<String>> {
     let one = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     match value {
         Value::Array(all) if !all.is_empty() => all.iter().map(one).collect(),
@@ -102,12 +102,12 @@ fn words(value: &Value) -> Option<Vec<String>> {
 }
 
 fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String> {
-    let label = |name: &str| labels.get(&format!("{LABELS}{name}"));
+    let label = |name: &str| labels.get(&format!("{LABEL_PREFIX}{name}"));
     let hook = |name: &str| {
         let Some(line) = label(name) else { return Ok(Vec::new()) };
         let command = shell_words::split(line).ok().filter(|words| !words.is_empty());
-        let command =
-            command.ok_or_else(|| format!("`{LABELS}{name}` has an invalid command: `{line}`"))?;
+        let command = command
+            .ok_or_else(|| format!("`{LABEL_PREFIX}{name}` has an invalid command: `{line}`"))?;
         let user = label(&format!("{name}.user")).cloned();
         Ok::<_, String>(vec![Hook { command, user, ..Hook::default() }])
     };
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_for_the_shell_unless_they_are_lists() {
+    fn commands_use_the_shell_unless_given_as_lists() {
         let rules = read(&json!({
             "before": "pg_dumpall > /data/dump.sql", "after": ["rm", "/data/dump.sql"],
             "exclude": "cache", "stop": false,
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_part() {
+    fn errors_name_the_invalid_key() {
         for (value, part) in [
             (json!("no"), "x-backup"),
             (json!({"befor": "x"}), "befor"),
@@ -157,10 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn labels_of_docker_volume_backup_are_understood() {
+    fn docker_volume_backup_labels_are_supported() {
         let labels = |all: &[(&str, &str)]| {
-            let all =
-                all.iter().map(|(key, value)| (format!("{LABELS}{key}"), (*value).to_owned()));
+            let all = all
+                .iter()
+                .map(|(key, value)| (format!("{LABEL_PREFIX}{key}"), (*value).to_owned()));
             from_labels(&all.collect())
         };
         let rules = labels(&[

@@ -166,7 +166,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Option<Build> {
 }
 
 /// Sorts builds so that each comes after those whose images it uses.
-pub(super) fn in_order(mut waiting: Vec<Build>) -> Vec<Build> {
+pub(super) fn sort_by_dependency(mut waiting: Vec<Build>) -> Vec<Build> {
     let mut builds: Vec<Build> = Vec::new();
     while !waiting.is_empty() {
         let names: Vec<String> = waiting.iter().map(|build| build.service.clone()).collect();

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde::Serialize;
 
-use super::used::{Places, used};
+use super::used::{LocationIndex, used_keys};
 use super::verdict::{Cell, Note, Row, Verdict};
 use super::{Context, translate};
 use muster_compose::{Loaded, Location};
@@ -46,13 +46,13 @@ pub fn rows(
     said: impl Iterator<Item = Note>,
     column: impl Fn(&'static Row) -> Option<&'static Cell>,
 ) -> Vec<ReportRow> {
-    let places = Places::of(loaded);
+    let places = LocationIndex::of(loaded);
     let row = |note: Note| ReportRow { location: places.find(&note.path).cloned(), note };
     // The loader adds `restart` for implied dependencies, so the user cannot change it.
     let is_implied = |note: &Note| is_restart(&note.path) && !places.is_written(&note.path);
     let mut rows: Vec<ReportRow> = said.filter(|note| !is_implied(note)).map(row).collect();
     let noted: HashSet<String> = rows.iter().map(|row| row.note.path.clone()).collect();
-    for (path, key) in used(loaded) {
+    for (path, key) in used_keys(loaded) {
         if noted.contains(&path) {
             continue;
         }

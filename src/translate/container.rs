@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::scope::{Scope, millis};
-use super::service::own_network_mode;
+use super::service::local_network_mode;
 use super::{build, contents, devices as requested, files, health, mounts, resources};
 use muster_compose::project::{Service, Ulimit};
 use muster_core::model::{ContainerSpec, Hooks, PullPolicy};
 
 /// Reason for refusing a shared namespace.
-const SHARED: &str = "two services cannot share a namespace yet";
+const SHARED_NAMESPACE_REASON: &str = "two services cannot share a namespace yet";
 
 /// Converts the container of a service.
 pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
@@ -62,7 +62,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
         pid: pid.clone(),
         ipc: ipc.clone(),
         userns: userns_mode.clone(),
-        network_mode: own_network_mode(service),
+        network_mode: local_network_mode(service),
         runtime: service.runtime.clone(),
         logging: service.logging.as_ref().map(|logging| {
             // Without a driver, the options apply to the daemon's default driver.
@@ -81,7 +81,11 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
 fn refuse_shared(scope: &mut Scope<'_>, key: &str, mode: Option<&str>) {
     let Some(mode) = mode else { return };
     if mode.starts_with("service:") || mode.starts_with("container:") {
-        scope.refused(key, format!("`{mode}`: {SHARED}"), "use `host`, or leave it out");
+        scope.refused(
+            key,
+            format!("`{mode}`: {SHARED_NAMESPACE_REASON}"),
+            "use `host`, or leave it out",
+        );
     }
 }
 
@@ -159,7 +163,7 @@ fn hosts_line(line: &str) -> String {
 /// Returns the DNS servers of a container without a cluster network. On cluster networks, the
 /// resolver asks them.
 fn name_servers(service: &Service) -> Vec<String> {
-    match own_network_mode(service) {
+    match local_network_mode(service) {
         Some(_) => service.dns.clone(),
         None => Vec::new(),
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::scope::{Scope, millis};
-use super::service::{count, is_global, is_job};
+use super::service::{is_global, is_job, replica_count};
 use super::{
     addresses, autoscale, backup, checks, container, gang, hooks, networks, placement, pods, ports,
     reload, templates,
@@ -58,7 +58,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
     };
     let is_one_shot = deployment.is_one_shot();
     deployment.reload = reload::convert(scope, is_one_shot);
-    deployment.backup = backup::of_service(scope, is_one_shot);
+    deployment.backup = backup::service_rules(scope, is_one_shot);
     deployment.container.templates = templates::convert(scope, &deployment);
     deployment
 }
@@ -69,7 +69,7 @@ fn deploy<'a>(scope: &Scope<'a>) -> Option<&'a Deploy> {
 
 fn replicas(scope: &mut Scope<'_>) -> Replicas {
     let deploy = deploy(scope);
-    let count = count(scope.service);
+    let count = replica_count(scope.service);
     let mode = deploy.and_then(|deploy| deploy.mode.as_deref()).unwrap_or("replicated");
     match mode {
         "global" | "global-job" => Replicas::Global,
@@ -86,7 +86,8 @@ fn depends_on(scope: &mut Scope<'_>) -> BTreeMap<ServiceName, Dependency> {
     let mut found = BTreeMap::new();
     for (name, wanted) in &scope.service.depends_on {
         let other = scope.project.services.get(name);
-        let rests = |other: &Service| count(other) == 0 && autoscale::most(other).is_none();
+        let rests =
+            |other: &Service| replica_count(other) == 0 && autoscale::replicas_max(other).is_none();
         if other.is_some_and(|other| rests(other) && !is_global(other)) {
             let reason = "it has no replicas to wait for";
             scope.ignored(&format!("depends_on.{name}"), reason, "");
@@ -184,7 +185,7 @@ fn default_restart(scope: &Scope<'_>) -> RestartPolicy {
 }
 
 /// Returns the services whose completion others wait for.
-pub(super) fn awaited(project: &Project) -> BTreeSet<&str> {
+pub(super) fn awaited_services(project: &Project) -> BTreeSet<&str> {
     let all = project.services.values().flat_map(|service| &service.depends_on);
     let ends = all.filter(|(_, dependency)| {
         dependency.condition == DependsOnCondition::CompletedSuccessfully
@@ -231,7 +232,7 @@ fn policy(
         }
     };
     // A rollback cannot be rolled back.
-    let (may_roll_back, words) = match default.failure_action {
+    let (may_roll_back, message) = match default.failure_action {
         FailureAction::Rollback => (true, "use `rollback`, `pause` or `continue`"),
         FailureAction::Pause | FailureAction::Continue => (false, "use `pause` or `continue`"),
     };
@@ -244,7 +245,7 @@ fn policy(
             scope.refused(
                 &key("failure_action"),
                 format!("`{other}` is not a failure action"),
-                words,
+                message,
             );
             default.failure_action
         }
@@ -271,17 +272,17 @@ fn policy(
 }
 
 /// Extension key of muster.
-const ROLLOUT: &str = "x-rollout";
+const ROLLOUT_KEY: &str = "x-rollout";
 
 /// Returns the size of the canary, and how long old replicas finish their connections.
 fn rollout(scope: &mut Scope<'_>) -> (Option<Canary>, Option<u64>) {
-    let Some(value) = scope.service.other.get(ROLLOUT) else { return (None, None) };
+    let Some(value) = scope.service.other.get(ROLLOUT_KEY) else { return (None, None) };
     let (mut canary, mut drain) = (None, None);
     let all = value.as_object().filter(|all| !all.is_empty());
     let is_known = all.is_some_and(|all| {
         all.iter().all(|(key, value)| match key.as_str() {
             "canary" => {
-                canary = canary_of(value);
+                canary = parse_canary(value);
                 canary.is_some()
             }
             "drain" => {
@@ -295,14 +296,14 @@ fn rollout(scope: &mut Scope<'_>) -> (Option<Canary>, Option<u64>) {
         let reason = format!("`{value}` is not a valid `x-rollout`");
         let remedy = "use for example `x-rollout: {canary: 10%, drain: 20s}`; `canary` can also \
                       be a number";
-        scope.refused(ROLLOUT, reason, remedy);
+        scope.refused(ROLLOUT_KEY, reason, remedy);
         return (None, None);
     }
     (canary, drain)
 }
 
 /// Parses a percentage such as `10%`, or a number of replicas.
-fn canary_of(value: &Value) -> Option<Canary> {
+fn parse_canary(value: &Value) -> Option<Canary> {
     let positive = |number: u64| u32::try_from(number).ok().filter(|number| *number > 0);
     if let Some(number) = value.as_u64() {
         return positive(number).map(Canary::Count);

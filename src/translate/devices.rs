@@ -9,7 +9,7 @@ use muster_compose::project::{DeployResource, DeviceRequest as Asked, Service};
 use muster_core::model::{DeviceRequest, DeviceShare};
 
 /// Key of generic resources.
-const GENERIC: &str = "deploy.resources.reservations.generic_resources";
+const GENERIC_RESOURCES_KEY: &str = "deploy.resources.reservations.generic_resources";
 /// Capability that `gpus` implies.
 const GPU: &str = "gpu";
 
@@ -67,7 +67,7 @@ pub(super) fn resources(scope: &mut Scope<'_>) -> BTreeMap<String, u64> {
             _ => {
                 let reason = format!("`{one}` has no valid `kind` and `value`");
                 let remedy = "use for example `discrete_resource_spec: {kind: zigbee, value: 1}`";
-                scope.refused(GENERIC, reason, remedy);
+                scope.refused(GENERIC_RESOURCES_KEY, reason, remedy);
             }
         }
     }

@@ -5,14 +5,14 @@ use std::path::Path;
 use data_encoding::BASE64;
 
 use super::contents::read_for;
-use super::in_use::InUse;
+use super::in_use::UsedObjects;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{FileObject, FileReference, Project};
 use muster_core::model::{FileSpec, StoredKind, StoredName, clean_path};
 
 /// Default permission bits.
-const MODE: u32 = 0o444;
+const DEFAULT_MODE: u32 = 0o444;
 
 /// Configs or secrets.
 #[derive(Clone, Copy)]
@@ -78,7 +78,7 @@ fn file(
         content: BASE64.encode(&content),
         uid,
         gid,
-        mode: wanted.mode.unwrap_or(MODE),
+        mode: wanted.mode.unwrap_or(DEFAULT_MODE),
         secret: kind.secret,
         external,
         mount: None,
@@ -94,10 +94,10 @@ fn stored_name(kind: Kind, key: &str, object: &FileObject) -> StoredName {
 
 /// Notes which configs and secrets the cluster must have.
 pub(super) fn add_notes(project: &Project, notes: &mut Notes) {
-    let in_use = InUse::of(project);
+    let in_use = UsedObjects::of(project);
     for (kind, objects) in [(CONFIG, &project.configs), (SECRET, &project.secrets)] {
         let external = objects.iter().filter(|(_, object)| object.external);
-        for (key, object) in external.filter(|(key, _)| in_use.has(kind.key, key)) {
+        for (key, object) in external.filter(|(key, _)| in_use.contains(kind.key, key)) {
             let name = stored_name(kind, key, object);
             let remedy = format!("`{} create {} FILE` creates it", name.kind.command(), name.name);
             let reason = format!("the cluster must have {name}");

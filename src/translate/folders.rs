@@ -13,7 +13,7 @@ use muster_compose::project::{MountType, Project, Volume, VolumeMount, VolumeOpt
 use muster_core::model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
 
 /// Number of hexadecimal digits of a path's hash in the name of its volume.
-const DIGITS: usize = 8;
+const HASH_DIGITS: usize = 8;
 
 /// A folder of a machine outside the cluster that became a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Folder {
 }
 
 /// What is at a mounted path.
-enum Found {
+enum PathKind {
     /// A folder, or nothing in the project folder, where Docker would create one.
     Folder,
     /// A file that cannot be part of the revision.
@@ -57,47 +57,47 @@ pub(super) fn convert<'p>(
             }
             // The location of a checkout differs between hosts.
             let home = checkout.filter(|_| !is_within(&path, &home)).unwrap_or(&home);
-            let shown = shown(&path, home);
+            let shown = display_path(&path, home);
             let mut refuse = |reason: String, remedy: &str| {
                 notes.add(format!("services.{name}.volumes"), Verdict::Refused, reason, remedy);
             };
             // A volume would keep the files of the first commit.
             let is_content = checkout.is_some()
-                && !files.is_written(&path)
+                && !files.is_writable(&path)
                 && fs::exists(&path).unwrap_or(false);
-            match found(mount, &path, home) {
-                Found::OfHosts => continue,
-                Found::File | Found::Folder if is_content => {
+            match path_kind(mount, &path, home) {
+                PathKind::OfHosts => continue,
+                PathKind::File | PathKind::Folder if is_content => {
                     let reason =
                         format!("`{shown}` is too large to be part of the app, or has links");
                     refuse(reason, "copy it into an image with `build`");
                     continue;
                 }
-                Found::File => {
+                PathKind::File => {
                     let reason =
                         format!("no host has the file `{shown}`, which the service may write to");
                     refuse(reason, "mount the folder that contains it, or mount it read-only");
                     continue;
                 }
-                Found::Folder if is_global => {
+                PathKind::Folder if is_global => {
                     let reason = format!("no host has the folder `{shown}`, and each needs a copy");
                     refuse(reason, "use a named volume, or copy the folder to all hosts");
                     continue;
                 }
-                Found::Folder => {}
+                PathKind::Folder => {}
             }
             let other = folders.keys().find(|other| {
                 **other != path && (is_within(&path, other) || is_within(other, &path))
             });
             if let Some(other) = other {
-                let other = self::shown(other, home);
+                let other = self::display_path(other, home);
                 let reason =
                     format!("`{shown}` overlaps with `{other}`, but each becomes a volume");
                 refuse(reason, "mount only the outer folder, or use a named volume");
                 continue;
             }
             let volume = key(&path, home);
-            become_volume(mount, &volume);
+            replace_with_volume(mount, &volume);
             let service = ServiceName::new(name);
             folders.entry(path.clone()).or_insert(Folder { path, volume, service });
         }
@@ -111,23 +111,23 @@ pub(super) fn convert<'p>(
 }
 
 /// Returns a path as in the Compose file.
-fn shown(path: &str, home: &str) -> String {
+fn display_path(path: &str, home: &str) -> String {
     relative_to(path, home).map_or_else(|| path.to_owned(), |inside| format!("./{inside}"))
 }
 
-fn found(mount: &VolumeMount, path: &str, home: &str) -> Found {
+fn path_kind(mount: &VolumeMount, path: &str, home: &str) -> PathKind {
     let creates = mount.bind.as_ref().and_then(|bind| bind.create_host_path).unwrap_or(true);
     match fs::metadata(path) {
-        Ok(found) if found.is_dir() => Found::Folder,
-        Ok(found) if found.is_file() => Found::File,
+        Ok(found) if found.is_dir() => PathKind::Folder,
+        Ok(found) if found.is_file() => PathKind::File,
         Err(error) if error.kind() == ErrorKind::NotFound && creates && is_within(path, home) => {
-            Found::Folder
+            PathKind::Folder
         }
-        Ok(_) | Err(_) => Found::OfHosts,
+        Ok(_) | Err(_) => PathKind::OfHosts,
     }
 }
 
-fn become_volume(mount: &mut VolumeMount, volume: &str) {
+fn replace_with_volume(mount: &mut VolumeMount, volume: &str) {
     mount.kind = MountType::Volume;
     mount.source = Some(volume.to_owned());
     mount.bind = None;
@@ -141,5 +141,5 @@ fn key(path: &str, home: &str) -> String {
     let name = inside.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "");
     let name = if name.is_empty() { "folder" } else { &name };
-    format!("{name}-{}", &sha256_hex(inside.as_bytes())[..DIGITS])
+    format!("{name}-{}", &sha256_hex(inside.as_bytes())[..HASH_DIGITS])
 }

@@ -7,9 +7,9 @@ use muster_compose::project::{FileReference, Project, Service};
 
 /// Top-level objects that enabled services and jobs use, by section.
 #[derive(Debug)]
-pub(super) struct InUse(HashMap<&'static str, HashSet<String>>);
+pub(super) struct UsedObjects(HashMap<&'static str, HashSet<String>>);
 
-impl InUse {
+impl UsedObjects {
     pub(super) fn of(project: &Project) -> Self {
         let jobs: Vec<Service> = project.jobs.values().filter_map(as_service).collect();
         let mut found: HashMap<&'static str, HashSet<String>> = HashMap::new();
@@ -31,7 +31,7 @@ impl InUse {
     }
 
     /// Returns true if an object is in use.
-    pub(super) fn has(&self, section: &str, key: &str) -> bool {
+    pub(super) fn contains(&self, section: &str, key: &str) -> bool {
         self.0.get(section).is_some_and(|keys| keys.contains(key))
     }
 }

@@ -39,7 +39,7 @@ pub const KEY: &str = "x-ingress";
 /// What to do about labels that cannot be translated.
 const REMEDY: &str = "set the address with `x-ingress`, which replaces the labels";
 /// Cookie that keeps a client with a replica, if the file names none.
-const COOKIE: &str = "muster_replica";
+const DEFAULT_COOKIE: &str = "muster_replica";
 
 /// A web address that a service asks for.
 #[derive(Debug, Clone, PartialEq)]
@@ -78,11 +78,11 @@ impl<'a> Reader<'a> {
     /// that cannot be translated as ignored.
     pub fn read(&self, path: &str, service: &Service, notes: &mut Notes) -> Vec<Address> {
         if let Some(value) = extension_of(service) {
-            let mut remarks = Remarks { path: format!("{path}.{KEY}"), notes };
+            let mut remarks = KeyNotes { path: format!("{path}.{KEY}"), notes };
             return extension::read(value, &self.names, &mut remarks);
         }
-        let at = |prefix| format!("{path}.{}", labels::place(service, prefix));
-        let mut remarks = Remarks { path: at("traefik."), notes };
+        let at = |prefix| format!("{path}.{}", labels::source_key(service, prefix));
+        let mut remarks = KeyNotes { path: at("traefik."), notes };
         let n_notes = remarks.notes.all().len();
         let mut found = self.traefik.read(service, &self.names, &self.budget, &mut remarks);
         // Labels for both describe the same addresses, and one of them could protect less.
@@ -107,18 +107,18 @@ fn extension_of(service: &Service) -> Option<&Value> {
 }
 
 /// Adds notes on one key.
-struct Remarks<'a> {
+struct KeyNotes<'a> {
     path: String,
     notes: &'a mut Notes,
 }
 
-impl Remarks<'_> {
+impl KeyNotes<'_> {
     fn add(&mut self, verdict: Verdict, reason: impl Into<String>, remedy: &str) {
         self.notes.add(self.path.clone(), verdict, reason, remedy);
     }
 
     /// Refuses a key below this one, or this one if `key` is empty.
-    fn wrong(&mut self, key: &str, reason: impl Into<String>, remedy: &str) {
+    fn refuse(&mut self, key: &str, reason: impl Into<String>, remedy: &str) {
         let dot = if key.is_empty() { "" } else { "." };
         self.notes.add(format!("{}{dot}{key}", self.path), Verdict::Refused, reason, remedy);
     }

@@ -23,7 +23,7 @@ pub(super) fn convert(
     notes: &mut Notes,
 ) -> (BTreeMap<ServiceName, Job>, Vec<Build>) {
     let (mut jobs, mut builds) = (BTreeMap::new(), Vec::new());
-    let awaited = &deployment::awaited(project);
+    let awaited = &deployment::awaited_services(project);
     for (key, value) in &project.jobs {
         let Some(mut service) = as_service(value) else { continue };
         let mode = service.network_mode.take_if(|mode| is_shared(mode));

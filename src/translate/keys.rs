@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use super::in_use::InUse;
+use super::in_use::UsedObjects;
 use super::table::{self, join};
-use super::verdict::{By, Cell, Notes, Row, Verdict};
+use super::verdict::{AppliedBy, Cell, Notes, Row, Verdict};
 use muster_compose::project::Project;
 
 /// Adds a note for every key with a verdict other than "done".
@@ -43,10 +43,10 @@ fn visit(project: &Project, found: &mut impl FnMut(&str, &'static Row)) {
     let value = serde_json::to_value(project).expect("a project holds only texts, numbers, maps");
     let Value::Object(mut top) = value else { return };
     // Objects that are not in use have no effect.
-    let in_use = InUse::of(project);
+    let in_use = UsedObjects::of(project);
     for kind in ["networks", "volumes", "configs", "secrets"] {
         let Some(Value::Object(objects)) = top.get_mut(kind) else { continue };
-        objects.retain(|key, _| in_use.has(kind, key));
+        objects.retain(|key, _| in_use.contains(kind, key));
         let prefix = format!("{}_", project.name);
         for (key, object) in objects.iter_mut() {
             // Ignore default names, and those of external files, which are used.
@@ -68,7 +68,7 @@ static UNKNOWN: Row = Row {
     key: "",
     cluster: Cell {
         verdict: Verdict::Ignored,
-        by: By::Informative,
+        by: AppliedBy::Informative,
         reason: "muster does not know this key",
         remedy: "",
     },
@@ -82,14 +82,14 @@ fn walk(pattern: &str, path: &str, value: &Value, found: &mut impl FnMut(&str, &
     }
     let row = table::row(pattern);
     if let Some(row) = row
-        && row.cluster.by != By::Parts
+        && row.cluster.by != AppliedBy::Parts
     {
-        if !is_so_anyway(pattern, value) {
+        if !matches_default(pattern, value) {
             found(path, row);
         }
         return;
     }
-    if row.is_none() && !pattern.is_empty() && !table::has_parts(pattern) {
+    if row.is_none() && !pattern.is_empty() && !table::has_children(pattern) {
         found(path, &UNKNOWN);
         return;
     }
@@ -106,7 +106,7 @@ fn walk(pattern: &str, path: &str, value: &Value, found: &mut impl FnMut(&str, &
                 }
                 let chosen = join(pattern, "*");
                 let named = join(pattern, key);
-                let is_chosen = !pattern.is_empty() && table::has_parts(&chosen);
+                let is_chosen = !pattern.is_empty() && table::has_children(&chosen);
                 let below = if is_chosen { chosen } else { named };
                 walk(&below, &join(path, key), value, found);
             }
@@ -116,7 +116,7 @@ fn walk(pattern: &str, path: &str, value: &Value, found: &mut impl FnMut(&str, &
 }
 
 /// Returns true if an unsupported key has the value that applies anyway.
-fn is_so_anyway(pattern: &str, value: &Value) -> bool {
+fn matches_default(pattern: &str, value: &Value) -> bool {
     let text = value.as_str();
     let of_service = pattern.strip_prefix("jobs.*.").map(|rest| format!("services.*.{rest}"));
     match of_service.as_deref().unwrap_or(pattern) {

@@ -5,6 +5,7 @@
 //! becomes a [`Note`]. Notes also report other facts that users should know.
 
 pub mod check;
+mod deprecated;
 pub mod table;
 mod verdict;
 
@@ -52,10 +53,11 @@ pub use checks::read as read_checks;
 pub use files::content_of;
 pub use folders::Folder;
 pub use hooks::ComposeHook;
-pub use used::Places;
+pub use used::LocationIndex;
 pub use verdict::Notes;
-pub use verdict::{By, Cell, Note, Row, Verdict};
+pub use verdict::{AppliedBy, Cell, Note, Row, Verdict};
 
+pub use crate::deprecated::*;
 use muster_compose::project::{Project, Service};
 use muster_core::model::{
     AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds, clean_path,
@@ -205,7 +207,7 @@ fn translate_within_limits(
         false => (Cow::Borrowed(project), Vec::new()),
     };
     let project = &*changed;
-    let awaited = &deployment::awaited(project);
+    let awaited = &deployment::awaited_services(project);
     for (key, service) in &project.services {
         let (section, notes, project_files) = ("services", &mut notes, &mut project_files);
         let mut scope = Scope { project, section, key, service, awaited, project_files, notes };
@@ -213,15 +215,15 @@ fn translate_within_limits(
         let deployment = deployment::convert(&mut scope);
         deployments.insert(ServiceName::new(key), deployment);
     }
-    pods::align(&mut deployments);
+    pods::align_replicas(&mut deployments);
     ports::refuse_conflicts(&deployments, &mut notes);
     let (jobs, more_builds) = jobs::convert(project, &mut project_files, &mut notes);
     builds.extend(more_builds);
-    let builds = build::in_order(builds);
+    let builds = build::sort_by_dependency(builds);
     networks::add_links(project, &mut deployments, &mut notes);
     ingress::add(project, &mut deployments, &mut notes);
     let revision = Revision {
-        networks: networks::joined(project, &deployments, &jobs, &mut notes),
+        networks: networks::used_networks(project, &deployments, &jobs, &mut notes),
         volumes: volumes::mounted(project, &deployments, &jobs, &mut notes),
         deployments,
         jobs,

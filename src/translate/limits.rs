@@ -11,7 +11,8 @@ use super::verdict::{Note, Verdict};
 use muster_compose::project::{Project, Service};
 use muster_core::model::Revision;
 use muster_core::model::limits::{
-    self, COLLECTIONS_MAX, Exceeded, Footprint, Limit, MOUNTS_MAX, SCHEDULES_MAX, VOLUMES_FROM_MAX,
+    self, COLLECTIONS_MAX, Footprint, Limit, LimitExceeded, MOUNTS_MAX, SCHEDULES_MAX,
+    VOLUMES_FROM_MAX,
 };
 
 /// Calls `visit` with the containers of each service and job, the main one first.
@@ -127,7 +128,7 @@ fn n_ports(text: &str) -> u64 {
 
 /// Checks a translated project. The number of hosts is not known here.
 pub(super) fn check_revision(revision: &Revision) -> Result<(), Note> {
-    limits::check(revision, 1).map_err(|Exceeded { limit, service }| {
+    limits::check(revision, 1).map_err(|LimitExceeded { limit, service }| {
         let path = match service {
             Some(name) if revision.jobs.contains_key(&name) => format!("jobs.{name}"),
             Some(name) if limit == Limit::Replicas => format!("services.{name}.deploy.replicas"),

@@ -1,7 +1,7 @@
 //! Volumes, bind mounts and tmpfs mounts of a container.
 
 use super::scope::Scope;
-use super::service::{count, is_global};
+use super::service::{is_global, replica_count};
 use super::{autoscale, pods, templates, volumes};
 use muster_compose::project::{BindOptions, MountType, Service, VolumeMount, parse_bytes};
 use muster_core::model::{
@@ -16,7 +16,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
         scope.refused("volumes_from", reason, "use a service of the project");
     }
     for volume in &scope.project.mounts_of(scope.service) {
-        if let Some(read) = scope.project_files.of(volume) {
+        if let Some(read) = scope.project_files.for_mount(volume) {
             note_read_only(scope, volume);
             files.extend(read);
             continue;
@@ -46,14 +46,14 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> (Vec<Mount>, Vec<FileSpec>) {
     for text in &scope.service.tmpfs {
         mounts.push(short_tmpfs(text));
     }
-    note_where_data_is(scope, &mounts);
+    note_data_locality(scope, &mounts);
     (mounts, files)
 }
 
 /// Warns that a service cannot change a file, although the Compose file allows it.
 fn note_read_only(scope: &mut Scope<'_>, volume: &VolumeMount) {
     if !volume.read_only {
-        let path = scope.in_project(volume.source.as_deref().unwrap_or_default());
+        let path = scope.relative_path(volume.source.as_deref().unwrap_or_default());
         let reason = format!("`{path}` is part of the app, and is mounted read-only");
         scope.approximated("volumes", reason, "use a named volume for data");
     }
@@ -124,7 +124,7 @@ fn source(scope: &mut Scope<'_>, volume: &VolumeMount) -> Option<MountSource> {
 
 fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> MountSource {
     const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
-    const BELOW: [&str; 3] = ["disabled", "writable", "readonly"];
+    const RECURSIVE_MODES: [&str; 3] = ["disabled", "writable", "readonly"];
     let given = |value: Option<&String>| value.filter(|value| !value.is_empty()).cloned();
     let propagation = given(options.and_then(|options| options.propagation.as_ref()));
     if let Some(word) = propagation.as_deref().filter(|word| !PROPAGATIONS.contains(word)) {
@@ -133,7 +133,7 @@ fn bind(scope: &mut Scope<'_>, path: &str, options: Option<&BindOptions>) -> Mou
     }
     let recursive = given(options.and_then(|options| options.recursive.as_ref()));
     let recursive = recursive.filter(|word| word != "enabled");
-    if let Some(word) = recursive.as_deref().filter(|word| !BELOW.contains(word)) {
+    if let Some(word) = recursive.as_deref().filter(|word| !RECURSIVE_MODES.contains(word)) {
         let reason = format!("`{word}` is not an option for submounts");
         let remedy = "use `enabled`, `disabled`, `writable` or `readonly`";
         scope.refused("volumes.bind.recursive", reason, remedy);
@@ -168,17 +168,17 @@ fn short_tmpfs(text: &str) -> Mount {
 
 /// Notes where replicas must run because of their mounts. Bind mounts, and most volumes, exist on
 /// one host only.
-fn note_where_data_is(scope: &mut Scope<'_>, mounts: &[Mount]) {
+fn note_data_locality(scope: &mut Scope<'_>, mounts: &[Mount]) {
     let (mut binds, mut volumes) = (Vec::new(), Vec::new());
     for mount in mounts {
         match &mount.source {
             MountSource::Bind { path, .. } if is_system_path(path) => {}
-            MountSource::Bind { path, .. } if templates::differs(scope, path) => {}
+            MountSource::Bind { path, .. } if templates::varies_by_replica(scope, path) => {}
             MountSource::Bind { path, .. } => binds.push((path, mount.read_only)),
             MountSource::Volume { name, .. } => {
                 let spec = volumes::spec(scope.project, name);
                 let is_common = |spec: VolumeSpec| {
-                    spec.reach() == Reach::Host && !templates::differs(scope, &spec.name)
+                    spec.reach() == Reach::Host && !templates::varies_by_replica(scope, &spec.name)
                 };
                 if spec.is_none_or(is_common) {
                     volumes.push(format!("`{name}`"));
@@ -187,9 +187,9 @@ fn note_where_data_is(scope: &mut Scope<'_>, mounts: &[Mount]) {
             MountSource::Tmpfs { .. } | MountSource::Anonymous => {}
         }
     }
-    let spread = spread(pods::counted(scope.project, scope.key, scope.service));
+    let spread = spread(pods::leader_or_self(scope.project, scope.key, scope.service));
     if !binds.is_empty() {
-        let paths = binds.iter().map(|(path, _)| scope.in_project(path)).collect::<Vec<_>>();
+        let paths = binds.iter().map(|(path, _)| scope.relative_path(path)).collect::<Vec<_>>();
         let may_be_read = binds
             .iter()
             .zip(&paths)
@@ -230,7 +230,7 @@ fn note_where_data_is(scope: &mut Scope<'_>, mounts: &[Mount]) {
 /// Returns how many replicas can share the mounts.
 fn spread(service: &Service) -> Spread {
     // With autoscaling, the maximum counts.
-    match count(service).max(autoscale::most(service).unwrap_or_default()) {
+    match replica_count(service).max(autoscale::replicas_max(service).unwrap_or_default()) {
         _ if is_global(service) => Spread::EveryHost,
         0 | 1 => Spread::One,
         count => Spread::Several(count),

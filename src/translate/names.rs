@@ -10,7 +10,7 @@ use muster_core::logic::names::{host_form, host_forms, unresolvable};
 use muster_core::model::{Revision, is_of_any_host};
 
 /// Remedy for invalid names.
-const GOOD: &str = "use letters, digits, `-` and `_`, at most 63 between two dots";
+const REMEDY: &str = "use letters, digits, `-` and `_`, at most 63 between two dots";
 
 /// Notes which names do not resolve, and which alternatives exist.
 pub(super) fn add_notes(project: &Project, revision: &Revision, notes: &mut Notes) {
@@ -23,12 +23,12 @@ pub(super) fn add_notes(project: &Project, revision: &Revision, notes: &mut Note
             (Some(why), Some(form)) => {
                 let reason =
                     format!("the name is invalid in DNS: {why}; the service resolves as {form}");
-                notes.add(path(), Verdict::Approximated, reason, GOOD);
+                notes.add(path(), Verdict::Approximated, reason, REMEDY);
             }
             (Some(why), None) => {
                 let reason =
                     format!("the name is invalid in DNS: {why}; the service does not resolve");
-                notes.add(path(), Verdict::Ignored, reason, GOOD);
+                notes.add(path(), Verdict::Ignored, reason, REMEDY);
             }
             (None, Some(form)) => {
                 let reason = format!(
@@ -61,7 +61,7 @@ pub(super) fn add_notes(project: &Project, revision: &Revision, notes: &mut Note
             // The container has this name in Docker.
             let is_used = key == "container_name";
             let verdict = if is_used { Verdict::Approximated } else { Verdict::Ignored };
-            notes.add(format!("{}.{key}", path()), verdict, reason, GOOD);
+            notes.add(format!("{}.{key}", path()), verdict, reason, REMEDY);
         }
     }
 }

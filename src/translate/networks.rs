@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::scope::Scope;
-use super::service::{is_shared, own_network_mode};
+use super::service::{is_shared, local_network_mode};
 use super::verdict::{Notes, Verdict};
 use super::{addresses, pods};
 use muster_compose::project::{Network, Project};
 use muster_core::model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, ServiceName};
 
 /// Network of services that name none.
-const DEFAULT: &str = "default";
+const DEFAULT_NETWORK: &str = "default";
 /// Drivers that attach containers to the hosts' own network. Another kind of network would not be a
 /// replacement.
-const OUTER_DRIVERS: [&str; 4] = ["macvlan", "ipvlan", "host", "none"];
+const UNDERLAY_DRIVERS: [&str; 4] = ["macvlan", "ipvlan", "host", "none"];
 
 /// Returns the networks that a service joins.
 pub(super) fn attachments(scope: &mut Scope<'_>) -> BTreeMap<NetworkName, Attachment> {
-    if own_network_mode(scope.service).is_some() {
+    if local_network_mode(scope.service).is_some() {
         return BTreeMap::new();
     }
     match scope.service.network_mode.as_deref() {
@@ -44,14 +44,14 @@ pub(super) fn attachments(scope: &mut Scope<'_>) -> BTreeMap<NetworkName, Attach
     let mut joined: BTreeMap<NetworkName, Attachment> = BTreeMap::new();
     for (key, attachment) in &scope.service.networks {
         let aliases = attachment.aliases.iter().chain(&container_name);
-        let (fixed, ipv6) = (addresses::fixed(attachment), has_ipv6(scope.project, key));
+        let (fixed, ipv6) = (addresses::static_address(attachment), has_ipv6(scope.project, key));
         let attached = Attachment { aliases: unique(aliases), fixed, ipv6 };
         joined.insert(NetworkName::new(key), attached);
     }
     if joined.is_empty() {
         let aliases = unique(container_name.iter());
-        let ipv6 = has_ipv6(scope.project, DEFAULT);
-        joined.insert(NetworkName::new(DEFAULT), Attachment { aliases, fixed: None, ipv6 });
+        let ipv6 = has_ipv6(scope.project, DEFAULT_NETWORK);
+        joined.insert(NetworkName::new(DEFAULT_NETWORK), Attachment { aliases, fixed: None, ipv6 });
     }
     joined
 }
@@ -121,7 +121,7 @@ pub(super) fn add_links(
 }
 
 /// Returns the networks that are in use.
-pub(super) fn joined(
+pub(super) fn used_networks(
     project: &Project,
     deployments: &BTreeMap<ServiceName, Deployment>,
     jobs: &BTreeMap<ServiceName, Job>,
@@ -135,7 +135,7 @@ pub(super) fn joined(
     for key in names {
         let network = project.networks.get(key.as_str()).unwrap_or(&none);
         let driver = network.driver.as_deref().unwrap_or_default();
-        if OUTER_DRIVERS.contains(&driver) {
+        if UNDERLAY_DRIVERS.contains(&driver) {
             notes.add(
                 format!("networks.{key}.driver"),
                 Verdict::Refused,

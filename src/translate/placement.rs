@@ -10,7 +10,7 @@ use muster_core::model::{Constraint, Placement, ZONE_ATTRIBUTE};
 const ATTRIBUTES: [&str; 5] =
     ["node.id", "node.hostname", ZONE_ATTRIBUTE, "node.platform.os", "node.platform.arch"];
 /// Prefixes for labels of hosts and of their Docker Engine.
-const LABELS: [&str; 2] = ["node.labels.", "engine.labels."];
+const LABEL_PREFIXES: [&str; 2] = ["node.labels.", "engine.labels."];
 
 /// Returns the placement of a service.
 pub(super) fn convert(scope: &mut Scope<'_>) -> Placement {
@@ -76,6 +76,6 @@ fn spread(scope: &mut Scope<'_>, label: &str) -> Option<String> {
 }
 
 fn is_known(attribute: &str) -> bool {
-    let mut labels = LABELS.iter().filter_map(|begin| attribute.strip_prefix(begin));
+    let mut labels = LABEL_PREFIXES.iter().filter_map(|begin| attribute.strip_prefix(begin));
     ATTRIBUTES.contains(&attribute) || labels.any(|label| !label.is_empty())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::scope::Scope;
-use super::service::{count, is_global};
+use super::service::{is_global, replica_count};
 use muster_compose::project::{Project, Service};
 use muster_core::model::{Deployment, ServiceName};
 
@@ -14,9 +14,9 @@ const CHAIN_MAX: usize = 16;
 /// if the other one does not exist.
 pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
     let mut passed = BTreeSet::from([key]);
-    let mut joined = joined(project, key)?;
+    let mut joined = joined_service(project, key)?;
     // Follow a chain of services to the one that owns the network.
-    while let Some(next) = self::joined(project, joined) {
+    while let Some(next) = self::joined_service(project, joined) {
         if !passed.insert(joined) || passed.len() > CHAIN_MAX {
             return None;
         }
@@ -26,7 +26,7 @@ pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
 }
 
 /// Returns the service that `network_mode` names.
-fn joined<'a>(project: &'a Project, key: &str) -> Option<&'a str> {
+fn joined_service<'a>(project: &'a Project, key: &str) -> Option<&'a str> {
     let mode = project.services.get(key)?.network_mode.as_deref()?;
     if let Some(service) = mode.strip_prefix("service:") {
         return Some(service);
@@ -38,7 +38,7 @@ fn joined<'a>(project: &'a Project, key: &str) -> Option<&'a str> {
 }
 
 /// Returns the service that determines the number of replicas: the leader, or the service itself.
-pub(super) fn counted<'a>(project: &'a Project, key: &str, own: &'a Service) -> &'a Service {
+pub(super) fn leader_or_self<'a>(project: &'a Project, key: &str, own: &'a Service) -> &'a Service {
     leader(project, key).and_then(|leader| project.services.get(leader.as_str())).unwrap_or(own)
 }
 
@@ -70,7 +70,7 @@ pub(super) fn check(scope: &mut Scope<'_>) -> bool {
         scope.approximated("container_name", reason, "");
     }
     let Some(led) = scope.project.services.get(leader.as_str()) else { return true };
-    if count(service) != count(led) || is_global(service) != is_global(led) {
+    if replica_count(service) != replica_count(led) || is_global(service) != is_global(led) {
         let reason = format!("{theirs}, and so has as many replicas");
         scope.approximated("deploy.replicas", reason, &remedy);
     }
@@ -88,7 +88,7 @@ pub(super) fn check(scope: &mut Scope<'_>) -> bool {
 }
 
 /// Gives services with a shared network as many replicas as their leader.
-pub(super) fn align(deployments: &mut BTreeMap<ServiceName, Deployment>) {
+pub(super) fn align_replicas(deployments: &mut BTreeMap<ServiceName, Deployment>) {
     let counts: BTreeMap<ServiceName, _> =
         deployments.iter().map(|(name, deployment)| (name.clone(), deployment.replicas)).collect();
     for deployment in deployments.values_mut() {
@@ -101,7 +101,7 @@ pub(super) fn align(deployments: &mut BTreeMap<ServiceName, Deployment>) {
 
 /// Refuses a mode that names an unknown container, or leads back to the service.
 pub(super) fn refuse(scope: &mut Scope<'_>, mode: &str) {
-    let chain = std::iter::successors(Some(scope.key), |key| joined(scope.project, key));
+    let chain = std::iter::successors(Some(scope.key), |key| joined_service(scope.project, key));
     let is_long = chain.take(CHAIN_MAX + 1).collect::<BTreeSet<_>>().len() > CHAIN_MAX;
     let (reason, remedy) = match mode.strip_prefix("container:") {
         _ if is_long => (

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::scope::Scope;
-use super::service::own_network_mode;
+use super::service::local_network_mode;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::Port;
 use muster_core::model::{Deployment, PortMode, Protocol, PublishedPort, ServiceName};
@@ -23,7 +23,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Ports {
     if scope.service.ports.is_empty() {
         return ports;
     }
-    if let Some(mode) = own_network_mode(scope.service) {
+    if let Some(mode) = local_network_mode(scope.service) {
         let reason = match mode.as_str() {
             "host" => {
                 "with the host's network, the container listens directly, and only on its own host"
@@ -40,7 +40,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Ports {
             None => ports.inside_only.push(format!("{}/{}", port.target, protocol.as_str())),
         }
     }
-    note_inside_only(scope, &ports.inside_only);
+    note_unpublished(scope, &ports.inside_only);
     ports.outside.sort();
     ports.outside.dedup();
     // `80:80` includes `[::]:80:80`.
@@ -90,7 +90,7 @@ fn listen(
 
 /// Notes ports without a published port. Docker would choose a random one at each start and on each
 /// host.
-fn note_inside_only(scope: &mut Scope<'_>, ports: &[String]) {
+fn note_unpublished(scope: &mut Scope<'_>, ports: &[String]) {
     let Some(first) = ports.first().and_then(|port| port.split('/').next()) else { return };
     let reason =
         format!("no published port for {}: only other services can connect", ports.join(", "));

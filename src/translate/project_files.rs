@@ -14,11 +14,11 @@ use muster_compose::project::{MountType, Project, Service, VolumeMount};
 use muster_core::model::{FileSpec, clean_path, is_within};
 
 /// Maximum size of all project files of an app in bytes. Every copy of the revision contains them.
-const ALL_MAX: usize = 4 << 20;
+const TOTAL_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of files in a mounted folder.
-const COUNT_MAX: usize = 1000;
+const FILES_MAX: usize = 1000;
 /// Folder from which the images of databases run scripts when they are created.
-const SCRIPTS: &str = "/docker-entrypoint-initdb.d";
+const INIT_SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
 
 /// The project files of an app, read when a service first mounts them.
 #[derive(Debug)]
@@ -58,20 +58,21 @@ impl ProjectFiles {
         let mounts = containers.flat_map(|container| project.mounts_of(&container));
         // Thousands of services may mount the same file.
         let mut seen = BTreeSet::new();
-        let mounts = mounts.filter(|one| seen.insert((source(one), is_declared_read(one))));
+        let mounts = mounts.filter(|one| seen.insert((source(one), is_declared_read_only(one))));
         let written = mounts.filter_map(|mount| {
             let source = source(&mount)?;
             let is_inside = match checkout {
                 Some(root) => is_within(&source, root),
                 None => source != folder && is_within(&source, &folder),
             };
-            (project.is_sealed || !is_inside || !is_read(&mount, &source, remote)).then_some(source)
+            (project.is_sealed || !is_inside || !is_read_only(&mount, &source, remote))
+                .then_some(source)
         });
-        Self { remote, written: written.collect(), known: BTreeMap::new(), room: ALL_MAX }
+        Self { remote, written: written.collect(), known: BTreeMap::new(), room: TOTAL_BYTES_MAX }
     }
 
     /// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
-    pub(super) fn of(&mut self, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
+    pub(super) fn for_mount(&mut self, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
         let target = clean_path(&mount.target);
         let file = |entry: &Entry| FileSpec {
             target: match entry.name.as_str() {
@@ -90,7 +91,7 @@ impl ProjectFiles {
         Some(self.entries(mount)?.iter().map(file).collect())
     }
 
-    /// Returns the number and the size of the files that [`Self::of`] would return.
+    /// Returns the number and the size of the files that [`Self::for_mount`] would return.
     pub(super) fn size_of(&mut self, mount: &VolumeMount) -> Option<(u64, u64)> {
         let entries = self.entries(mount)?;
         let size = |entry: &Entry| entry.content.len() + entry.name.len() + 2 * mount.target.len();
@@ -99,7 +100,7 @@ impl ProjectFiles {
 
     fn entries(&mut self, mount: &VolumeMount) -> Option<&[Entry]> {
         let source = source(mount)?;
-        if self.is_written(&source) {
+        if self.is_writable(&source) {
             return None;
         }
         if !self.known.contains_key(&source) {
@@ -110,7 +111,7 @@ impl ProjectFiles {
     }
 
     /// Returns true if a service may write to a path.
-    pub(super) fn is_written(&self, source: &str) -> bool {
+    pub(super) fn is_writable(&self, source: &str) -> bool {
         // Each `up` from another machine sends such a file, but a folder that is written to only once.
         let is_apart = |other: &str| self.remote && source != other && Path::new(source).is_file();
         let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
@@ -150,7 +151,7 @@ impl ProjectFiles {
                 let entry = entry(&path, name, &about, self.remote)?;
                 size += entry.content.len();
                 entries.push(entry);
-                if entries.len() > COUNT_MAX || size > self.room {
+                if entries.len() > FILES_MAX || size > self.room {
                     return None;
                 }
             }
@@ -167,13 +168,13 @@ pub(super) fn source(mount: &VolumeMount) -> Option<String> {
 }
 
 /// Returns true if the mount itself says that the service only reads it.
-fn is_declared_read(mount: &VolumeMount) -> bool {
-    mount.read_only || is_within(&clean_path(&mount.target), SCRIPTS)
+fn is_declared_read_only(mount: &VolumeMount) -> bool {
+    mount.read_only || is_within(&clean_path(&mount.target), INIT_SCRIPTS_DIR)
 }
 
 /// Returns true if a service only reads a path that it mounts.
-fn is_read(mount: &VolumeMount, source: &str, remote: bool) -> bool {
-    if is_declared_read(mount) {
+fn is_read_only(mount: &VolumeMount, source: &str, remote: bool) -> bool {
+    if is_declared_read_only(mount) {
         return true;
     }
     let Some(about) = fs::metadata(source).ok().filter(Metadata::is_file) else { return false };

@@ -283,7 +283,7 @@ pub fn with_key(sample: &Sample, is_set: bool) -> Project {
         object.insert((*last).to_owned(), serde_json::from_str(value).unwrap());
     }
     let mut root = template();
-    place(&mut root, above, object);
+    insert_at(&mut root, above, object);
     project(root)
 }
 
@@ -314,7 +314,7 @@ fn template() -> Value {
 
 /// Puts `object` at `path`. It replaces the current object, except for the project and the service,
 /// which it extends.
-fn place(root: &mut Value, path: &[&str], object: Map<String, Value>) {
+fn insert_at(root: &mut Value, path: &[&str], object: Map<String, Value>) {
     let mut at = root;
     for (depth, name) in path.iter().enumerate() {
         let name = match *name {

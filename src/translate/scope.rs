@@ -35,7 +35,7 @@ impl Scope<'_> {
     }
 
     /// Returns a path as in the Compose file: relative to the project folder, if it is inside.
-    pub(super) fn in_project(&self, path: &str) -> String {
+    pub(super) fn relative_path(&self, path: &str) -> String {
         match Path::new(path).strip_prefix(&self.project.working_dir) {
             Ok(inside) => format!("./{}", inside.display()),
             Err(_) => path.to_owned(),

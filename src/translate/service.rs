@@ -4,7 +4,7 @@ use muster_compose::project::Service;
 use serde_json::Value;
 
 /// Returns the network mode if it is not a network of the cluster: `host` or `none`.
-pub(super) fn own_network_mode(service: &Service) -> Option<String> {
+pub(super) fn local_network_mode(service: &Service) -> Option<String> {
     let mode = service.network_mode.as_deref();
     mode.filter(|mode| matches!(*mode, "host" | "none")).map(str::to_owned)
 }
@@ -21,7 +21,7 @@ pub(super) fn is_job(service: &Service) -> bool {
 }
 
 /// Returns the number of replicas. It has no effect in a global mode.
-pub(super) fn count(service: &Service) -> u32 {
+pub(super) fn replica_count(service: &Service) -> u32 {
     let deploy = service.deploy.as_ref();
     deploy.and_then(|deploy| deploy.replicas).or(service.scale).unwrap_or(1)
 }

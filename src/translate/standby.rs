@@ -14,10 +14,15 @@ use muster_core::model::limits::STANDBY_COPIES;
 pub const KEY: &str = "x-standby";
 const REMEDY: &str = "use for example `x-standby: {copies: 1, every: 5m, failover: auto}`";
 /// Valid times between updates.
-const EVERY: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
+const INTERVAL_RANGE: RangeInclusive<Duration> =
+    Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
 
 /// Returns the rules of a volume.
-pub(super) fn of_volume(project: &Project, key: &str, notes: &mut Notes) -> Option<StandbyRules> {
+pub(super) fn volume_rules(
+    project: &Project,
+    key: &str,
+    notes: &mut Notes,
+) -> Option<StandbyRules> {
     let value = project.volumes.get(key)?.other.get(KEY)?;
     read(value).unwrap_or_else(|reason| {
         notes.add(format!("volumes.{key}.{KEY}"), Verdict::Refused, reason, REMEDY);
@@ -43,7 +48,7 @@ fn read(value: &Value) -> Result<Option<StandbyRules>, String> {
             }
             "every" => {
                 let every = value.as_str().and_then(parse_duration);
-                let every = every.filter(|every| EVERY.contains(every));
+                let every = every.filter(|every| INTERVAL_RANGE.contains(every));
                 every.map(|every| rules.every = every.as_secs()).is_some()
             }
             "failover" => match value.as_str() {
@@ -74,7 +79,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn each_part_has_a_default() {
+    fn every_key_has_a_default() {
         for (value, copies, every, auto) in [
             (json!(true), 1, 300, false),
             (json!({}), 1, 300, false),
@@ -87,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_part() {
+    fn errors_name_the_invalid_key() {
         for (value, part) in [
             (json!("5m"), "x-standby"),
             (json!({"copy": 1}), "copy"),

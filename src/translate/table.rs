@@ -15,7 +15,7 @@ mod top;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use super::verdict::{By, Cell, Row, Verdict};
+use super::verdict::{AppliedBy, Cell, Row, Verdict};
 
 /// Returns all rows, in the order of the Specification.
 pub fn rows() -> impl Iterator<Item = &'static Row> {
@@ -26,11 +26,11 @@ pub fn rows() -> impl Iterator<Item = &'static Row> {
 pub fn row(key: &str) -> Option<&'static Row> {
     static BY_KEY: LazyLock<BTreeMap<&str, &Row>> =
         LazyLock::new(|| rows().map(|row| (row.key, row)).collect());
-    BY_KEY.get(key).copied().or_else(|| BY_KEY.get(of_service(key)?.as_str()).copied())
+    BY_KEY.get(key).copied().or_else(|| BY_KEY.get(service_key(key)?.as_str()).copied())
 }
 
 /// Returns the service key that corresponds to a key of a job.
-fn of_service(key: &str) -> Option<String> {
+fn service_key(key: &str) -> Option<String> {
     let rest = key.strip_prefix("jobs.*.").filter(|rest| !rest.starts_with("triggers"))?;
     Some(format!("services.*.{rest}"))
 }
@@ -49,12 +49,12 @@ pub fn kubernetes(key: &str) -> Option<&'static Cell> {
 }
 
 /// Returns true if there are rows below a key.
-pub(super) fn has_parts(key: &str) -> bool {
+pub(super) fn has_children(key: &str) -> bool {
     static PARENTS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
         let parents = |row: &'static Row| row.key.match_indices('.').map(|(at, _)| &row.key[..at]);
         rows().flat_map(parents).collect()
     });
-    PARENTS.contains(key) || of_service(key).is_some_and(|key| PARENTS.contains(key.as_str()))
+    PARENTS.contains(key) || service_key(key).is_some_and(|key| PARENTS.contains(key.as_str()))
 }
 
 /// Appends a key to a path.
@@ -65,7 +65,7 @@ pub(super) fn join(path: &str, key: &str) -> String {
 const fn cell(
     key: &'static str,
     verdict: Verdict,
-    by: By,
+    by: AppliedBy,
     reason: &'static str,
     remedy: &'static str,
 ) -> Row {
@@ -74,40 +74,40 @@ const fn cell(
 
 /// Supported, and visible in the revision.
 const fn done(key: &'static str) -> Row {
-    cell(key, Verdict::Done, By::Revision, "", "")
+    cell(key, Verdict::Done, AppliedBy::Revision, "", "")
 }
 
 /// Supported, and visible in the build.
 const fn built(key: &'static str) -> Row {
-    cell(key, Verdict::Done, By::Build, "", "")
+    cell(key, Verdict::Done, AppliedBy::Build, "", "")
 }
 
 /// Processed by the loader.
 const fn loaded(key: &'static str) -> Row {
-    cell(key, Verdict::Done, By::Loader, "", "")
+    cell(key, Verdict::Done, AppliedBy::Loader, "", "")
 }
 
 /// The verdicts are those of the keys below.
-const fn parts(key: &'static str) -> Row {
-    cell(key, Verdict::Done, By::Parts, "", "")
+const fn nested(key: &'static str) -> Row {
+    cell(key, Verdict::Done, AppliedBy::Parts, "", "")
 }
 
 /// Informs users or other programs.
-const fn informs(key: &'static str, reason: &'static str) -> Row {
-    cell(key, Verdict::Done, By::Informative, reason, "")
+const fn informational(key: &'static str, reason: &'static str) -> Row {
+    cell(key, Verdict::Done, AppliedBy::Informative, reason, "")
 }
 
 /// Supported with a difference, and visible in the revision.
-const fn nearly(key: &'static str, reason: &'static str, remedy: &'static str) -> Row {
-    cell(key, Verdict::Approximated, By::Revision, reason, remedy)
+const fn approximated(key: &'static str, reason: &'static str, remedy: &'static str) -> Row {
+    cell(key, Verdict::Approximated, AppliedBy::Revision, reason, remedy)
 }
 
 /// Has no effect.
 const fn ignored(key: &'static str, reason: &'static str, remedy: &'static str) -> Row {
-    cell(key, Verdict::Ignored, By::Informative, reason, remedy)
+    cell(key, Verdict::Ignored, AppliedBy::Informative, reason, remedy)
 }
 
 /// Prevents the app from running.
 const fn refused(key: &'static str, reason: &'static str, remedy: &'static str) -> Row {
-    cell(key, Verdict::Refused, By::Informative, reason, remedy)
+    cell(key, Verdict::Refused, AppliedBy::Informative, reason, remedy)
 }

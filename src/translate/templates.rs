@@ -17,7 +17,7 @@ pub(super) fn convert(scope: &mut Scope<'_>, deployment: &Deployment) -> Option<
     let mut has_some = false;
     let mut uses_labels = false;
     let mut wrong = Vec::new();
-    for (key, text) in texts(deployment) {
+    for (key, text) in template_fields(deployment) {
         match values.read(text) {
             Some(Ok(_)) => {
                 has_some = true;
@@ -41,7 +41,7 @@ pub(super) fn convert(scope: &mut Scope<'_>, deployment: &Deployment) -> Option<
         }
         refuse_volume(scope, key, &spec);
     }
-    let Templates { service, slot, labels } = given(scope);
+    let Templates { service, slot, labels } = template_inputs(scope);
     has_some.then(|| Templates {
         service,
         slot,
@@ -50,7 +50,7 @@ pub(super) fn convert(scope: &mut Scope<'_>, deployment: &Deployment) -> Option<
 }
 
 /// Returns the texts of a service that may have templates, with their keys. [`convert`] adds those of its volumes.
-fn texts(deployment: &Deployment) -> Vec<(&'static str, &String)> {
+fn template_fields(deployment: &Deployment) -> Vec<(&'static str, &String)> {
     let mut texts = Vec::new();
     for container in deployment.containers() {
         texts.extend(container.environment.values().map(|text| ("environment", text)));
@@ -68,7 +68,7 @@ fn texts(deployment: &Deployment) -> Vec<(&'static str, &String)> {
 }
 
 /// Returns everything that the templates of the service can use.
-fn given(scope: &Scope<'_>) -> Templates {
+fn template_inputs(scope: &Scope<'_>) -> Templates {
     let deploy = scope.service.deploy.as_ref();
     let labels = deploy.into_iter().flat_map(|deploy| &deploy.labels);
     Templates {
@@ -84,11 +84,11 @@ fn values(scope: &Scope<'_>, index: u32) -> TemplateValues {
         true => Replicas::Global,
         false => Replicas::Count(index),
     };
-    given(scope).values(&AppName::new(&scope.project.name), (index, replicas), None)
+    template_inputs(scope).values(&AppName::new(&scope.project.name), (index, replicas), None)
 }
 
 /// Returns true if a text is not the same for all replicas of the service.
-pub(super) fn differs(scope: &Scope<'_>, text: &str) -> bool {
+pub(super) fn varies_by_replica(scope: &Scope<'_>, text: &str) -> bool {
     !placeholders(text).is_empty() && values(scope, 1).fill(text) != values(scope, 2).fill(text)
 }
 
@@ -99,8 +99,8 @@ fn refuse_volume(scope: &mut Scope<'_>, key: &str, spec: &VolumeSpec) {
         let remedy = "use for example `{{.Task.Slot}}`, the number of the replica";
         scope.notes.add(format!("volumes.{key}.name"), Verdict::Refused, reason, remedy);
     }
-    let has_own = spec.driver_opts.values().any(|text| differs(scope, text));
-    if has_own && !spec.external && !differs(scope, &spec.name) {
+    let has_own = spec.driver_opts.values().any(|text| varies_by_replica(scope, text));
+    if has_own && !spec.external && !varies_by_replica(scope, &spec.name) {
         let reason = format!(
             "they differ between replicas, but all replicas on a host use the same volume `{}`",
             spec.name
@@ -156,12 +156,12 @@ mod tests {
         revision.deployments[&ServiceName::new("db")].container.templates.clone()
     }
 
-    fn said(notes: &[Note]) -> Vec<(&str, &str)> {
+    fn messages(notes: &[Note]) -> Vec<(&str, &str)> {
         notes.iter().map(|note| (note.path.as_str(), note.reason.as_str())).collect()
     }
 
     #[test]
-    fn a_service_has_templates_wherever_swarm_fills_them_in() {
+    fn templates_apply_to_the_same_fields_as_in_swarm() {
         let slot = "{{.Task.Slot}}";
         let mount = |source: &str, target: &str| {
             let kind = if source.starts_with('/') { "bind" } else { "volume" };
@@ -192,11 +192,11 @@ mod tests {
         let reason = "`{{.Task.Slot}}` stays as it is, also in Docker Swarm";
         let translation = translated(&literal, &plain);
         let expected = [("services.db.command", reason), ("services.db.labels", reason)];
-        assert_eq!(said(&translation.notes), expected);
+        assert_eq!(messages(&translation.notes), expected);
     }
 
     #[test]
-    fn labels_of_the_service_matter_only_if_a_template_uses_them() {
+    fn service_labels_matter_only_if_a_template_uses_them() {
         let with = |text: &str| {
             let deploy = json!({"labels": {"tier": "back"}});
             let service = json!({"image": "db", "environment": {"A": text}, "deploy": deploy});
@@ -207,12 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_template_stays_as_it_is_or_is_refused_in_a_volume() {
+    fn invalid_template_stays_literal_but_is_refused_in_a_volume() {
         let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
         let service =
             json!({"image": "db", "environment": {"A": "{{.Task.Port}}"}, "volumes": mount});
         let translation = translated(&service, &json!({"data": {}}));
-        let [(path, reason)] = said(&translation.notes)[..] else { panic!("{translation:?}") };
+        let [(path, reason)] = messages(&translation.notes)[..] else { panic!("{translation:?}") };
         assert_eq!(path, "services.db.environment");
         assert!(reason.starts_with("`{{.Task.Port}}` stays as it is"), "{reason}");
         let options = json!({"device": "/srv/{{.Task.Slot}}", "type": "none", "o": "bind"});
@@ -221,13 +221,14 @@ mod tests {
             (json!({"driver_opts": options}), "volumes.data.driver_opts"),
         ] {
             let translation = translated(&service, &json!({"data": volume}));
-            let refused: Vec<&str> = said(&translation.refusals).iter().map(|one| one.0).collect();
+            let refused: Vec<&str> =
+                messages(&translation.refusals).iter().map(|one| one.0).collect();
             assert_eq!(refused, [expected]);
         }
     }
 
     #[test]
-    fn replicas_with_volumes_of_their_own_are_not_said_to_share_a_host() {
+    fn per_replica_volumes_get_no_colocation_note() {
         let mount = json!([{"type": "volume", "source": "data", "target": "/data"}]);
         let service = json!({"image": "db", "volumes": mount, "deploy": {"replicas": 3}});
         let own = translated(&service, &json!({"data": {"name": "data-{{.Task.Slot}}"}}));

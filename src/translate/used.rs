@@ -3,14 +3,14 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::in_use::InUse;
+use super::in_use::UsedObjects;
 use super::table::{self, join};
-use super::verdict::{By, Row};
+use super::verdict::{AppliedBy, Row};
 use muster_compose::{Loaded, Location};
 
 /// A key in the file.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Used<'a> {
+pub(super) struct UsedKey<'a> {
     /// Length of the path up to the key that has a row.
     length: usize,
     /// Path of the key in the service or other object.
@@ -23,9 +23,9 @@ pub(super) struct Used<'a> {
 
 /// Returns every key in the file, in any order. A short form counts as one key: `"80:80"` is
 /// `ports`.
-pub(super) fn used(loaded: &Loaded) -> Vec<(String, Used<'_>)> {
+pub(super) fn used_keys(loaded: &Loaded) -> Vec<(String, UsedKey<'_>)> {
     let names = Names::of(loaded);
-    let mut by_place: BTreeMap<(&Location, &str), (String, Used<'_>)> = BTreeMap::new();
+    let mut by_place: BTreeMap<(&Location, &str), (String, UsedKey<'_>)> = BTreeMap::new();
     for (path, location) in &loaded.locations {
         let Some(key) = names.find(loaded, path, location) else { continue };
         let bare = without_indices(&path[..key.length]);
@@ -33,7 +33,7 @@ pub(super) fn used(loaded: &Loaded) -> Vec<(String, Used<'_>)> {
         match by_place.entry((location, key.root)) {
             Entry::Occupied(mut slot) => {
                 let shown = &mut slot.get_mut().0;
-                shown.truncate(common(shown, &bare));
+                shown.truncate(common_prefix_len(shown, &bare));
             }
             Entry::Vacant(slot) => {
                 slot.insert((bare, key));
@@ -46,13 +46,13 @@ pub(super) fn used(loaded: &Loaded) -> Vec<(String, Used<'_>)> {
 
 /// Finds locations by key path, with or without list indices.
 #[derive(Debug)]
-pub struct Places<'a> {
+pub struct LocationIndex<'a> {
     exact: &'a BTreeMap<String, Location>,
     /// First location of each path that contains a list.
     in_lists: HashMap<String, &'a Location>,
 }
 
-impl<'a> Places<'a> {
+impl<'a> LocationIndex<'a> {
     /// Indexes the locations of a file.
     pub fn of(loaded: &'a Loaded) -> Self {
         let mut in_lists: HashMap<String, &Location> = HashMap::new();
@@ -86,7 +86,7 @@ impl<'a> Places<'a> {
 /// Names from the file, which can contain dots.
 struct Names<'a> {
     all: HashSet<&'a str>,
-    in_use: InUse,
+    in_use: UsedObjects,
 }
 
 impl<'a> Names<'a> {
@@ -97,19 +97,24 @@ impl<'a> Names<'a> {
         let jobs = project.jobs.keys();
         let others = project.networks.keys().chain(project.volumes.keys()).chain(files);
         let all = services.chain(jobs).chain(others).map(String::as_str).collect();
-        Self { all, in_use: InUse::of(project) }
+        Self { all, in_use: UsedObjects::of(project) }
     }
 
     /// Returns the key for a path. `None` for extensions, for parts of a key without their own row,
     /// and for objects that are not in use.
-    fn find(&self, loaded: &'a Loaded, path: &'a str, location: &'a Location) -> Option<Used<'a>> {
+    fn find(
+        &self,
+        loaded: &'a Loaded,
+        path: &'a str,
+        location: &'a Location,
+    ) -> Option<UsedKey<'a>> {
         let mut pattern = String::new();
         let (mut at, mut depth, mut root) = (0, 0, path);
         while at < path.len() {
             let chosen = join(&pattern, "*");
-            let is_chosen = !pattern.is_empty() && table::has_parts(&chosen);
+            let is_chosen = !pattern.is_empty() && table::has_children(&chosen);
             let name = if is_chosen { self.name(&path[at..]) } else { segment(&path[at..]) };
-            if name.starts_with("x-") || (at > 0 && !self.runs(loaded, &pattern, name)) {
+            if name.starts_with("x-") || (at > 0 && !self.is_active(loaded, &pattern, name)) {
                 return None;
             }
             at += name.len();
@@ -118,10 +123,10 @@ impl<'a> Names<'a> {
                 root = path[..at].split('[').next().unwrap_or(path);
             }
             pattern = if is_chosen { chosen } else { join(&pattern, &without_indices(name)) };
-            let row = table::row(&pattern).filter(|row| row.cluster.by != By::Parts);
-            if row.is_some() || !table::has_parts(&pattern) {
+            let row = table::row(&pattern).filter(|row| row.cluster.by != AppliedBy::Parts);
+            if row.is_some() || !table::has_children(&pattern) {
                 let is_known = row.is_some() || pattern.ends_with(".*");
-                return is_known.then_some(Used { length: at, root, location, row });
+                return is_known.then_some(UsedKey { length: at, root, location, row });
             }
             at += usize::from(at < path.len());
         }
@@ -132,7 +137,7 @@ impl<'a> Names<'a> {
             after.next().is_some_and(|(next, _)| next.starts_with(&start))
         };
         let is_leaf = !below('.') && !below('[');
-        is_leaf.then_some(Used { length: path.len(), root, location, row: None })
+        is_leaf.then_some(UsedKey { length: path.len(), root, location, row: None })
     }
 
     /// Returns the longest known name at the start of the text, or its first segment.
@@ -143,10 +148,10 @@ impl<'a> Names<'a> {
     }
 
     /// Returns true if an entry of a section is enabled or in use.
-    fn runs(&self, loaded: &Loaded, section: &str, name: &str) -> bool {
+    fn is_active(&self, loaded: &Loaded, section: &str, name: &str) -> bool {
         match section {
             "services" => loaded.project.services.contains_key(name),
-            "networks" | "volumes" | "configs" | "secrets" => self.in_use.has(section, name),
+            "networks" | "volumes" | "configs" | "secrets" => self.in_use.contains(section, name),
             _ => true,
         }
     }
@@ -170,7 +175,7 @@ fn without_indices(path: &str) -> String {
 }
 
 /// Returns the length of the common path.
-fn common(one: &str, other: &str) -> usize {
+fn common_prefix_len(one: &str, other: &str) -> usize {
     let mut length = 0;
     for (a, b) in one.split('.').zip(other.split('.')) {
         if a != b {
@@ -186,17 +191,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_lose_their_indices_and_nothing_else() {
+    fn without_indices_strips_only_indices() {
         assert_eq!(without_indices("services.web.ports[0].target"), "services.web.ports.target");
         assert_eq!(without_indices("a[12][3].b[x]"), "a.b[x]");
         assert_eq!(without_indices("a.b"), "a.b");
     }
 
     #[test]
-    fn paths_have_whole_words_in_common() {
+    fn common_prefix_counts_whole_segments() {
         let cases = [("a.b.c", "a.b.d", "a.b"), ("a.bc", "a.bd", "a"), ("a.b", "a.b", "a.b")];
         for (one, other, expected) in cases {
-            assert_eq!(&one[..common(one, other)], expected);
+            assert_eq!(&one[..common_prefix_len(one, other)], expected);
         }
     }
 }

@@ -39,7 +39,7 @@ impl fmt::Display for Verdict {
 
 /// Where a supported key takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum By {
+pub enum AppliedBy {
     /// In the revision. A test sets each such key alone and checks that the revision changes.
     Revision,
     /// In the build of the image, with the same test.
@@ -60,7 +60,7 @@ pub struct Cell {
     /// The verdict.
     pub verdict: Verdict,
     /// Where it takes effect.
-    pub by: By,
+    pub by: AppliedBy,
     /// Reason for the verdict. Empty for most supported keys.
     pub reason: &'static str,
     /// What the user can do; may be empty.

@@ -18,8 +18,8 @@ pub(super) fn mounted(
     let mut volumes = BTreeMap::new();
     for key in all.flat_map(Deployment::volumes) {
         if let Some(spec) = spec(project, key) {
-            let backup = backup::of_volume(project, key, notes);
-            let standby = standby::of_volume(project, key, notes);
+            let backup = backup::volume_rules(project, key, notes);
+            let standby = standby::volume_rules(project, key, notes);
             volumes.insert(key.to_owned(), VolumeSpec { backup, standby, ..spec });
         }
     }

@@ -10,7 +10,7 @@ use std::process::Command;
 const NO_COMPOSE: i32 = 77;
 
 #[test]
-fn services_see_and_reach_what_they_do_under_docker_compose() {
+fn services_behave_as_under_docker_compose() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/behave");
     let cases = std::fs::read_dir(folder.join("cases")).expect("it is there").flatten();
     let mut cases: Vec<_> = cases.map(|entry| entry.path()).filter(|path| path.is_file()).collect();

@@ -25,12 +25,12 @@ fn cluster(image: &str) -> Cluster {
 }
 
 #[test]
-fn a_running_project_moves_into_the_cluster() {
+fn running_project_moves_into_the_cluster() {
     let cluster = cluster("nginx");
     let ended = cluster.run("adopt -y");
     assert_eq!(ended.code, 0, "{ended:?}");
-    for words in ["shop-web-1", "`web` may have been started from another", "now runs project"] {
-        assert!(ended.stderr.contains(words), "{words}: {ended:?}");
+    for message in ["shop-web-1", "`web` may have been started from another", "now runs project"] {
+        assert!(ended.stderr.contains(message), "{message}: {ended:?}");
     }
     let state = cluster.agent.state();
     let constraints = state.submitted.iter().map(|request| {
@@ -54,7 +54,7 @@ fn nothing_changes_without_a_confirmation() {
 }
 
 #[test]
-fn an_app_that_does_not_start_leaves_the_cluster() {
+fn adopted_app_is_removed_if_it_fails_to_start() {
     let cluster = cluster("broken");
     let ended = cluster.run("adopt -y");
     let why = "error: cannot take over project `shop`: `web` does not start";

@@ -5,21 +5,23 @@ use std::os::unix::fs::PermissionsExt;
 
 use muster::docker::fake::{Behaviour, FakeImage};
 
-use crate::harness::{inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 use crate::receivers::Receiver;
 
 const TEST: &str = "this is a test";
 
 #[test]
 fn each_type_of_channel_gets_a_test_message() {
-    inside("alerts::each_type_of_channel_gets_a_test_message", || {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let (web, mail) = (Receiver::http(), Receiver::smtp());
         let at = format!("127.0.0.1:{}", web.port);
-        well(&host.run(&format!("notify add chat --webhook http://{at}/hooks/secret")));
-        well(&host.run(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m")));
+        assert_ok(&host.run(&format!("notify add chat --webhook http://{at}/hooks/secret")));
+        assert_ok(
+            &host.run(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m")),
+        );
         let [hook, ntfy] = &web.messages()[..] else { panic!("{:?}", web.messages()) };
         assert!(
             hook.starts_with("POST /hooks/secret ") && hook.contains(r#""kind":"test""#),
@@ -31,8 +33,8 @@ fn each_type_of_channel_gets_a_test_message() {
 
         let email = "notify add mail --email a@example.org --email b@example.org --smtp";
         let plain = format!("127.0.0.1:{}", mail.port);
-        refused(&host.run(&format!("{email} smtp://{plain}")), 1, "STARTTLS");
-        well(&host.run(&format!("{email} smtp+plain://{plain}")));
+        assert_refused(&host.run(&format!("{email} smtp://{plain}")), 1, "STARTTLS");
+        assert_ok(&host.run(&format!("{email} smtp+plain://{plain}")));
         for part in
             ["MAIL FROM:<a@example.org>", "RCPT TO:<b@example.org>", "Subject: muster: this"]
         {
@@ -43,33 +45,34 @@ fn each_type_of_channel_gets_a_test_message() {
         host.sandbox.write("tell", "#!/bin/sh\ncat >>\"$0.json\"\n");
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
         let command = format!("notify add own --command {}", program.display());
-        well(&host.run(&command));
-        well(&host.run("notify test own"));
+        assert_ok(&host.run(&command));
+        assert_ok(&host.run("notify test own"));
         let received = fs::read_to_string(program.with_extension("json")).unwrap();
         assert_eq!(received.lines().filter(|line| line.contains(TEST)).count(), 2);
 
         let laptop = laptop();
-        well(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
-        refused(
+        assert_ok(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
+        assert_refused(
             &laptop.run(&format!("--context lab {command}")),
             1,
             "can only be chosen on a host",
         );
-        let shown = ["notify ls", "notify ls --json", "audit"].map(|words| host.run(words).stdout);
+        let shown =
+            ["notify ls", "notify ls --json", "audit"].map(|message| host.run(message).stdout);
         assert!(shown[0].contains(&format!("ntfy      http://{at}")), "{}", shown[0]);
         assert!(!shown.concat().contains("secret") && !shown.concat().contains("token@"));
     });
 }
 
 #[test]
-fn a_channel_that_cannot_work_is_refused() {
-    inside("alerts::a_channel_that_cannot_work_is_refused", || {
+fn invalid_channel_is_rejected() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let web = Receiver::http();
         web.refuse(Some(401));
         let hook = format!("--webhook http://127.0.0.1:{}/", web.port);
-        for (options, words) in [
+        for (options, message) in [
             (hook.as_str(), "cannot send a test message: the server responded with 401"),
             ("--webhook chat.example/hook", "it must begin with `https://` or `http://`"),
             ("--ntfy http://127.0.0.1:1", "the URL has no topic"),
@@ -78,28 +81,32 @@ fn a_channel_that_cannot_work_is_refused() {
             ("--command tell", "not an absolute path"),
         ] {
             let ended = host.run(&format!("notify add one {options}"));
-            assert!(ended.code == 1 && ended.stderr.contains(words), "{options}: {ended:?}");
+            assert!(ended.code == 1 && ended.stderr.contains(message), "{options}: {ended:?}");
         }
-        refused(&host.run(&format!("notify add a/b {hook}")), 1, "not a valid name for a channel");
+        assert_refused(
+            &host.run(&format!("notify add a/b {hook}")),
+            1,
+            "not a valid name for a channel",
+        );
         assert_eq!(host.run("notify ls -q").stdout, "");
-        well(&host.run(&format!("notify add chat {hook} --no-test")));
-        refused(&host.run("notify rm chats"), 1, "did you mean `chat`");
-        well(&host.run("notify rm chat"));
+        assert_ok(&host.run(&format!("notify add chat {hook} --no-test")));
+        assert_refused(&host.run("notify rm chats"), 1, "did you mean `chat`");
+        assert_ok(&host.run("notify rm chat"));
         assert_eq!(host.run("notify ls -q").stdout, "");
     });
 }
 
 /// Stops each host in turn, so the sending host fails too.
 #[test]
-fn a_host_that_is_down_is_reported_once_and_so_is_its_return() {
-    inside("alerts::a_host_that_is_down_is_reported_once_and_so_is_its_return", || {
+fn host_outage_and_recovery_each_alert_once() {
+    isolated(|| {
         let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
-        well(&hosts[0].1.run("init --name one --advertise 127.0.0.1:7400"));
+        assert_ok(&hosts[0].1.run("init --name one --advertise 127.0.0.1:7400"));
         let token = hosts[0].1.token("token create");
-        well(&hosts[1].1.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        assert_ok(&hosts[1].1.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
         let web = Receiver::http();
         let add = format!("notify add chat --after 0 --webhook http://127.0.0.1:{}/", web.port);
-        well(&hosts[1].1.run(&add));
+        assert_ok(&hosts[1].1.run(&add));
         for (down, other) in [(&hosts[0], &hosts[1].1), (&hosts[1], &hosts[0].1)] {
             let (name, host) = down;
             let count = |status: &str| {
@@ -121,17 +128,17 @@ fn a_host_that_is_down_is_reported_once_and_so_is_its_return() {
 }
 
 #[test]
-fn text_from_a_container_stays_text() {
-    inside("alerts::text_from_a_container_stays_text", || {
+fn container_text_is_escaped_in_alerts() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let (chat, phone, mail) = (Receiver::http(), Receiver::http(), Receiver::smtp());
         for channel in [
             format!("chat --webhook http://127.0.0.1:{}/", chat.port),
             format!("phone --ntfy http://127.0.0.1:{}/topic", phone.port),
             format!("mail --email a@example.org --smtp smtp+plain://127.0.0.1:{}", mail.port),
         ] {
-            well(&host.run(&format!("notify add {channel} --after 0 --no-test")));
+            assert_ok(&host.run(&format!("notify add {channel} --after 0 --no-test")));
         }
         let reason = "=?UTF-8?B?Cg==?= <!channel> @everyone [a](https://a.example)";
         let behaviour = Behaviour { fail_start: Some(reason.to_owned()), ..Behaviour::default() };

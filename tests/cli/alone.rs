@@ -12,7 +12,7 @@ error: no agent is running on `[DIR]/muster.sock`
 ";
 
 #[test]
-fn what_a_command_does_is_not_under_what_says_which_project() {
+fn help_separates_command_options_from_project_options() {
     let help = Sandbox::new().run("up --help").stdout;
     let (own, project) = help.split_once("Project options:").expect("it is about a project");
     assert!(own.contains("--detach") && !own.contains("--project-name"), "{help}");
@@ -20,7 +20,7 @@ fn what_a_command_does_is_not_under_what_says_which_project() {
 }
 
 #[test]
-fn help_names_every_command() {
+fn help_lists_every_command() {
     let ended = Sandbox::new().run("--help");
     assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
     let commands = [
@@ -65,15 +65,15 @@ fn help_names_every_command() {
 }
 
 #[test]
-fn wrong_usage_is_2() {
+fn usage_error_exits_with_2() {
     let sandbox = Sandbox::with_file(SHOP);
-    for words in
+    for message in
         ["", "fly", "up --wings", "scale", "scale web", "token", "config --images --services"]
     {
-        let ended = sandbox.run(words);
-        assert_eq!(ended.code, 2, "{words}: {}", ended.stderr);
-        assert_eq!(ended.stdout, "", "{words}");
-        assert!(ended.stderr.contains("--help"), "{words}: {}", ended.stderr);
+        let ended = sandbox.run(message);
+        assert_eq!(ended.code, 2, "{message}: {}", ended.stderr);
+        assert_eq!(ended.stdout, "", "{message}");
+        assert!(ended.stderr.contains("--help"), "{message}: {}", ended.stderr);
     }
     let ended = sandbox.run("scale web=many");
     assert_eq!(ended.code, 2);
@@ -91,19 +91,19 @@ fn usage_errors_escape_control_characters_in_arguments() {
         (&["scale", "web\nerror: forged"], r"invalid target `web\nerror: forged`: use "),
         (&["completion", "b\u{202e}ash\n"], r"invalid value 'b\u{202e}ash\n'"),
     ];
-    for (arguments, words) in cases {
+    for (arguments, message) in cases {
         let ended = sandbox.end_of(sandbox.command("").args(arguments).spawn().unwrap());
         assert_eq!((ended.code, ended.stdout.as_str()), (2, ""), "{arguments:?}");
         // Only clap's own colours are left, and they do not change the text.
         let text = anstream::adapter::strip_str(&ended.stderr).to_string();
-        assert!(text.starts_with("error: ") && text.contains(words), "{text:?}");
+        assert!(text.starts_with("error: ") && text.contains(message), "{text:?}");
         let obeyed = |c: char| c != '\n' && (c.is_control() || c == '\u{202e}');
         assert!(!text.contains(obeyed) && !text.contains("\nerror: forged"), "{text:?}");
     }
 }
 
 #[test]
-fn an_agent_that_is_not_there_is_one_clear_error() {
+fn missing_agent_gives_one_clear_error() {
     let sandbox = Sandbox::with_file(SHOP);
     let all = [
         "nodes",
@@ -118,13 +118,13 @@ fn an_agent_that_is_not_there_is_one_clear_error() {
         "token create",
         "up --dry-run",
     ];
-    for words in all {
-        check(&sandbox.run(words), 1, "", NO_AGENT);
+    for message in all {
+        check(&sandbox.run(message), 1, "", NO_AGENT);
     }
 }
 
 #[test]
-fn a_socket_that_is_not_ours_says_so() {
+fn unusable_socket_is_reported() {
     let mut sandbox = Sandbox::new();
     sandbox.set("MUSTER_SOCKET", "/proc/self/mem");
     let ended = sandbox.run("ls");
@@ -149,7 +149,7 @@ services:
 ";
 
 #[test]
-fn check_says_what_is_not_simply_done() {
+fn check_reports_keys_that_are_not_fully_supported() {
     let sandbox = Sandbox::with_file(MIXED);
     let text = "\
 compose.yaml
@@ -220,23 +220,23 @@ fn check_names_the_file_when_there_are_several() {
     sandbox.write("compose.override.yaml", "services: {db: {isolation: hyperv}}\n");
     let ended = sandbox.run("check");
     assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
-    let words = "  compose.override.yaml:1  services.db.isolation\n";
-    assert!(ended.stdout.contains(words), "{}", ended.stdout);
+    let message = "  compose.override.yaml:1  services.db.isolation\n";
+    assert!(ended.stdout.contains(message), "{}", ended.stdout);
     assert!(ended.stdout.contains("  compose.yaml:4           services.web.isolation\n"));
 }
 
 #[test]
-fn project_options_stand_before_or_after_the_command() {
+fn project_options_work_before_or_after_the_command() {
     let sandbox = Sandbox::new();
     sandbox.write("other.yaml", SHOP);
-    for words in ["-f other.yaml -p mall config", "config -f other.yaml -p mall"] {
-        let ended = sandbox.run(words);
-        assert!(ended.stdout.starts_with("name: mall\n"), "{words}: {ended:?}");
+    for message in ["-f other.yaml -p mall config", "config -f other.yaml -p mall"] {
+        let ended = sandbox.run(message);
+        assert!(ended.stdout.starts_with("name: mall\n"), "{message}: {ended:?}");
     }
 }
 
 #[test]
-fn compose_variables_count() {
+fn compose_environment_variables_apply() {
     let mut sandbox = Sandbox::new();
     sandbox.write("other.yaml", SHOP);
     sandbox.set("COMPOSE_FILE", "other.yaml");
@@ -246,35 +246,35 @@ fn compose_variables_count() {
 }
 
 #[test]
-fn a_bad_file_is_shown_with_its_line() {
+fn invalid_file_is_reported_with_its_line() {
     let sandbox = Sandbox::with_file("services:\n  web:\n    imgae: nginx\n");
-    for words in ["check", "config", "config -q", "up", "plan"] {
-        let ended = sandbox.run(words);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{words}");
-        assert!(ended.stderr.contains("error: "), "{words}: {}", ended.stderr);
-        assert!(ended.stderr.contains("compose.yaml:3:5"), "{words}: {}", ended.stderr);
-        assert!(ended.stderr.contains("imgae: nginx"), "{words}: {}", ended.stderr);
-        assert!(ended.stderr.contains("hint: "), "{words}: {}", ended.stderr);
+    for message in ["check", "config", "config -q", "up", "plan"] {
+        let ended = sandbox.run(message);
+        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{message}");
+        assert!(ended.stderr.contains("error: "), "{message}: {}", ended.stderr);
+        assert!(ended.stderr.contains("compose.yaml:3:5"), "{message}: {}", ended.stderr);
+        assert!(ended.stderr.contains("imgae: nginx"), "{message}: {}", ended.stderr);
+        assert!(ended.stderr.contains("hint: "), "{message}: {}", ended.stderr);
     }
 }
 
 #[test]
-fn without_a_file_the_error_says_what_to_do() {
+fn missing_file_error_has_a_hint() {
     let sandbox = Sandbox::new();
-    for words in ["config", "up", "ps", "down"] {
-        let ended = sandbox.run(words);
-        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{words}");
-        assert!(ended.stderr.starts_with("error: "), "{words}: {}", ended.stderr);
-        assert!(ended.stderr.contains("hint: "), "{words}: {}", ended.stderr);
+    for message in ["config", "up", "ps", "down"] {
+        let ended = sandbox.run(message);
+        assert_eq!((ended.code, ended.stdout.as_str()), (1, ""), "{message}");
+        assert!(ended.stderr.starts_with("error: "), "{message}: {}", ended.stderr);
+        assert!(ended.stderr.contains("hint: "), "{message}: {}", ended.stderr);
     }
     // With a project name, no file is needed.
     check(&sandbox.run("ps -p shop"), 1, "", NO_AGENT);
     let ended = sandbox.run("ps -p Shop");
-    let words = "\
+    let message = "\
 error: invalid project name `Shop`
   hint: use lower-case letters, digits, `-` and `_`, starting with a letter or digit
 ";
-    check(&ended, 1, "", words);
+    check(&ended, 1, "", message);
 }
 
 #[test]
@@ -289,7 +289,7 @@ fn colours_need_a_terminal() {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn broken_pipe_is_not_an_error() {
     let sandbox = Sandbox::new();
     let mut child = sandbox.command("completion bash").spawn().unwrap();
     let mut line = String::new();

@@ -28,7 +28,7 @@ fn line(service: &str, index: u32, text: &str) -> Result<LogLine, ApiError> {
 }
 
 #[test]
-fn nodes_are_a_table_or_json() {
+fn nodes_prints_a_table_or_json() {
     let cluster = Cluster::new(SHOP);
     let table = "\
 NAME      STATUS           ADDRESS          REPLICAS   CPU     MEMORY        PLATFORM      DOCKER     MUSTER
@@ -43,7 +43,7 @@ gamma     suspect, drain   192.0.2.3:7400   2          0.5/4   512MiB/8GiB   lin
 }
 
 #[test]
-fn networks_are_listed_and_one_is_shown_with_who_is_on_it() {
+fn networks_are_listed_and_inspected_with_their_members() {
     let cluster = Cluster::new(SHOP);
     check(&cluster.run("network ls -q"), 0, "", "");
     assert_eq!(cluster.run("up -q").code, 0);
@@ -75,7 +75,7 @@ error: no network `default` in this cluster
 }
 
 #[test]
-fn a_network_that_apps_share_is_found_by_its_own_name_and_by_those_of_its_parts() {
+fn shared_network_is_found_by_any_of_its_names() {
     let file = "\
 services: {web: {image: a, networks: [front]}}
 networks: {front: {external: true, name: edge}}
@@ -109,7 +109,7 @@ two/web       -       10.223.0.1    -
 }
 
 #[test]
-fn a_host_is_removed_after_its_plan_was_shown() {
+fn host_removal_shows_its_plan_first() {
     let cluster = Cluster::new(SHOP);
     let plan = "\
 ACTION   SUBJECT      HOST    REASON
@@ -137,7 +137,7 @@ error: no host `gamma` in this cluster
 }
 
 #[test]
-fn the_audit_log_is_shown_and_an_altered_one_is_an_error() {
+fn audit_log_is_shown_and_tampering_is_an_error() {
     let cluster = Cluster::new(SHOP);
     let table = "\
 N   TIME                   WHO     FROM     WHAT   OLD   NEW    RESULT
@@ -154,7 +154,7 @@ error: the audit log was altered: line 3 of `audit.jsonl` is unreadable
 }
 
 #[test]
-fn a_plan_of_something_new_is_exit_code_2() {
+fn plan_for_a_new_app_exits_with_2() {
     let cluster = Cluster::new(SHOP);
     let table = "\
 ACTION   SUBJECT   HOST    REASON
@@ -174,7 +174,7 @@ create   web/2     gamma   new
 }
 
 #[test]
-fn up_shows_the_plan_follows_and_sums_up() {
+fn up_prints_plan_progress_and_summary() {
     let cluster = Cluster::new(SHOP);
     let ended = cluster.run("up db");
     let talk = "\
@@ -200,7 +200,7 @@ app `shop` is up after [TIME] s
 }
 
 #[test]
-fn a_plan_has_notes_that_stop_nothing() {
+fn plan_notes_are_not_fatal() {
     let cluster = Cluster::new(SHOP);
     let note = |message: &str, hint: Option<&str>| Advice {
         message: message.to_owned(),
@@ -256,7 +256,7 @@ error: no app `mall` in this cluster
 }
 
 #[test]
-fn a_service_that_fails_ends_up_with_its_reason() {
+fn failing_service_fails_up_with_the_reason() {
     let cluster = Cluster::new("services:\n  web:\n    image: broken:1\n");
     cluster.agent.state().logs =
         vec![line("web", 1, "reading settings"), line("web", 1, "no settings")];
@@ -273,7 +273,7 @@ error: replica `web/1` failed: exited with code 1
 }
 
 #[test]
-fn a_refused_plan_submits_nothing() {
+fn refused_plan_submits_nothing() {
     let cluster = Cluster::new(SHOP);
     let refusal = |message: &str, hint: Option<&str>| Refusal {
         message: message.to_owned(),
@@ -297,7 +297,7 @@ error: no image `postgres:17`
 }
 
 #[test]
-fn up_of_a_part_leaves_the_rest_as_it_is() {
+fn partial_up_leaves_other_services_unchanged() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     let changed = SHOP.replace("nginx:1.27", "nginx:1.28").replace("postgres:17", "postgres:18");
@@ -327,7 +327,7 @@ the cluster continues; check with `muster ps -p shop`
 }
 
 #[test]
-fn a_dry_run_changes_nothing() {
+fn dry_run_changes_nothing() {
     let cluster = Cluster::new(SHOP);
     let ended = cluster.run("up --dry-run db");
     let table = "ACTION   SUBJECT   HOST   REASON\ncreate   db/1      beta   new\n";
@@ -336,7 +336,7 @@ fn a_dry_run_changes_nothing() {
 }
 
 #[test]
-fn scale_changes_the_number_and_nothing_else() {
+fn scale_changes_only_the_replica_count() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     let json = cluster.json("scale web=3 db=0 --json");
@@ -360,7 +360,7 @@ fn scale_changes_the_number_and_nothing_else() {
 }
 
 #[test]
-fn what_cannot_be_scaled_says_why() {
+fn invalid_scale_fails_with_the_reason() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     let global = "\
@@ -377,7 +377,7 @@ error: app `shop` has no service `cache`
 }
 
 #[test]
-fn down_removes_and_keeps_volumes_unless_told() {
+fn down_keeps_volumes_by_default() {
     let file =
         "services:\n  db:\n    image: postgres\n    volumes: [data:/data]\nvolumes:\n  data: {}\n";
     let cluster = Cluster::new(file);
@@ -402,7 +402,7 @@ removed app `shop` after [TIME] s
 }
 
 #[test]
-fn logs_have_a_prefix_and_are_data() {
+fn logs_are_prefixed_and_go_to_stdout() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     cluster.agent.state().logs =
@@ -417,16 +417,16 @@ fn logs_have_a_prefix_and_are_data() {
 }
 
 #[test]
-fn a_log_that_breaks_off_says_why() {
+fn broken_log_stream_reports_the_reason() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     let error = ApiError::cluster("host `beta` went away");
     cluster.agent.state().logs = vec![line("web", 1, "hello"), Err(error)];
-    let words = "\
+    let message = "\
 error: host `beta` went away
   hint: repeat the command, because the output is incomplete
 ";
-    check(&cluster.run("logs -f web"), 3, "web-1 | hello\n", words);
+    check(&cluster.run("logs -f web"), 3, "web-1 | hello\n", message);
 }
 
 fn interrupt(pid: u32) {
@@ -435,7 +435,7 @@ fn interrupt(pid: u32) {
 }
 
 #[test]
-fn an_interruption_after_the_submit_says_that_the_cluster_goes_on() {
+fn interrupt_after_submit_says_the_rollout_continues() {
     let cluster = Cluster::new("services:\n  web:\n    image: stuck:1\n");
     let child = cluster.sandbox.command("up").spawn().unwrap();
     let looks = || cluster.agent.state().apps.get(&"shop".into()).map_or(0, |(_, looks)| *looks);
@@ -451,20 +451,20 @@ error: interrupted
 }
 
 #[test]
-fn a_conflict_is_the_users_and_a_clusters_fault_is_3() {
+fn conflict_is_a_user_error_and_cluster_failure_exits_with_3() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().next_error = Some(ApiError::cluster("disk full").hint("make room"));
     check(&cluster.run("ls"), 3, "", "error: disk full\n  hint: make room\n");
     cluster.agent.state().in_cluster = false;
-    let words = "\
+    let message = "\
 error: this host belongs to no cluster
   hint: create a cluster with `muster init`, or join one with `muster join TOKEN`
 ";
-    check(&cluster.run("up"), 1, "", words);
+    check(&cluster.run("up"), 1, "", message);
 }
 
 #[test]
-fn a_cluster_is_made_and_joined() {
+fn init_and_join_form_a_cluster() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().in_cluster = false;
     let made = "\
@@ -494,7 +494,7 @@ error: the token is unknown or was used
 }
 
 #[test]
-fn an_agent_that_stops_while_logs_are_followed_is_told() {
+fn following_logs_reports_agent_shutdown() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     cluster.agent.state().logs = vec![line("web", 1, "hello")];
@@ -505,10 +505,10 @@ fn an_agent_that_stops_while_logs_are_followed_is_told() {
     assert_eq!(first, "web-1   | hello\n");
     cluster.stop();
     let ended = cluster.sandbox.end_of(child);
-    let words = "\
+    let message = "\
 warning: the agent is stopping; waiting up to 10 s for the agent
 error: the agent is stopping
   hint: repeat the command, because the output is incomplete
 ";
-    check(&ended, 3, "", words);
+    check(&ended, 3, "", message);
 }

@@ -13,8 +13,8 @@ use muster::api::{Liveness, Node};
 use muster::model::AppName;
 
 use crate::consoles::Terminal;
-use crate::harness::{Cluster, inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{Cluster, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 const VARIABLE: &str = "MUSTER_BACKUP_PASSPHRASE";
 const PASSPHRASE: &str = "correct horse battery";
@@ -40,7 +40,7 @@ volumes:
 fn shop() -> Cluster {
     let mut cluster = Cluster::new(SHOP);
     cluster.sandbox.write("key", "very secret");
-    well(&cluster.run("up"));
+    assert_ok(&cluster.run("up"));
     cluster.sandbox.set(VARIABLE, PASSPHRASE);
     cluster
 }
@@ -50,22 +50,22 @@ fn path(cluster: &Cluster, file: &str) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_backup_is_for_its_owner_alone_and_replaces_nothing_unasked() {
+fn backup_file_is_private_and_not_overwritten_by_default() {
     let cluster = shop();
     let ended = cluster.run("cluster backup save.age");
-    well(&ended);
-    let words = "saved cluster `fake`: 1 app, 0 hosts, 0 operators;";
-    assert!(ended.stderr.starts_with(words), "{}", ended.stderr);
+    assert_ok(&ended);
+    let message = "saved cluster `fake`: 1 app, 0 hosts, 0 operators;";
+    assert!(ended.stderr.starts_with(message), "{}", ended.stderr);
     let save = path(&cluster, "save.age");
     assert_eq!(std::fs::metadata(&save).unwrap().permissions().mode() & 0o777, 0o600);
     let before = std::fs::read(&save).unwrap();
     assert!(!before.windows(SECRET.len()).any(|part| part == SECRET.as_bytes()));
 
-    refused(&cluster.run("cluster backup save.age"), 1, "`save.age` already exists");
-    refused(&cluster.run("cluster backup ."), 1, "`.` is a folder");
-    refused(&cluster.run("cluster backup no/such.age"), 1, "cannot write `no/such.age`");
+    assert_refused(&cluster.run("cluster backup save.age"), 1, "`save.age` already exists");
+    assert_refused(&cluster.run("cluster backup ."), 1, "`.` is a folder");
+    assert_refused(&cluster.run("cluster backup no/such.age"), 1, "cannot write `no/such.age`");
     assert_eq!(std::fs::read(&save).unwrap(), before);
-    well(&cluster.run("cluster backup save.age --force"));
+    assert_ok(&cluster.run("cluster backup save.age --force"));
     assert_ne!(std::fs::read(&save).unwrap(), before);
     let left = std::fs::read_dir(cluster.sandbox.project()).unwrap();
     assert_eq!(left.count(), 3, "the file, the key and the backup");
@@ -73,7 +73,7 @@ fn a_backup_is_for_its_owner_alone_and_replaces_nothing_unasked() {
     // To standard output, as over `ssh`.
     let output = File::create(path(&cluster, "sent.age")).unwrap();
     let child = cluster.sandbox.command("cluster backup -").stdout(output).spawn().unwrap();
-    well(&cluster.sandbox.end_of(child));
+    assert_ok(&cluster.sandbox.end_of(child));
     let text = decrypt(&path(&cluster, "sent.age"));
     assert_eq!(text["cluster"], "fake");
     assert!(text["revisions"].to_string().contains(SECRET));
@@ -93,10 +93,14 @@ fn encrypt(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_cannot_be_restored_is_one_clear_error_and_changes_nothing() {
+fn invalid_restore_fails_clearly_and_changes_nothing() {
     let mut cluster = shop();
-    well(&cluster.run("cluster backup save.age"));
-    refused(&cluster.run("cluster restore save.age --yes"), 1, "already belongs to cluster `fake`");
+    assert_ok(&cluster.run("cluster backup save.age"));
+    assert_refused(
+        &cluster.run("cluster restore save.age --yes"),
+        1,
+        "already belongs to cluster `fake`",
+    );
     cluster.agent.state().in_cluster = false;
     let whole = std::fs::read(path(&cluster, "save.age")).unwrap();
     let mut flipped = whole.clone();
@@ -111,30 +115,36 @@ fn what_cannot_be_restored_is_one_clear_error_and_changes_nothing() {
         ("newer.age", encrypt(newer), "it was created by muster 9.9.0, which is newer"),
         ("other.age", encrypt("[1]"), "`other.age` cannot be used: it does not contain a cluster"),
     ];
-    for (name, bytes, words) in files {
+    for (name, bytes, message) in files {
         std::fs::write(path(&cluster, name), bytes).unwrap();
-        refused(&cluster.run(&format!("cluster restore {name} --yes")), 1, words);
+        assert_refused(&cluster.run(&format!("cluster restore {name} --yes")), 1, message);
     }
     let ended = cluster.run("cluster restore none.age --yes");
     assert!(ended.stderr.contains("cannot read `none.age`"), "{}", ended.stderr);
-    refused(&cluster.run("cluster restore save.age"), 1, "cannot ask for confirmation");
+    assert_refused(&cluster.run("cluster restore save.age"), 1, "cannot ask for confirmation");
     cluster.sandbox.set(VARIABLE, "");
-    refused(&cluster.run("cluster restore save.age --yes"), 1, "cannot ask for a passphrase");
+    assert_refused(
+        &cluster.run("cluster restore save.age --yes"),
+        1,
+        "cannot ask for a passphrase",
+    );
     cluster.sandbox.write("pass", "wrong\n");
     let ended = cluster.run("cluster restore save.age --yes --passphrase-file pass");
-    let words = "error: wrong passphrase for `save.age`\n";
-    assert_eq!((ended.code, ended.stderr.as_str()), (1, words));
+    let message = "error: wrong passphrase for `save.age`\n";
+    assert_eq!((ended.code, ended.stderr.as_str()), (1, message));
     assert!(cluster.agent.state().restored.is_none());
 
     cluster.sandbox.write("pass", &format!("{PASSPHRASE}\nnot this\n"));
-    well(&cluster.run("cluster restore save.age --yes --passphrase-file pass --label disk=ssd"));
+    assert_ok(
+        &cluster.run("cluster restore save.age --yes --passphrase-file pass --label disk=ssd"),
+    );
     let restored = cluster.agent.state().restored.take().unwrap();
     assert_eq!(restored.labels["disk"], "ssd");
     assert_eq!(restored.backup.revisions.len(), 1);
 }
 
 #[test]
-fn a_passphrase_is_typed_twice_and_never_shown() {
+fn passphrase_is_typed_twice_and_never_shown() {
     let mut cluster = shop();
     cluster.sandbox.set(VARIABLE, "");
     let typed = |line: &str, answers: &[(&str, &str)], code: u8| {
@@ -142,13 +152,13 @@ fn a_passphrase_is_typed_twice_and_never_shown() {
         let _ = std::fs::remove_file(path(&cluster, "shown"));
         let mut terminal = Terminal::run(&cluster, line);
         for (question, answer) in answers {
-            terminal.await_shown(question);
+            terminal.await_screen(question);
             terminal.keys.write_all(format!("{answer}\n").as_bytes()).unwrap();
         }
-        terminal.await_shown(&format!("code {code}"));
-        let shown = terminal.shown();
+        terminal.await_screen(&format!("code {code}"));
+        let shown = terminal.screen();
         assert!(!shown.contains("horse"), "{shown}");
-        terminal.ends(code);
+        terminal.expect_exit(code);
         shown
     };
     let (first, again) = ("passphrase: ", "repeat the passphrase: ");
@@ -168,13 +178,17 @@ fn a_passphrase_is_typed_twice_and_never_shown() {
 }
 
 #[test]
-fn an_app_that_was_taken_down_is_brought_back_into_the_cluster_that_lives() {
+fn removed_app_is_restored_into_a_live_cluster() {
     let cluster = shop();
-    well(&cluster.run("cluster backup save.age"));
-    well(&cluster.run("down"));
-    refused(&cluster.run("cluster restore save.age --yes --app blog"), 1, "has no app `blog`");
+    assert_ok(&cluster.run("cluster backup save.age"));
+    assert_ok(&cluster.run("down"));
+    assert_refused(
+        &cluster.run("cluster restore save.age --yes --app blog"),
+        1,
+        "has no app `blog`",
+    );
     let ended = cluster.run("cluster restore save.age --yes --app shop");
-    well(&ended);
+    assert_ok(&ended);
     assert!(ended.stderr.contains("app `shop` is up after"), "{}", ended.stderr);
     let submitted = cluster.agent.state().submitted.last().unwrap().clone();
     assert_eq!(submitted.command, "cluster restore of revision 1");
@@ -191,40 +205,41 @@ fn host(port: u16) -> Host {
 }
 
 /// Queries the agent of a host directly, because the output of commands has placeholders for ids.
-fn ask<T>(host: &Host, question: impl AsyncFnOnce(Client) -> T) -> T {
+fn query<T>(host: &Host, question: impl AsyncFnOnce(Client) -> T) -> T {
     host.runtime.block_on(question(Client::new(host.sandbox.socket())))
 }
 
 /// Returns the number of ready replicas of a service.
-fn ready(host: &Host, service: &str) -> u32 {
-    let app = ask(host, async |client| client.app(&AppName::from("shop")).await);
+fn n_ready(host: &Host, service: &str) -> u32 {
+    let app = query(host, async |client| client.app(&AppName::from("shop")).await);
     let services = app.map(|app| app.services).unwrap_or_default();
     services.iter().find(|one| one.service.as_str() == service).map_or(0, |one| one.ready)
 }
 
 /// Returns why replicas of the database are not ready.
-fn database_waits(host: &Host) -> String {
-    let app = ask(host, async |client| client.app(&AppName::from("shop")).await).unwrap();
+fn db_wait_reason(host: &Host) -> String {
+    let app = query(host, async |client| client.app(&AppName::from("shop")).await).unwrap();
     let all = app.replicas.into_iter().filter(|one| one.replica.service.as_str() == "db");
     all.filter_map(|one| one.reason).collect()
 }
 
 /// Returns the id and the content of the app's revision, or `None` if the host does not know the app.
 fn revision(host: &Host) -> Option<(String, String)> {
-    let revision = ask(host, async |client| client.revision(&AppName::from("shop")).await).ok()?;
+    let revision =
+        query(host, async |client| client.revision(&AppName::from("shop")).await).ok()?;
     Some((revision.id().to_string(), serde_json::to_string(&revision).unwrap()))
 }
 
 fn fingerprint(host: &Host) -> String {
-    ask(host, async |client| client.authority().await).unwrap().fingerprint
+    query(host, async |client| client.authority().await).unwrap().fingerprint
 }
 
 fn nodes(host: &Host) -> Vec<Node> {
-    ask(host, async |client| client.nodes().await).unwrap_or_default()
+    query(host, async |client| client.nodes().await).unwrap_or_default()
 }
 
 /// Returns the names of live hosts.
-fn alive(host: &Host) -> Vec<String> {
+fn live_hosts(host: &Host) -> Vec<String> {
     let alive = nodes(host).into_iter().filter(|node| node.liveness == Liveness::Alive);
     let mut names: Vec<String> = alive.map(|node| node.name).collect();
     names.sort();
@@ -242,22 +257,22 @@ fn lose(host: &Host, port: u16) {
 }
 
 #[test]
-fn a_lost_cluster_is_founded_anew_and_people_go_on() {
-    inside("backup::a_lost_cluster_is_founded_anew_and_people_go_on", || {
+fn lost_cluster_is_restored_and_operators_keep_access() {
+    isolated(|| {
         let lost = host(7400);
-        well(&lost.run("init --name one --label disk=ssd"));
-        well(&lost.run("up --no-monitor"));
-        well(&lost.run("configs create shared key"));
+        assert_ok(&lost.run("init --name one --label disk=ssd"));
+        assert_ok(&lost.run("up --no-monitor"));
+        assert_ok(&lost.run("configs create shared key"));
         let laptop = laptop();
         let invitation = lost.token("operator create anna");
-        well(&laptop.run(&format!("context add lab {invitation}")));
-        refused(
+        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
+        assert_refused(
             &laptop.run("--context lab cluster backup x.age"),
             1,
             "only available on the host itself",
         );
         let ended = lost.run("cluster backup save.age");
-        well(&ended);
+        assert_ok(&ended);
         assert!(ended.stderr.contains("`shop_data` of app `shop`, on `one`"), "{}", ended.stderr);
         let (before, authority) = (revision(&lost).unwrap(), fingerprint(&lost));
         lose(&lost, 7400);
@@ -266,7 +281,7 @@ fn a_lost_cluster_is_founded_anew_and_people_go_on() {
         let new = host(7400);
         copy_backup(&lost, &new);
         let ended = new.run("cluster restore save.age --yes --name one");
-        well(&ended);
+        assert_ok(&ended);
         assert!(ended.stderr.contains("hosts      one (127.0.0.1:7400)"), "{}", ended.stderr);
         assert!(ended.stderr.contains("operators  anna"), "{}", ended.stderr);
         assert_eq!(revision(&new).as_ref(), Some(&before));
@@ -274,131 +289,137 @@ fn a_lost_cluster_is_founded_anew_and_people_go_on() {
         assert_eq!(fingerprint(&new), authority);
         assert_eq!(new.run("configs show shared").stdout, "very secret");
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
-        wait_until("the web service", || ready(&new, "web") == 2);
+        wait_until("the web service", || n_ready(&new, "web") == 2);
         // Its data may come back with the old host, so it must not start with an empty volume.
         let reason = "`shop_data` is on `one`, which does not respond";
-        wait_until(reason, || database_waits(&new).contains(reason));
-        assert_eq!(ready(&new, "db"), 0);
+        wait_until(reason, || db_wait_reason(&new).contains(reason));
+        assert_eq!(n_ready(&new, "db"), 0);
         let nodes = nodes(&new);
         assert_eq!(nodes.len(), 2);
         assert!(nodes.iter().all(|node| node.labels["disk"] == "ssd"), "{nodes:?}");
         let old = nodes.iter().find(|node| !node.this).unwrap();
-        well(&new.run(&format!("node rm {} --force", old.id)));
-        wait_until("the database", || ready(&new, "db") == 1);
+        assert_ok(&new.run(&format!("node rm {} --force", old.id)));
+        wait_until("the database", || n_ready(&new, "db") == 1);
         // It survives a restart and admits new hosts.
         new.stop();
         new.start();
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
         let second = host(7401);
         let token = new.token("token create");
-        well(&second.run(&format!("join {token} --name two")));
+        assert_ok(&second.run(&format!("join {token} --name two")));
         wait_until("the app on the other host", || revision(&second).as_ref() == Some(&before));
     });
 }
 
 #[test]
-fn a_cluster_that_lives_is_not_founded_twice_and_an_old_host_comes_back_into_it() {
-    let name =
-        "backup::a_cluster_that_lives_is_not_founded_twice_and_an_old_host_comes_back_into_it";
-    inside(name, || {
+fn live_cluster_is_not_restored_twice_and_old_host_rejoins() {
+    isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        well(&old.run("init --name old"));
-        well(&old.run("up --no-monitor"));
-        well(&old.run("cluster backup save.age"));
+        assert_ok(&old.run("init --name old"));
+        assert_ok(&old.run("up --no-monitor"));
+        assert_ok(&old.run("cluster backup save.age"));
         let laptop = laptop();
         let invitation = old.token("operator create anna");
-        well(&laptop.run(&format!("context add lab {invitation}")));
+        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
         copy_backup(&old, &new);
         let restore = "cluster restore save.age --yes --name new";
-        refused(&new.run(restore), 1, "is still running: host `old` responds at 127.0.0.1:7400");
-        refused(&new.run("nodes"), 1, "belongs to no cluster");
+        assert_refused(
+            &new.run(restore),
+            1,
+            "is still running: host `old` responds at 127.0.0.1:7400",
+        );
+        assert_refused(&new.run("nodes"), 1, "belongs to no cluster");
         lose(&old, 7400);
-        refused(&new.run(&format!("{restore} --without nas")), 1, "the backup has no host `nas`");
-        well(&new.run(restore));
-        wait_until("the web service", || ready(&new, "web") == 2);
+        assert_refused(
+            &new.run(&format!("{restore} --without nas")),
+            1,
+            "the backup has no host `nas`",
+        );
+        assert_ok(&new.run(restore));
+        wait_until("the web service", || n_ready(&new, "web") == 2);
         let unreachable = laptop.run("--context lab ls -q");
         assert_eq!(unreachable.code, 3, "{}", unreachable.stderr);
-        well(&laptop.run("context move lab 127.0.0.1:7401"));
+        assert_ok(&laptop.run("context move lab 127.0.0.1:7401"));
         assert_eq!(laptop.run("--context lab ls -q").stdout, "shop\n");
 
         old.start();
         let both = ["new".to_owned(), "old".to_owned()];
-        wait_until("one cluster of both", || alive(&old) == both && alive(&new) == both);
-        wait_until("the database with its data", || ready(&new, "db") == 1);
+        wait_until("one cluster of both", || live_hosts(&old) == both && live_hosts(&new) == both);
+        wait_until("the database with its data", || n_ready(&new, "db") == 1);
         assert_eq!(revision(&old), revision(&new));
     });
 }
 
 #[test]
-fn a_host_that_was_left_out_is_told_so_when_it_is_back() {
-    inside("backup::a_host_that_was_left_out_is_told_so_when_it_is_back", || {
+fn excluded_host_learns_of_its_removal_on_return() {
+    isolated(|| {
         let (old, new) = (host(7400), host(7401));
-        well(&old.run("init --name old"));
-        well(&old.run("up --no-monitor"));
-        well(&old.run("cluster backup save.age"));
+        assert_ok(&old.run("init --name old"));
+        assert_ok(&old.run("up --no-monitor"));
+        assert_ok(&old.run("cluster backup save.age"));
         copy_backup(&old, &new);
         lose(&old, 7400);
-        well(&new.run("cluster restore save.age --yes --name new --without old"));
-        wait_until("a database that begins empty", || ready(&new, "db") == 1);
+        assert_ok(&new.run("cluster restore save.age --yes --name new --without old"));
+        wait_until("a database that begins empty", || n_ready(&new, "db") == 1);
         old.start();
         let told = "this host was removed from cluster";
         wait_until(told, || old.run("nodes").stderr.contains(told));
-        assert_eq!(alive(&new), ["new"]);
+        assert_eq!(live_hosts(&new), ["new"]);
     });
 }
 
 #[test]
-fn what_a_crash_left_behind_is_no_part_of_the_next_cluster() {
-    inside("backup::what_a_crash_left_behind_is_no_part_of_the_next_cluster", || {
+fn crash_leftovers_do_not_leak_into_the_next_cluster() {
+    isolated(|| {
         let host = host(7400);
-        well(&host.run("init --name one"));
-        well(&host.run("up --no-monitor"));
+        assert_ok(&host.run("init --name one"));
+        assert_ok(&host.run("up --no-monitor"));
         host.stop();
         // The identity is written last. Without it, the host is not a member.
         let data = host.sandbox.project().join("../data");
         std::fs::remove_file(data.join("identity.json")).unwrap();
         host.start();
-        refused(&host.run("ls"), 1, "belongs to no cluster");
-        well(&host.run("init --name one"));
+        assert_refused(&host.run("ls"), 1, "belongs to no cluster");
+        assert_ok(&host.run("init --name one"));
         assert_eq!(host.run("ls -q").stdout, "");
         assert!(data.join("state.old").is_dir(), "it may be the only copy");
     });
 }
 
 #[test]
-fn a_host_that_was_removed_joins_again() {
-    inside("backup::a_host_that_was_removed_joins_again", || {
+fn removed_host_can_rejoin() {
+    isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        well(&one.run("init --name one"));
+        assert_ok(&one.run("init --name one"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
-        wait_until("both", || alive(&one).len() == 2);
-        well(&one.run("node rm two --force"));
+        assert_ok(&two.run(&format!("join {token} --name two")));
+        wait_until("both", || live_hosts(&one).len() == 2);
+        assert_ok(&one.run("node rm two --force"));
         wait_until("that it is told", || two.run("nodes").stderr.contains("was removed"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
-        wait_until("both again", || alive(&one).len() == 2 && alive(&two).len() == 2);
+        assert_ok(&two.run(&format!("join {token} --name two")));
+        wait_until("both again", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
     });
 }
 
 #[test]
-fn a_host_leaves_its_own_cluster_and_joins_another() {
-    inside("backup::a_host_leaves_its_own_cluster_and_joins_another", || {
+fn host_leaves_its_own_cluster_and_joins_another() {
+    isolated(|| {
         let (one, two) = (host(7400), host(7401));
-        well(&one.run("init --name one"));
-        well(&two.run("init --name two"));
-        well(&two.run("up --no-monitor"));
+        assert_ok(&one.run("init --name one"));
+        assert_ok(&two.run("init --name two"));
+        assert_ok(&two.run("up --no-monitor"));
         let token = one.token("token create");
         let join = format!("join {token} --name two");
-        refused(&two.run(&join), 1, "to join another cluster, run `muster leave` first");
-        refused(&two.run("leave"), 1, "app `shop` is still running on this host");
+        assert_refused(&two.run(&join), 1, "to join another cluster, run `muster leave` first");
+        assert_refused(&two.run("leave"), 1, "app `shop` is still running on this host");
         let ended = two.run("leave --force");
-        well(&ended);
+        assert_ok(&ended);
         assert!(ended.stderr.contains("removed the containers of app `shop`"), "{}", ended.stderr);
         assert!(two.engine.with(|engine| engine.containers().unwrap()).is_empty());
-        well(&two.run(&join));
-        wait_until("one cluster", || alive(&one).len() == 2 && alive(&two).len() == 2);
+        assert_ok(&two.run(&join));
+        wait_until("one cluster", || live_hosts(&one).len() == 2 && live_hosts(&two).len() == 2);
         assert_eq!(two.run("ls -q").stdout, "");
-        refused(&two.run("leave"), 1, "run `muster node rm two` on another host");
+        assert_refused(&two.run("leave"), 1, "run `muster node rm two` on another host");
     });
 }

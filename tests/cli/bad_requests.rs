@@ -4,27 +4,27 @@ use std::net::TcpStream;
 
 use serde_json::json;
 
-use crate::browser::{ask, curl, link, sign_in};
-use crate::harness::{inside, wait_until};
-use crate::people::{Host, well};
+use crate::browser::{curl, link, request_json, sign_in};
+use crate::harness::{isolated, wait_until};
+use crate::people::{Host, assert_ok};
 
 #[test]
-fn bad_requests_are_not_reported_as_failures_of_the_cluster() {
-    inside("bad_requests::bad_requests_are_not_reported_as_failures_of_the_cluster", || {
+fn bad_requests_are_not_reported_as_cluster_failures() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
-        well(&host.run("dashboard enable"));
+        assert_ok(&host.run("init --name one"));
+        assert_ok(&host.run("dashboard enable"));
         let session = sign_in(&link(&host.sandbox, ""));
         let copy = json!({"app": "shop", "key": "data", "from": "a", "to": "b"});
-        for (path, body, words) in [
+        for (path, body, message) in [
             ("stored?all=null", None, "invalid request"),
             ("operators?all=true&all=true", None, "invalid request"),
             ("nodes/%ff", None, "invalid request"),
             ("volumes/copy", Some(copy), "no host has the id `a`"),
         ] {
-            let error = ask(&session, path, body);
+            let error = request_json(&session, path, body);
             assert!(
-                error["kind"] == "user" && error.to_string().contains(words),
+                error["kind"] == "user" && error.to_string().contains(message),
                 "{path}: {error}"
             );
         }
@@ -37,13 +37,13 @@ fn bad_requests_are_not_reported_as_failures_of_the_cluster() {
 }
 
 #[test]
-fn the_dashboard_can_be_enabled_right_after_it_was_disabled() {
-    inside("bad_requests::the_dashboard_can_be_enabled_right_after_it_was_disabled", || {
+fn dashboard_can_be_enabled_right_after_it_was_disabled() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
-        well(&host.run("dashboard enable"));
+        assert_ok(&host.run("init --name one"));
+        assert_ok(&host.run("dashboard enable"));
         wait_until("the dashboard", || TcpStream::connect("127.0.0.1:7443").is_ok());
-        well(&host.run("dashboard disable"));
-        well(&host.run("dashboard enable"));
+        assert_ok(&host.run("dashboard disable"));
+        assert_ok(&host.run("dashboard enable"));
     });
 }

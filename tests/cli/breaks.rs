@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use jiff::Timestamp;
 
-use crate::harness::{inside, wait_until};
-use crate::people::{Host, well};
+use crate::harness::{isolated, wait_until};
+use crate::people::{Host, assert_ok};
 
 const EVERYWHERE: &str = "\
 services:
@@ -18,30 +18,30 @@ services:
 ";
 
 /// A running command and its output so far.
-struct Followed {
+struct FollowCommand {
     child: Child,
     out: Arc<Mutex<Vec<String>>>,
     err: Arc<Mutex<Vec<String>>>,
 }
 
-impl Followed {
-    fn new(host: &Host, words: &str) -> Self {
-        let mut child = host.sandbox.command(words).spawn().unwrap();
+impl FollowCommand {
+    fn new(host: &Host, message: &str) -> Self {
+        let mut child = host.sandbox.command(message).spawn().unwrap();
         let out = lines(child.stdout.take().unwrap());
         let err = lines(child.stderr.take().unwrap());
         Self { child, out, err }
     }
 
-    fn await_line(&self, words: &str) {
-        wait_until(words, || count(&self.out, words) > 0);
+    fn await_line(&self, message: &str) {
+        wait_until(message, || count(&self.out, message) > 0);
     }
 
-    fn await_said(&self, words: &str) {
-        wait_until(words, || count(&self.err, words) > 0);
+    fn await_message(&self, message: &str) {
+        wait_until(message, || count(&self.err, message) > 0);
     }
 }
 
-impl Drop for Followed {
+impl Drop for FollowCommand {
     fn drop(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -65,8 +65,8 @@ fn lines(from: impl Read + Send + 'static) -> Arc<Mutex<Vec<String>>> {
     lines
 }
 
-fn count(lines: &Mutex<Vec<String>>, words: &str) -> usize {
-    lines.lock().unwrap().iter().filter(|line| line.contains(words)).count()
+fn count(lines: &Mutex<Vec<String>>, message: &str) -> usize {
+    lines.lock().unwrap().iter().filter(|line| line.contains(message)).count()
 }
 
 /// Makes the only container of a host write lines with the same timestamp.
@@ -81,44 +81,44 @@ fn write(host: &Host, texts: &[&str]) {
 }
 
 #[test]
-fn what_is_followed_goes_on_when_hosts_come_back_and_join() {
-    inside("breaks::what_is_followed_goes_on_when_hosts_come_back_and_join", || {
+fn follow_continues_when_hosts_restart_or_join() {
+    isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
         one.sandbox.write("compose.yaml", EVERYWHERE);
-        well(&one.run("init --name one"));
+        assert_ok(&one.run("init --name one"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
-        well(&one.run("up --no-monitor"));
+        assert_ok(&two.run(&format!("join {token} --name two")));
+        assert_ok(&one.run("up --no-monitor"));
 
-        let logs = Followed::new(&one, "logs -f");
-        let events = Followed::new(&one, "events -f");
+        let logs = FollowCommand::new(&one, "logs -f");
+        let events = FollowCommand::new(&one, "events -f");
         events.await_line("the agent of `two` started");
         write(&two, &["before"]);
         logs.await_line("before");
 
         // Its containers keep running without the agent.
         two.stop();
-        logs.await_said("warning: no response from `two`: ");
-        events.await_said("warning: no response from `two`: ");
+        logs.await_message("warning: no response from `two`: ");
+        events.await_message("warning: no response from `two`: ");
         let stats = one.run("stats");
         assert!(stats.stderr.starts_with("warning: no response from `two`: "), "{stats:?}");
         write(&two, &["between", "between", "and between"]);
         two.start();
-        logs.await_said("`two` is back");
-        events.await_said("`two` is back");
+        logs.await_message("`two` is back");
+        events.await_message("`two` is back");
         logs.await_line("and between");
         wait_until("both agents' starts", || {
             count(&events.out, "two: the agent of `two` started") == 2
         });
         for followed in [&logs, &events] {
-            for words in ["warning: no response from `two`", "`two` is back"] {
-                assert_eq!(count(&followed.err, words), 1, "{words}");
+            for message in ["warning: no response from `two`", "`two` is back"] {
+                assert_eq!(count(&followed.err, message), 1, "{message}");
             }
         }
 
         let three = Host::at(7402);
         let token = one.token("token create");
-        well(&three.run(&format!("join {token} --name three")));
+        assert_ok(&three.run(&format!("join {token} --name three")));
         events.await_line("three: `shop/web/3` is ready");
         write(&three, &["from the new one"]);
         logs.await_line("from the new one");
@@ -129,7 +129,7 @@ fn what_is_followed_goes_on_when_hosts_come_back_and_join() {
         write(&two, &["meanwhile"]);
         one.start();
         for followed in [&logs, &events] {
-            followed.await_said("the agent is back");
+            followed.await_message("the agent is back");
         }
         wait_until("what came meanwhile", || count(&logs.out, "meanwhile") == 2);
         events.await_line("the agent of `one` started");
@@ -137,8 +137,9 @@ fn what_is_followed_goes_on_when_hosts_come_back_and_join() {
         logs.await_line("last");
 
         let expected = [("served", 3), ("before", 1), ("| between", 2), ("and between", 1)];
-        for (words, n) in expected.into_iter().chain([("from the new one", 1), ("meanwhile", 2)]) {
-            assert_eq!(count(&logs.out, words), n, "{words}");
+        for (message, n) in expected.into_iter().chain([("from the new one", 1), ("meanwhile", 2)])
+        {
+            assert_eq!(count(&logs.out, message), n, "{message}");
         }
         let mut told = events.out.lock().unwrap().clone();
         let n = told.len();

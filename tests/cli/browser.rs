@@ -15,7 +15,7 @@ pub(crate) fn curl(token: &str, path: &str, options: &[&str]) -> String {
 }
 
 /// Sends a request, and returns the JSON of the response, or `null`.
-pub(crate) fn ask(token: &str, path: &str, body: Option<Value>) -> Value {
+pub(crate) fn request_json(token: &str, path: &str, body: Option<Value>) -> Value {
     let text = match body {
         Some(body) => {
             curl(token, path, &["-H", "content-type: application/json", "-d", &body.to_string()])
@@ -27,13 +27,13 @@ pub(crate) fn ask(token: &str, path: &str, body: Option<Value>) -> Value {
 
 /// Returns the token of a new session.
 pub(crate) fn sign_in(link: &str) -> String {
-    wait_until("the dashboard", || !ask("none", "me", None).is_null());
+    wait_until("the dashboard", || !request_json("none", "me", None).is_null());
     let code = json!({"code": link.split_once("#code=").unwrap().1});
-    ask("none", "session", Some(code))["token"].as_str().unwrap().to_owned()
+    request_json("none", "session", Some(code))["token"].as_str().unwrap().to_owned()
 }
 
 /// Returns a link, which the harness would mask.
-pub(crate) fn link(sandbox: &Sandbox, words: &str) -> String {
-    let output = sandbox.command(&format!("dashboard link {words}")).output().unwrap();
+pub(crate) fn link(sandbox: &Sandbox, message: &str) -> String {
+    let output = sandbox.command(&format!("dashboard link {message}")).output().unwrap();
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }

@@ -17,7 +17,7 @@ services:
 ";
 
 /// Completes the last word as fish asks for it. Descriptions are removed.
-fn completed(sandbox: &Sandbox, words: &[&str]) -> Ended {
+fn complete(sandbox: &Sandbox, words: &[&str]) -> Ended {
     let mut command = sandbox.command("-- muster");
     command.args(words).env("MUSTER_COMPLETE", "fish");
     let mut ended = sandbox.end_of(command.spawn().unwrap());
@@ -27,28 +27,28 @@ fn completed(sandbox: &Sandbox, words: &[&str]) -> Ended {
 }
 
 #[track_caller]
-fn completes(sandbox: &Sandbox, words: &[&str], expected: &str) {
-    check(&completed(sandbox, words), 0, expected, "");
+fn check_completions(sandbox: &Sandbox, words: &[&str], expected: &str) {
+    check(&complete(sandbox, words), 0, expected, "");
 }
 
 #[test]
 fn names_in_the_compose_file_are_completed_without_an_agent() {
     let sandbox = Sandbox::with_file(SHOP);
-    completes(&sandbox, &["logs", ""], "db debug web");
-    completes(&sandbox, &["logs", "web", "d"], "db debug");
-    completes(&sandbox, &["scale", "w"], "web=");
-    completes(&sandbox, &["--profile", ""], "tools");
-    completes(&sandbox, &["rest"], "restart restore");
-    completes(&sandbox, &["ps", "--serv"], "--services");
-    completes(&sandbox, &["node", "drain", "--dry"], "--dry-run");
+    check_completions(&sandbox, &["logs", ""], "db debug web");
+    check_completions(&sandbox, &["logs", "web", "d"], "db debug");
+    check_completions(&sandbox, &["scale", "w"], "web=");
+    check_completions(&sandbox, &["--profile", ""], "tools");
+    check_completions(&sandbox, &["rest"], "restart restore");
+    check_completions(&sandbox, &["ps", "--serv"], "--services");
+    check_completions(&sandbox, &["node", "drain", "--dry"], "--dry-run");
     sandbox.write("other.yaml", "services: {api: {image: x}}");
-    completes(&sandbox, &["-f", "other.yaml", "exec", ""], "api");
+    check_completions(&sandbox, &["-f", "other.yaml", "exec", ""], "api");
 }
 
 #[test]
 fn errors_print_nothing() {
     let sandbox = Sandbox::with_file("services: [");
-    completes(&sandbox, &["logs", "w"], "");
+    check_completions(&sandbox, &["logs", "w"], "");
     let mut unknown = sandbox.command("-- muster logs");
     unknown.env("MUSTER_COMPLETE", "dash");
     check(&sandbox.end_of(unknown.spawn().unwrap()), 0, "", "");
@@ -59,12 +59,12 @@ fn names_in_the_cluster_are_completed() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     let sandbox = &cluster.sandbox;
-    completes(sandbox, &["node", "drain", ""], "alpha beta gamma");
-    completes(sandbox, &["-p", ""], "shop");
+    check_completions(sandbox, &["node", "drain", ""], "alpha beta gamma");
+    check_completions(sandbox, &["-p", ""], "shop");
     // The app runs services that the file no longer has.
     sandbox.write("compose.yaml", "services: {api: {image: x}}");
-    completes(sandbox, &["exec", ""], "api db web");
-    completes(sandbox, &["exec", "-p", "other", ""], "api");
+    check_completions(sandbox, &["exec", ""], "api db web");
+    check_completions(sandbox, &["exec", "-p", "other", ""], "api");
 }
 
 #[test]
@@ -97,10 +97,10 @@ fn man_pages_are_written_to_a_folder() {
 }
 
 #[test]
-fn the_closest_name_is_suggested() {
+fn closest_name_is_suggested() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
-    for (words, expected) in [
+    for (message, expected) in [
         ("up wbe", "  hint: did you mean `web`?"),
         ("ps wbe", "  hint: did you mean `web`?"),
         ("stop bd", "  hint: did you mean `db`?"),
@@ -109,7 +109,7 @@ fn the_closest_name_is_suggested() {
         ("lgos", "'logs'"),
         ("ps --servics", "  tip: a similar argument exists: '--services'"),
     ] {
-        let ended = cluster.run(words);
-        assert!(ended.code > 0 && ended.stderr.contains(expected), "{words}: {}", ended.stderr);
+        let ended = cluster.run(message);
+        assert!(ended.code > 0 && ended.stderr.contains(expected), "{message}: {}", ended.stderr);
     }
 }

@@ -33,23 +33,23 @@ fn shop() -> Sandbox {
 }
 
 #[track_caller]
-fn json_of(sandbox: &Sandbox, words: &str) -> Value {
-    let ended = sandbox.run(words);
-    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{words}");
+fn json_of(sandbox: &Sandbox, message: &str) -> Value {
+    let ended = sandbox.run(message);
+    assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{message}");
     serde_json::from_str(&ended.stdout).expect("it is JSON")
 }
 
 #[test]
-fn the_file_is_printed_as_it_is_understood() {
+fn config_prints_the_resolved_file() {
     let sandbox = shop();
-    for words in ["config", "config --format yaml"] {
-        let ended = sandbox.run(words);
+    for message in ["config", "config --format yaml"] {
+        let ended = sandbox.run(message);
         assert_eq!((ended.code, ended.stderr.as_str()), (0, ""));
         assert!(ended.stdout.starts_with("name: shop\n"), "{}", ended.stdout);
         assert!(ended.stdout.contains("published: \"8080\""), "{}", ended.stdout);
     }
-    for words in ["config --format json", "config --json"] {
-        let json = json_of(&sandbox, words);
+    for message in ["config --format json", "config --json"] {
+        let json = json_of(&sandbox, message);
         let web = &json["services"]["web"];
         assert_eq!(web["ports"][0]["target"], 80);
         assert_eq!(web["environment"], json!({"FROM_FILE": "1"}));
@@ -59,7 +59,7 @@ fn the_file_is_printed_as_it_is_understood() {
 }
 
 #[test]
-fn quiet_only_checks() {
+fn quiet_only_validates() {
     let sandbox = shop();
     check(&sandbox.run("config -q"), 0, "", "");
     check(&sandbox.run("config -q --no-interpolate -o out.yaml"), 0, "", "");
@@ -69,7 +69,7 @@ fn quiet_only_checks() {
 }
 
 #[test]
-fn the_output_can_go_to_a_file() {
+fn output_can_go_to_a_file() {
     let sandbox = shop();
     check(&sandbox.run("config -o out.yaml"), 0, "", "");
     check(&sandbox.run("config --format json --output out.json"), 0, "", "");
@@ -83,7 +83,7 @@ fn the_output_can_go_to_a_file() {
 }
 
 #[test]
-fn names_are_listed_one_a_line() {
+fn names_are_listed_one_per_line() {
     let mut sandbox = shop();
     check(&sandbox.run("config --services"), 0, "web\napi\n", "");
     check(&sandbox.run("config --images"), 0, "nginx:1.27\nshop-api\ntool\n", "");
@@ -103,7 +103,7 @@ fn names_are_listed_one_a_line() {
 }
 
 #[test]
-fn the_variables_of_a_file_are_shown() {
+fn variables_of_a_file_are_shown() {
     let sandbox = shop();
     let table = "\
 NAME                REQUIRED            DEFAULT VALUE       ALTERNATE VALUE
@@ -130,7 +130,7 @@ LEVEL               false               info
 }
 
 #[test]
-fn the_environment_is_what_fills_in_the_file() {
+fn environment_lists_interpolation_values() {
     let sandbox = Sandbox::with_file(SHOP);
     sandbox.write(".env", "FROM_DOT_ENV=1\n");
     let ended = sandbox.run("config --environment --no-env-resolution");
@@ -146,7 +146,7 @@ fn the_environment_is_what_fills_in_the_file() {
 }
 
 #[test]
-fn hashes_tell_whether_a_container_changes() {
+fn hash_changes_only_if_the_container_does() {
     let hash = |file: &str| {
         let sandbox = Sandbox::with_file(file);
         let output = sandbox.command("config --hash web").output().unwrap();
@@ -166,12 +166,12 @@ fn hashes_tell_whether_a_container_changes() {
     assert_eq!(all, "api [ID]\nweb [ID]\n");
     check(&sandbox.run("config --hash web,api"), 0, "api [ID]\nweb [ID]\n", "");
     check(&sandbox.run("config --hash api"), 0, "api [ID]\n", "");
-    let words = "error: no service `shop`\n  hint: list them with `muster config --services`\n";
-    check(&sandbox.run("config --hash shop"), 1, "", words);
+    let message = "error: no service `shop`\n  hint: list them with `muster config --services`\n";
+    check(&sandbox.run("config --hash shop"), 1, "", message);
 }
 
 #[test]
-fn variables_can_stay_as_they_are() {
+fn interpolation_can_be_disabled() {
     let sandbox = shop();
     let json = json_of(&sandbox, "config --no-interpolate --format json");
     let api = &json["services"]["api"];
@@ -182,15 +182,15 @@ fn variables_can_stay_as_they_are() {
     let yaml = sandbox.run("config --no-interpolate").stdout;
     assert!(yaml.contains("LEVEL: ${LEVEL:-info}\n"), "{yaml}");
     check(&sandbox.run("config --no-interpolate --services"), 0, "api\nweb\n", "");
-    let words = "\
+    let message = "\
 error: `--images` cannot be used with `--no-interpolate`
   hint: use only one of them
 ";
-    check(&sandbox.run("config --no-interpolate --images"), 1, "", words);
+    check(&sandbox.run("config --no-interpolate --images"), 1, "", message);
 }
 
 #[test]
-fn steps_can_be_left_out() {
+fn load_steps_can_be_skipped() {
     let sandbox = shop();
     let json = json_of(&sandbox, "config --no-normalize --format json");
     let web = &json["services"]["web"];
@@ -219,7 +219,7 @@ fn steps_can_be_left_out() {
 }
 
 #[test]
-fn services_can_be_chosen_and_bring_what_they_need() {
+fn selected_services_include_their_dependencies() {
     let mut sandbox = shop();
     let services = |json: &Value| {
         let services = json["services"].as_object().expect("there are services");
@@ -234,11 +234,11 @@ fn services_can_be_chosen_and_bring_what_they_need() {
     check(&sandbox.run("config --images api"), 0, "shop-api\ntool\n", "");
     // The reference lists all names in any case.
     check(&sandbox.run("config --services api"), 0, "web\napi\n", "");
-    let words = "\
+    let message = "\
 error: no service `apl`
   hint: did you mean `api`?
 ";
-    check(&sandbox.run("config apl"), 1, "", words);
+    check(&sandbox.run("config apl"), 1, "", message);
     // Naming a service selects it, regardless of its profiles.
     sandbox.set("COMPOSE_PROFILES", "none");
     sandbox.write("compose.yaml", "services: {a: {image: a}, b: {image: b, profiles: [p]}}\n");
@@ -246,7 +246,7 @@ error: no service `apl`
 }
 
 #[test]
-fn digests_are_not_asked_for() {
+fn digest_options_are_rejected() {
     for option in ["--resolve-image-digests", "--lock-image-digests"] {
         let ended = shop().run(&format!("config {option}"));
         assert_eq!((ended.code, ended.stdout.as_str()), (1, ""));
@@ -264,10 +264,10 @@ fn included_paths_stay_relative_to_the_project() {
 }
 
 #[test]
-fn what_needs_a_registry_is_refused_with_a_reason() {
-    let words = "\
+fn options_that_need_a_registry_are_rejected() {
+    let message = "\
 error: `--resolve-image-digests` is not supported, because it needs a registry
   hint: write the digest in the file: `image: name@sha256:…`
 ";
-    check(&shop().run("config --resolve-image-digests"), 1, "", words);
+    check(&shop().run("config --resolve-image-digests"), 1, "", message);
 }

@@ -22,8 +22,8 @@ fn shop() -> Cluster {
 }
 
 /// Runs a command with this input on stdin.
-fn with_input(cluster: &Cluster, words: &str, input: &[u8]) -> Output {
-    let mut child = cluster.sandbox.command(words).stdin(Stdio::piped()).spawn().unwrap();
+fn with_input(cluster: &Cluster, message: &str, input: &[u8]) -> Output {
+    let mut child = cluster.sandbox.command(message).stdin(Stdio::piped()).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let input = input.to_vec();
     // If the command exits before reading everything, only its output is checked.
@@ -34,7 +34,7 @@ fn with_input(cluster: &Cluster, words: &str, input: &[u8]) -> Output {
 }
 
 #[test]
-fn outputs_stay_apart_and_the_exit_code_is_passed_on() {
+fn exec_separates_streams_and_forwards_the_exit_code() {
     let cluster = shop();
     check(&cluster.run("exec web both"), 3, "out\n", "err\n");
     check(&cluster.run("exec web true"), 0, "", "");
@@ -57,7 +57,7 @@ fn outputs_stay_apart_and_the_exit_code_is_passed_on() {
 }
 
 #[test]
-fn input_is_passed_on_to_its_end_byte_by_byte() {
+fn stdin_is_forwarded_unchanged_until_eof() {
     let cluster = shop();
     let bytes: Vec<u8> = (0..3 << 20).map(|at: usize| (at ^ (at >> 11)) as u8).collect();
     let output = with_input(&cluster, "exec web cat", &bytes);
@@ -71,27 +71,27 @@ fn input_is_passed_on_to_its_end_byte_by_byte() {
 }
 
 #[test]
-fn what_cannot_be_is_said_in_a_sentence() {
+fn exec_errors_are_one_sentence() {
     let cluster = shop();
     check(&cluster.run("exec nothing ls"), 1, "", "error: app `shop` has no service `nothing`\n");
-    let words = "\
+    let message = "\
 error: no replica of `broken` is running: it has failed
   hint: run `muster ps broken` to see their state
 ";
-    check(&cluster.run("exec broken ls"), 1, "", words);
+    check(&cluster.run("exec broken ls"), 1, "", message);
     assert_eq!(cluster.run("exec web").code, 2);
     assert_eq!(cluster.run("exec").code, 2);
     assert_eq!(cluster.run("exec --index x web ls").code, 2);
-    let words = "error: the connection closed before the program exited\n";
-    check(&cluster.run("exec web broken"), 3, "half", words);
+    let message = "error: the connection closed before the program exited\n";
+    check(&cluster.run("exec web broken"), 3, "half", message);
     cluster.agent.state().next_error = Some(ApiError::cluster("host `beta` does not answer"));
     check(&cluster.run("exec web ls"), 3, "", "error: host `beta` does not answer\n");
     let long = format!("exec web {}", "x".repeat(50 * 1024));
-    let words = "\
+    let message = "\
 error: the command and its environment variables exceed 48 KiB
   hint: pass large data through standard input
 ";
-    check(&cluster.run(&long), 1, "", words);
+    check(&cluster.run(&long), 1, "", message);
 }
 
 fn written(index: u32, text: &str, stderr: bool) -> Result<LogLine, ApiError> {
@@ -101,7 +101,7 @@ fn written(index: u32, text: &str, stderr: bool) -> Result<LogLine, ApiError> {
 }
 
 #[test]
-fn a_run_is_sat_in_front_of_from_its_first_byte_on() {
+fn run_attaches_from_the_first_byte() {
     let cluster = shop();
     cluster.agent.state().logs = vec![written(1, "first", false), written(1, "bad", true)];
     let output = with_input(&cluster, "run web cat", b"second\n");
@@ -118,7 +118,7 @@ fn a_run_is_sat_in_front_of_from_its_first_byte_on() {
 }
 
 #[test]
-fn of_a_run_that_nobody_can_sit_in_front_of_all_is_printed() {
+fn run_prints_all_output_if_it_cannot_attach() {
     let cluster = shop();
     cluster.agent.state().unattended = true;
     cluster.agent.state().logs = vec![written(1, "first", false)];
@@ -160,7 +160,7 @@ impl Terminal {
         Self { script, keys, folder }
     }
 
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn screen(&self) -> String {
         let mut text = Vec::new();
         // The file may not exist yet.
         if let Ok(mut file) = std::fs::File::open(self.folder.join("shown")) {
@@ -170,8 +170,8 @@ impl Terminal {
     }
 
     #[track_caller]
-    pub(crate) fn await_shown(&self, words: &str) {
-        wait_until(words, || self.shown().contains(words));
+    pub(crate) fn await_screen(&self, message: &str) {
+        wait_until(message, || self.screen().contains(message));
     }
 
     fn read(&self, file: &str) -> String {
@@ -186,11 +186,11 @@ impl Terminal {
 
     /// Waits for the command to exit, and asserts that the terminal was restored.
     #[track_caller]
-    pub(crate) fn ends(mut self, code: u8) {
-        self.await_shown(&format!("code {code}"));
+    pub(crate) fn expect_exit(mut self, code: u8) {
+        self.await_screen(&format!("code {code}"));
         // Avoid matching the first line, which echoes the command.
-        self.await_shown("all\r\n");
-        let shown = self.shown();
+        self.await_screen("all\r\n");
+        let shown = self.screen();
         let modes = shown.rsplit("code ").next().unwrap();
         for mode in ["icanon", "isig", "echo", "opost", "icrnl"] {
             let is_set = modes.split_whitespace().any(|word| word.trim_end_matches(';') == mode);
@@ -202,42 +202,42 @@ impl Terminal {
 }
 
 #[test]
-fn a_terminal_is_handed_over_with_its_sizes_and_put_back() {
+fn terminal_size_is_forwarded_and_mode_restored() {
     let cluster = shop();
     let mut terminal = Terminal::run(&cluster, "MUSTER exec web size");
-    terminal.await_shown("30x100");
+    terminal.await_screen("30x100");
     let tty = terminal.read("tty");
     let resized = Command::new("stty").args(["-F", &tty, "cols", "132", "rows", "43"]).status();
     assert!(resized.unwrap().success());
-    terminal.await_shown("43x132");
+    terminal.await_screen("43x132");
     // These keys are forwarded like any others, and do not end this command.
     terminal.keys.write_all(b"\x03\x1a").unwrap();
     terminal.keys.write_all(b"q").unwrap();
-    terminal.ends(5);
+    terminal.expect_exit(5);
     let asked = cluster.agent.state().executed[0].terminal.unwrap();
     assert_eq!((asked.columns, asked.rows), (100, 30));
 }
 
 #[test]
-fn a_terminal_is_put_back_when_the_command_is_ended() {
+fn terminal_is_restored_when_the_command_is_terminated() {
     for (signal, code) in [("TERM", 130), ("HUP", 130), ("INT", 130)] {
         let cluster = shop();
         let line = "sh -c 'echo $$ > pid; exec MUSTER run web size'";
         let terminal = Terminal::run(&cluster, line);
-        terminal.await_shown("30x100");
+        terminal.await_screen("30x100");
         let pid = terminal.read("pid");
         assert!(Command::new("kill").args(["-s", signal, &pid]).status().unwrap().success());
-        terminal.ends(code);
+        terminal.expect_exit(code);
         assert_eq!(cluster.agent.state().started[0].attended, Some(Attended::Terminal));
     }
 }
 
 #[test]
-fn a_terminal_is_put_back_when_the_agent_is_lost() {
+fn terminal_is_restored_when_the_agent_disconnects() {
     let cluster = shop();
     let terminal = Terminal::run(&cluster, "MUSTER exec web size");
-    terminal.await_shown("30x100");
+    terminal.await_screen("30x100");
     cluster.stop();
-    terminal.await_shown("the agent is stopping");
-    terminal.ends(3);
+    terminal.await_screen("the agent is stopping");
+    terminal.expect_exit(3);
 }

@@ -41,7 +41,7 @@ fn files<T>(cluster: &Cluster, body: impl FnOnce(&mut FakeTree) -> T) -> T {
 }
 
 /// Describes a path in the containers: its permissions and content, or its link target.
-fn inside(cluster: &Cluster, path: &str) -> String {
+fn container_entry(cluster: &Cluster, path: &str) -> String {
     files(cluster, |files| match files.get(path) {
         None => "nothing".to_owned(),
         Some(file) => match &file.node {
@@ -55,7 +55,7 @@ fn inside(cluster: &Cluster, path: &str) -> String {
 }
 
 /// Describes a path in the project folder in the same way.
-fn here(cluster: &Cluster, path: &str) -> String {
+fn local_entry(cluster: &Cluster, path: &str) -> String {
     let path = cluster.sandbox.project().join(path);
     let Ok(found) = fs::symlink_metadata(&path) else { return "nothing".to_owned() };
     let mode = found.permissions().mode() & 0o7777;
@@ -77,7 +77,7 @@ fn write(cluster: &Cluster, path: &str, text: &str, mode: u32) -> PathBuf {
 
 /// Copies from the project into the containers, and checks the result.
 #[track_caller]
-fn check_into(from: &str, to: &str, expected: &[(&str, &str)]) {
+fn check_upload(from: &str, to: &str, expected: &[(&str, &str)]) {
     let cluster = shop();
     write(&cluster, "a/one", "1", 0o640);
     write(&cluster, "a/b/two", "2", 0o600);
@@ -85,33 +85,33 @@ fn check_into(from: &str, to: &str, expected: &[(&str, &str)]) {
     let ended = cluster.run(&format!("cp -q {from} {to}"));
     check(&ended, 0, "", "");
     for (path, expected) in expected {
-        assert_eq!(inside(&cluster, path), *expected, "{path}");
+        assert_eq!(container_entry(&cluster, path), *expected, "{path}");
     }
 }
 
 #[test]
-fn what_goes_into_a_container_lands_where_docker_puts_it() {
-    check_into("a/one", "web:/srv", &[("/srv/one", "file 640 1")]);
-    check_into("a/one", "web:srv/new", &[("/srv/new", "file 640 1")]);
-    check_into("a/one", "web:/srv/link", &[("/srv/site/one", "file 640 1")]);
-    check_into("a/one", "web:/srv/lost", &[("/srv/nowhere", "file 640 1")]);
-    check_into("a/one", "web:/srv/site/home", &[("/srv/site/index.html", "file 640 1")]);
+fn upload_destinations_match_docker_cp() {
+    check_upload("a/one", "web:/srv", &[("/srv/one", "file 640 1")]);
+    check_upload("a/one", "web:srv/new", &[("/srv/new", "file 640 1")]);
+    check_upload("a/one", "web:/srv/link", &[("/srv/site/one", "file 640 1")]);
+    check_upload("a/one", "web:/srv/lost", &[("/srv/nowhere", "file 640 1")]);
+    check_upload("a/one", "web:/srv/site/home", &[("/srv/site/index.html", "file 640 1")]);
     let tree = [("/srv/a/one", "file 640 1"), ("/srv/a/b/two", "file 600 2")];
-    check_into("a", "web:/srv", &tree);
-    check_into("./a/", "web:/srv/", &tree);
-    check_into("a", "web:/srv/a", &tree);
-    check_into("link/", "web:/srv/a", &tree);
-    check_into("link/", "web:/srv/site", &[("/srv/site/link/one", "file 640 1")]);
-    check_into("a/.", "web:/srv", &[("/srv/one", "file 640 1"), ("/srv/a", "nothing")]);
-    check_into("a/.", "web:/srv/new", &[("/srv/new/b/two", "file 600 2")]);
-    check_into("link", "web:/srv/new", &[("/srv/new", "link a")]);
-    check_into("-L link", "web:/srv/new", &[("/srv/new/one", "file 640 1")]);
-    check_into("-L link", "web:/srv/site", &[("/srv/site/link/one", "file 640 1")]);
+    check_upload("a", "web:/srv", &tree);
+    check_upload("./a/", "web:/srv/", &tree);
+    check_upload("a", "web:/srv/a", &tree);
+    check_upload("link/", "web:/srv/a", &tree);
+    check_upload("link/", "web:/srv/site", &[("/srv/site/link/one", "file 640 1")]);
+    check_upload("a/.", "web:/srv", &[("/srv/one", "file 640 1"), ("/srv/a", "nothing")]);
+    check_upload("a/.", "web:/srv/new", &[("/srv/new/b/two", "file 600 2")]);
+    check_upload("link", "web:/srv/new", &[("/srv/new", "link a")]);
+    check_upload("-L link", "web:/srv/new", &[("/srv/new/one", "file 640 1")]);
+    check_upload("-L link", "web:/srv/site", &[("/srv/site/link/one", "file 640 1")]);
 }
 
 /// Copies from a container, and checks the result.
 #[track_caller]
-fn check_out(from: &str, to: &str, expected: &[(&str, &str)]) {
+fn check_download(from: &str, to: &str, expected: &[(&str, &str)]) {
     let cluster = shop();
     write(&cluster, "there/kept", "kept", 0o600);
     write(&cluster, "file", "old", 0o600);
@@ -119,18 +119,18 @@ fn check_out(from: &str, to: &str, expected: &[(&str, &str)]) {
     let ended = cluster.run(&format!("cp -q {from} {to}"));
     check(&ended, 0, "", "");
     for (path, expected) in expected {
-        assert_eq!(here(&cluster, path), *expected, "{path}");
+        assert_eq!(local_entry(&cluster, path), *expected, "{path}");
     }
 }
 
 #[test]
-fn what_comes_out_of_a_container_lands_where_docker_puts_it() {
+fn download_destinations_match_docker_cp() {
     let page = "file 640 <p>";
-    check_out("web:/srv/site/index.html", ".", &[("index.html", page)]);
-    check_out("web:/srv/site/index.html", "there/", &[("there/index.html", page)]);
-    check_out("web:srv/site/index.html", "to-there", &[("there/index.html", page)]);
-    check_out("web:/srv/site/index.html", "file", &[("file", page)]);
-    check_out("web:/srv/site/index.html", "new", &[("new", page)]);
+    check_download("web:/srv/site/index.html", ".", &[("index.html", page)]);
+    check_download("web:/srv/site/index.html", "there/", &[("there/index.html", page)]);
+    check_download("web:srv/site/index.html", "to-there", &[("there/index.html", page)]);
+    check_download("web:/srv/site/index.html", "file", &[("file", page)]);
+    check_download("web:/srv/site/index.html", "new", &[("new", page)]);
     let tree = |folder: &str, more: &[(&str, &str)]| {
         let inside =
             [("index.html", page), ("deep/data", "file 600 data"), ("home", "link index.html")];
@@ -142,7 +142,7 @@ fn what_comes_out_of_a_container_lands_where_docker_puts_it() {
         let expected = tree(folder, more);
         let expected: Vec<_> =
             expected.iter().map(|(path, shown)| (path.as_str(), shown.as_str())).collect();
-        check_out(from, to, &expected);
+        check_download(from, to, &expected);
     };
     check_tree("web:/srv/site", ".", "site", &[("site", "folder 750")]);
     check_tree("web:/srv/site/", "there", "there/site", &[("there/kept", "file 600 kept")]);
@@ -151,18 +151,18 @@ fn what_comes_out_of_a_container_lands_where_docker_puts_it() {
     check_tree("web:/srv/site/.", "there", "there", &[("there/kept", "file 600 kept")]);
     check_tree("web:/srv/link/", "there", "there/link", &[]);
     check_tree("-L web:/srv/link", "new", "new", &[]);
-    check_out("web:/srv/link", "new", &[("new", "link site")]);
-    check_out("-L web:/srv/site/home", "there", &[("there/home", page)]);
+    check_download("web:/srv/link", "new", &[("new", "link site")]);
+    check_download("-L web:/srv/site/home", "there", &[("there/home", page)]);
 }
 
 #[test]
-fn a_copy_says_what_it_was() {
+fn cp_prints_a_summary() {
     let cluster = shop();
-    let words = "copied 3 files, 7B from `web:/srv/site` to `out`: replica 1 on `alpha`\n";
-    check(&cluster.run("cp web:/srv/site out"), 0, "", words);
-    let words = "copied 3 files, 7B from `out` to `web:/tmp/`: replica 2 on `beta`\n";
-    check(&cluster.run("cp --index 2 out web:/tmp/"), 0, "", words);
-    assert_eq!(inside(&cluster, "/tmp/out/deep/data"), "file 600 data");
+    let message = "copied 3 files, 7B from `web:/srv/site` to `out`: replica 1 on `alpha`\n";
+    check(&cluster.run("cp web:/srv/site out"), 0, "", message);
+    let message = "copied 3 files, 7B from `out` to `web:/tmp/`: replica 2 on `beta`\n";
+    check(&cluster.run("cp --index 2 out web:/tmp/"), 0, "", message);
+    assert_eq!(container_entry(&cluster, "/tmp/out/deep/data"), "file 600 data");
     let copied = cluster.json("cp --json web:/srv/site/index.html page");
     let expected = serde_json::json!({
         "from": "web:/srv/site/index.html", "to": "page",
@@ -174,28 +174,28 @@ fn a_copy_says_what_it_was() {
 }
 
 #[test]
-fn all_replicas_are_copied_into() {
+fn cp_uploads_to_all_replicas() {
     let cluster = shop();
     // The fake starts replicas when it is queried.
     assert_eq!(cluster.run("ps -q").code, 0);
     write(&cluster, "one", "1", 0o644);
-    let words =
+    let message =
         "copied 1 file, 1B from `one` to `web:/tmp`: replica 1 on `alpha`, replica 2 on `beta`\n";
-    check(&cluster.run("cp one web:/tmp"), 0, "", words);
+    check(&cluster.run("cp one web:/tmp"), 0, "", message);
     let state = cluster.agent.state();
     let is_write = |step: &CopyStep| matches!(step, CopyStep::Write { .. });
     let written = state.copied.iter().filter(|one| is_write(&one.step));
     assert_eq!(written.map(|one| one.index).collect::<Vec<_>>(), [Some(1), Some(2)]);
     drop(state);
-    let words = "\
+    let message = "\
 error: cannot copy standard input to several replicas
   hint: choose one with `--index`, or copy a file
 ";
-    check(&cluster.run("cp - web:/tmp"), 1, "", words);
+    check(&cluster.run("cp - web:/tmp"), 1, "", message);
 }
 
 #[test]
-fn a_dash_is_a_tar_stream() {
+fn dash_means_a_tar_stream() {
     let cluster = shop();
     let mut out = cluster.sandbox.command("cp web:/srv/site -");
     let out = out.output().unwrap();
@@ -218,21 +218,21 @@ fn a_dash_is_a_tar_stream() {
         .unwrap();
     child.stdin.take().unwrap().write_all(&out.stdout).unwrap();
     check(&cluster.sandbox.end_of(child), 0, "", "");
-    assert_eq!(inside(&cluster, "/tmp/site/deep/data"), "file 600 data");
-    let words = "\
+    assert_eq!(container_entry(&cluster, "/tmp/site/deep/data"), "file 600 data");
+    let message = "\
 error: folder `/tmp/none` does not exist, so a stream cannot be unpacked there
   hint: create the folder, or choose another one
 ";
-    check(&cluster.run("cp --index 1 - web:/tmp/none"), 1, "", words);
-    let words = "\
+    check(&cluster.run("cp --index 1 - web:/tmp/none"), 1, "", message);
+    let message = "\
 error: `--json` and `-` both use standard output
   hint: remove one of them
 ";
-    check(&cluster.run("cp --json web:/srv -"), 1, "", words);
+    check(&cluster.run("cp --json web:/srv -"), 1, "", message);
 }
 
 #[test]
-fn much_goes_there_and_comes_back_byte_by_byte() {
+fn large_file_round_trips_unchanged() {
     let cluster = shop();
     let bytes: Vec<u8> = (0..5 << 20).map(|at: usize| (at ^ (at >> 11)) as u8).collect();
     let folder = cluster.sandbox.project();
@@ -243,7 +243,7 @@ fn much_goes_there_and_comes_back_byte_by_byte() {
 }
 
 #[test]
-fn owners_are_roots_there_unless_they_are_kept() {
+fn uploads_belong_to_root_unless_ownership_is_preserved() {
     let cluster = shop();
     let path = write(&cluster, "one", "1", 0o644);
     let ours = fs::metadata(path).unwrap();
@@ -256,12 +256,12 @@ fn owners_are_roots_there_unless_they_are_kept() {
 }
 
 #[test]
-fn what_cannot_be_is_said_in_a_sentence() {
+fn cp_errors_are_one_sentence() {
     let cluster = shop();
     write(&cluster, "one", "1", 0o644);
     write(&cluster, "a/two", "2", 0o644);
     let project = "[DIR]/shop";
-    for (words, said) in [
+    for (message, said) in [
         (
             "cp one two",
             "neither `one` nor `two` is in a service\n  \
@@ -316,7 +316,7 @@ fn what_cannot_be_is_said_in_a_sentence() {
             format!("cannot read `{project}/none`: No such file or directory (os error 2)"),
         ),
     ] {
-        check(&cluster.run(words), 1, "", &format!("error: {said}\n"));
+        check(&cluster.run(message), 1, "", &format!("error: {said}\n"));
     }
     assert!(
         cluster.agent.state().copied.iter().all(|one| matches!(one.step, CopyStep::Look { .. }))
@@ -324,41 +324,41 @@ fn what_cannot_be_is_said_in_a_sentence() {
 }
 
 #[test]
-fn a_copy_that_breaks_off_says_that_it_may_be_incomplete() {
+fn interrupted_copy_warns_that_it_may_be_incomplete() {
     let cluster = shop();
-    let words = "\
+    let message = "\
 error: the copy was interrupted and may be incomplete: \
 the connection closed before the response was complete
 ";
-    check(&cluster.run("cp web:/tmp/cut out"), 3, "", words);
+    check(&cluster.run("cp web:/tmp/cut out"), 3, "", message);
     let half = cluster.sandbox.command("cp web:/tmp/cut -").output().unwrap();
     assert_eq!(half.status.code(), Some(3));
-    assert_eq!(String::from_utf8_lossy(&half.stderr), words);
+    assert_eq!(String::from_utf8_lossy(&half.stderr), message);
     assert!(!half.stdout.is_empty());
     write(&cluster, "one", "1", 0o644);
     files(&cluster, |files| files.put("/tmp/cut", FakeNode::Folder, 0o755));
-    let words = "\
+    let message = "\
 error: the copy was interrupted and may be incomplete: lost the connection to host `beta`
 ";
-    check(&cluster.run("cp one web:/tmp/cut"), 3, "", words);
+    check(&cluster.run("cp one web:/tmp/cut"), 3, "", message);
     cluster.agent.state().next_error = Some(ApiError::cluster("host `beta` does not answer"));
     check(&cluster.run("cp one web:/tmp"), 3, "", "error: host `beta` does not answer\n");
 }
 
 #[test]
-fn what_cannot_be_read_here_is_no_copy_there() {
+fn special_files_are_skipped_or_rejected() {
     let cluster = shop();
     let folder = cluster.sandbox.project().join("a");
     fs::create_dir(&folder).unwrap();
     let _socket = std::os::unix::net::UnixListener::bind(folder.join("socket")).unwrap();
-    let words = "\
+    let message = "\
 warning: skipped, because they are neither files, folders nor links: `[DIR]/shop/a/socket`
 copied 0 files, 0B from `a` to `web:/tmp`: replica 1 on `alpha`, replica 2 on `beta`
 ";
-    check(&cluster.run("cp a web:/tmp"), 0, "", words);
-    let words = "\
+    check(&cluster.run("cp a web:/tmp"), 0, "", message);
+    let message = "\
 error: `[DIR]/shop/a/socket` is neither a file, a folder nor a link
   hint: copy its output with `muster exec -T SERVICE tee FILE`
 ";
-    check(&cluster.run("cp a/socket web:/tmp"), 1, "", words);
+    check(&cluster.run("cp a/socket web:/tmp"), 1, "", message);
 }

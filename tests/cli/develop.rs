@@ -32,14 +32,14 @@ services:
 ";
 
 /// A running command and its messages so far.
-struct Running {
+struct RunningCommand {
     child: Child,
     said: Arc<Mutex<String>>,
 }
 
-impl Running {
-    fn new(cluster: &Cluster, words: &str) -> Self {
-        let mut child = cluster.sandbox.command(words).spawn().unwrap();
+impl RunningCommand {
+    fn new(cluster: &Cluster, message: &str) -> Self {
+        let mut child = cluster.sandbox.command(message).spawn().unwrap();
         let said = Arc::new(Mutex::new(String::new()));
         let (from, into) = (child.stderr.take().unwrap(), Arc::clone(&said));
         std::thread::spawn(move || {
@@ -51,12 +51,12 @@ impl Running {
     }
 
     #[track_caller]
-    fn says(&self, words: &str) {
-        wait_until(words, || self.said.lock().unwrap().contains(words));
+    fn await_message(&self, message: &str) {
+        wait_until(message, || self.said.lock().unwrap().contains(message));
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -78,7 +78,7 @@ fn shop() -> Cluster {
 }
 
 /// Returns the content of a file in the containers.
-fn inside(cluster: &Cluster, path: &str) -> Option<String> {
+fn container_file(cluster: &Cluster, path: &str) -> Option<String> {
     let files = cluster.agent.state().files.clone();
     let files = files.lock().unwrap();
     match &files.get(path)?.node {
@@ -89,9 +89,9 @@ fn inside(cluster: &Cluster, path: &str) -> Option<String> {
 }
 
 #[track_caller]
-fn gets(cluster: &Cluster, path: &str, content: &str) {
+fn await_file(cluster: &Cluster, path: &str, content: &str) {
     wait_until(&format!("{path} with {content}"), || {
-        inside(cluster, path).as_deref() == Some(content)
+        container_file(cluster, path).as_deref() == Some(content)
     });
 }
 
@@ -105,19 +105,19 @@ fn executed(cluster: &Cluster) -> Vec<(u32, String)> {
 #[test]
 fn saved_files_are_copied_into_every_replica() {
     let cluster = shop();
-    let watch = Running::new(&cluster, "watch --no-up web");
-    watch.says("watching 3 files for `web`");
+    let watch = RunningCommand::new(&cluster, "watch --no-up web");
+    watch.await_message("watching 3 files for `web`");
     cluster.sandbox.write("src/new", "1");
     cluster.sandbox.write("src/deep/er/file", "2");
     cluster.sandbox.write("src/cache/x", "x");
-    gets(&cluster, "/app/new", "1");
-    gets(&cluster, "/app/deep/er/file", "2");
+    await_file(&cluster, "/app/new", "1");
+    await_file(&cluster, "/app/deep/er/file", "2");
     // Replace the file, as many editors do.
     cluster.sandbox.write("src/.new.swp", "2");
     let folder = cluster.sandbox.project().join("src");
     fs::rename(folder.join(".new.swp"), folder.join("new")).unwrap();
-    gets(&cluster, "/app/new", "2");
-    watch.says("synced to `web` in ");
+    await_file(&cluster, "/app/new", "2");
+    watch.await_message("synced to `web` in ");
     let state = cluster.agent.state();
     let written = |index| {
         let steps = state.copied.iter().filter(|one| one.index == Some(index));
@@ -125,24 +125,27 @@ fn saved_files_are_copied_into_every_replica() {
     };
     assert!(written(1) >= 1 && written(2) >= 1);
     drop(state);
-    assert_eq!((inside(&cluster, "/app/cache/x"), inside(&cluster, "/app/old")), (None, None));
-    assert_eq!(inside(&cluster, "/app/.new.swp"), None);
+    assert_eq!(
+        (container_file(&cluster, "/app/cache/x"), container_file(&cluster, "/app/old")),
+        (None, None)
+    );
+    assert_eq!(container_file(&cluster, "/app/.new.swp"), None);
 }
 
 #[test]
-fn deleted_files_are_deleted_and_commands_run_afterwards() {
+fn deletions_are_synced_before_commands_run() {
     let cluster = shop();
-    let watch = Running::new(&cluster, "watch --no-up");
-    watch.says("watching 4 files for `db`, `web`");
+    let watch = RunningCommand::new(&cluster, "watch --no-up");
+    watch.await_message("watching 4 files for `db`, `web`");
     fs::remove_file(cluster.sandbox.project().join("src/old")).unwrap();
     wait_until("both replicas delete it", || {
         [1, 2].iter().all(|n| executed(&cluster).contains(&(*n, "rm -rf -- /app/old".to_owned())))
     });
     cluster.sandbox.write("hook/a", "2");
-    gets(&cluster, "/hook/a", "2");
-    watch.says("web/1: out");
-    watch.says("web/2: err");
-    watch.says("error: `both` in `web/1` exited with code 3");
+    await_file(&cluster, "/hook/a", "2");
+    watch.await_message("web/1: out");
+    watch.await_message("web/2: err");
+    watch.await_message("error: `both` in `web/1` exited with code 3");
     let state = cluster.agent.state();
     let hook = state.executed.iter().find(|one| one.hook.command == ["both"]).unwrap();
     assert_eq!(hook.hook.user.as_deref(), Some("www"));
@@ -158,21 +161,21 @@ fn restarts(cluster: &Cluster, service: &str) -> usize {
 }
 
 #[test]
-fn services_are_restarted() {
+fn watch_restarts_services() {
     let cluster = shop();
-    let watch = Running::new(&cluster, "watch --no-up");
-    watch.says("watching 4 files");
+    let watch = RunningCommand::new(&cluster, "watch --no-up");
+    watch.await_message("watching 4 files");
     cluster.sandbox.write("schema/a", "2");
     wait_until("a restart of `db`", || restarts(&cluster, "db") == 1);
     cluster.sandbox.write("conf", "2");
     wait_until("a restart of `web`", || restarts(&cluster, "web") == 1);
-    assert_eq!(inside(&cluster, "/etc/conf").as_deref(), Some("2"));
-    watch.says("restarting web\n");
-    watch.says("app `shop` is up after ");
+    assert_eq!(container_file(&cluster, "/etc/conf").as_deref(), Some("2"));
+    watch.await_message("restarting web\n");
+    watch.await_message("app `shop` is up after ");
 }
 
 #[test]
-fn an_image_is_rebuilt() {
+fn watch_rebuilds_the_image() {
     let file = "\
 services:
   web:
@@ -186,8 +189,8 @@ services:
     cluster.sandbox.write("code", "1");
     let builds = || cluster.agent.state().builds.len();
     let _watch = {
-        let watch = Running::new(&cluster, "up --watch");
-        watch.says("app `shop` is up");
+        let watch = RunningCommand::new(&cluster, "up --watch");
+        watch.await_message("app `shop` is up");
         assert_eq!(builds(), 1);
         watch
     };
@@ -203,42 +206,42 @@ services:
 }
 
 #[test]
-fn an_error_does_not_end_the_watch() {
+fn error_does_not_end_the_watch() {
     let cluster = shop();
     // A folder in the container has the name of the new file.
     let files = cluster.agent.state().files.clone();
     files.lock().unwrap().put("/app/bad", FakeNode::Folder, 0o755);
-    let watch = Running::new(&cluster, "watch --no-up web");
-    watch.says("watching 3 files");
+    let watch = RunningCommand::new(&cluster, "watch --no-up web");
+    watch.await_message("watching 3 files");
     for name in ["a", "bad", "c"] {
         cluster.sandbox.write(&format!("src/{name}"), name);
     }
-    gets(&cluster, "/app/a", "a");
-    gets(&cluster, "/app/c", "c");
-    watch.says("src/bad`: cannot overwrite directory /app/bad with non-directory");
+    await_file(&cluster, "/app/a", "a");
+    await_file(&cluster, "/app/c", "c");
+    watch.await_message("src/bad`: cannot overwrite directory /app/bad with non-directory");
     cluster.agent.state().next_error = Some(ApiError::cluster("busy"));
     cluster.sandbox.write("src/a", "again");
-    gets(&cluster, "/app/a", "again");
+    await_file(&cluster, "/app/a", "again");
 }
 
 #[test]
-fn all_files_are_copied_at_the_start_if_a_rule_asks_for_it() {
+fn initial_sync_copies_all_files() {
     let file = SHOP.replace("ignore: [cache]", "initial_sync: true");
     let cluster = Cluster::new(&file);
     cluster.sandbox.write("src/a/b", "1");
     assert_eq!(cluster.run("up -q").code, 0);
-    let _watch = Running::new(&cluster, "watch --no-up");
-    gets(&cluster, "/app/a/b", "1");
+    let _watch = RunningCommand::new(&cluster, "watch --no-up");
+    await_file(&cluster, "/app/a/b", "1");
 }
 
 #[test]
-fn what_cannot_be_watched_is_an_error() {
+fn invalid_watch_is_an_error() {
     let cluster = shop();
-    let words = "\
+    let message = "\
 error: none of the services has rules for changed files
   hint: add `develop.watch` to a service
 ";
-    check(&cluster.run("watch plain"), 1, "", words);
+    check(&cluster.run("watch plain"), 1, "", message);
     assert_eq!(cluster.run("watch nothing").code, 1);
     assert_eq!(cluster.run("up --watch --detach").code, 2);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("exec: {command: both, user: www}", ""));
@@ -247,7 +250,7 @@ error: none of the services has rules for changed files
 }
 
 #[test]
-fn ports_lead_to_a_service() {
+fn forward_connects_ports_to_a_service() {
     let cluster = shop();
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = server.local_addr().unwrap().port();
@@ -261,8 +264,8 @@ fn ports_lead_to_a_service() {
             });
         }
     });
-    let forward = Running::new(&cluster, &format!("forward db :{port}"));
-    forward.says(&format!("to port {port} of `db`\n"));
+    let forward = RunningCommand::new(&cluster, &format!("forward db :{port}"));
+    forward.await_message(&format!("to port {port} of `db`\n"));
     let said = forward.said.lock().unwrap().clone();
     let address = said.split_whitespace().nth(1).unwrap().to_owned();
     let much = vec![7; 3 << 20];
@@ -284,17 +287,17 @@ fn ports_lead_to_a_service() {
 }
 
 #[test]
-fn ports_that_cannot_be_opened_are_errors() {
+fn forward_fails_if_a_port_cannot_be_opened() {
     let cluster = shop();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let words = format!(
+    let message = format!(
         "error: port {port} of this machine is in use\n  \
          hint: use another one: `muster forward db :80`\n"
     );
-    check(&cluster.run(&format!("forward db {port}:80")), 1, "", &words);
-    let words = "error: app `shop` has no service `nothing`\n";
-    check(&cluster.run("forward nothing :80"), 1, "", words);
+    check(&cluster.run(&format!("forward db {port}:80")), 1, "", &message);
+    let message = "error: app `shop` has no service `nothing`\n";
+    check(&cluster.run("forward nothing :80"), 1, "", message);
     assert_eq!(cluster.run("forward db http").code, 2);
     let old = ApiError {
         kind: muster::api::ErrorKind::NotFound,
@@ -302,6 +305,6 @@ fn ports_that_cannot_be_opened_are_errors() {
         hint: None,
     };
     cluster.agent.state().next_error = Some(old);
-    let words = "error: the agent does not support this request\n";
-    check(&cluster.run("forward db :80"), 1, "", words);
+    let message = "error: the agent does not support this request\n";
+    check(&cluster.run("forward db :80"), 1, "", message);
 }

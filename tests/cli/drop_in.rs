@@ -16,18 +16,18 @@ volumes: {data: {}}
 ";
 
 /// Runs a command under another name.
-fn run(sandbox: &Sandbox, name: &str, words: &str) -> Ended {
-    let child = sandbox.command(words).arg0(name).spawn().unwrap();
+fn run(sandbox: &Sandbox, name: &str, message: &str) -> Ended {
+    let child = sandbox.command(message).arg0(name).spawn().unwrap();
     sandbox.end_of(child)
 }
 
-fn compose(cluster: &Cluster, words: &str) -> Ended {
-    run(&cluster.sandbox, "/usr/bin/docker-compose", words)
+fn compose(cluster: &Cluster, message: &str) -> Ended {
+    run(&cluster.sandbox, "/usr/bin/docker-compose", message)
 }
 
 /// Returns the services of the last revision, and whether they are stopped or paused.
-fn held(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
-    let all = last(cluster).deployments.into_iter();
+fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
+    let all = last_revision(cluster).deployments.into_iter();
     all.map(|(name, one)| (name.to_string(), one.held.map(|hold| hold.state))).collect()
 }
 
@@ -38,8 +38,8 @@ fn installers_find_a_version_that_they_accept() {
     check(&run(&sandbox, "docker-compose", "version"), 0, "Docker Compose version v5.5.1\n", "");
     let json = "{\n  \"version\": \"5.5.1\"\n}\n";
     check(&run(&sandbox, "docker-compose", "version --format json"), 0, json, "");
-    for words in ["--version", "-v"] {
-        let ended = run(&sandbox, "docker-compose", words);
+    for message in ["--version", "-v"] {
+        let ended = run(&sandbox, "docker-compose", message);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
         assert!(ended.stdout.starts_with("Docker Compose version v5.5.1 ("), "{}", ended.stdout);
     }
@@ -50,9 +50,9 @@ fn installers_find_a_version_that_they_accept() {
 #[test]
 fn scripts_may_restart_and_pause_before_the_first_up() {
     let cluster = Cluster::new(SHOP);
-    for words in ["restart", "pause", "unpause"] {
+    for message in ["restart", "pause", "unpause"] {
         let nothing = "nothing to do: there are no containers\n";
-        check(&run(&cluster.sandbox, "docker-compose", words), 0, "", nothing);
+        check(&run(&cluster.sandbox, "docker-compose", message), 0, "", nothing);
     }
 }
 
@@ -65,9 +65,9 @@ fn scripts_may_ask_for_containers_before_the_first_up() {
 }
 
 #[test]
-fn the_docker_cli_finds_the_plugin() {
+fn docker_cli_finds_the_plugin() {
     let cluster = Cluster::new(SHOP);
-    let plugin = |words| run(&cluster.sandbox, "docker-muster", words);
+    let plugin = |message| run(&cluster.sandbox, "docker-muster", message);
     let metadata = plugin("docker-cli-plugin-metadata");
     let metadata: serde_json::Value = serde_json::from_str(&metadata.stdout).unwrap();
     assert_eq!(metadata["SchemaVersion"], "0.1.0");
@@ -81,7 +81,7 @@ fn the_docker_cli_finds_the_plugin() {
 }
 
 #[test]
-fn options_mean_what_they_mean_there() {
+fn options_behave_as_in_docker_compose() {
     let cluster = Cluster::new(SHOP);
     // `-d` returns once the containers are running.
     let ended = compose(&cluster, "up -d --timeout 5 --wait-timeout 60");
@@ -108,11 +108,14 @@ shop-web-1   server:1   web       beta   About a minute ago   Up About a minute
 }
 
 #[test]
-fn a_command_runs_before_the_app_is_up() {
+fn command_runs_before_the_app_is_up() {
     let cluster = Cluster::new(SHOP);
     let ended = compose(&cluster, "run --rm -T -v data:/seen:ro -v ./src:/src web exit 4");
     assert_eq!(ended.code, 4, "{}", ended.stderr);
-    assert_eq!(held(&cluster), [("db".to_owned(), None), ("web".to_owned(), Some(Held::Stopped))]);
+    assert_eq!(
+        hold_states(&cluster),
+        [("db".to_owned(), None), ("web".to_owned(), Some(Held::Stopped))]
+    );
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
     let volume = Mount { target: "/seen".to_owned(), read_only: true, source };
     let started = cluster.agent.state().started.last().cloned().unwrap();
@@ -127,14 +130,14 @@ fn a_command_runs_before_the_app_is_up() {
     // A running service does not change.
     assert_eq!(compose(&cluster, "up -d").code, 0);
     assert_eq!(compose(&cluster, "run -T web true").code, 0);
-    assert_eq!(held(&cluster), [("db".to_owned(), None), ("web".to_owned(), None)]);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), None)]);
 }
 
 #[test]
-fn a_run_can_be_found_and_reached() {
+fn run_container_can_be_found_and_reached() {
     let cluster = Cluster::new(SHOP);
-    let words = "run -d --name backup -l a=b --label c -p 8080:80 -P --use-aliases web";
-    check_run(&compose(&cluster, words), "backup\n");
+    let message = "run -d --name backup -l a=b --label c -p 8080:80 -P --use-aliases web";
+    check_run(&compose(&cluster, message), "backup\n");
     let extras = cluster.agent.state().started.last().cloned().unwrap().extras;
     assert_eq!(extras.name.as_deref(), Some("backup"));
     let labels: Vec<_> = extras.labels.into_iter().collect();
@@ -143,13 +146,13 @@ fn a_run_can_be_found_and_reached() {
     assert!(extras.service_ports && extras.use_aliases);
     let unnamed = compose(&cluster, "run -d web");
     assert!(unnamed.stdout.starts_with("shop-web-run-"), "{}", unnamed.stdout);
-    for (words, said) in [
+    for (message, said) in [
         ("run --publish 80 web", "it has to name one port to publish"),
         ("run --name=-a web", "invalid container name `-a`"),
     ] {
-        let ended = compose(&cluster, words);
-        assert_eq!(ended.code, 1, "{words}");
-        assert!(ended.stderr.contains(said), "{words}: {}", ended.stderr);
+        let ended = compose(&cluster, message);
+        assert_eq!(ended.code, 1, "{message}");
+        assert!(ended.stderr.contains(said), "{message}: {}", ended.stderr);
     }
 }
 
@@ -159,18 +162,18 @@ fn check_run(ended: &Ended, stdout: &str) {
 }
 
 #[test]
-fn without_a_command_it_prints_its_help() {
+fn missing_command_prints_help() {
     let sandbox = Sandbox::new();
-    for words in ["", "--ansi=never"] {
-        let ended = run(&sandbox, "docker-compose", words);
-        assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{words}");
+    for message in ["", "--ansi=never"] {
+        let ended = run(&sandbox, "docker-compose", message);
+        assert_eq!((ended.code, ended.stderr.as_str()), (0, ""), "{message}");
         assert!(ended.stdout.contains("Usage:"), "{}", ended.stdout);
     }
     assert_eq!(run(&sandbox, "muster", "").code, 2);
 }
 
 #[test]
-fn switches_have_values() {
+fn boolean_flags_accept_values() {
     let cluster = Cluster::new(SHOP);
     let ended = compose(&cluster, "up --watch=false --detach=true --quiet-pull=false");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
@@ -180,25 +183,26 @@ fn switches_have_values() {
 }
 
 #[test]
-fn a_run_can_have_other_settings() {
+fn run_can_override_service_settings() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up").code, 0);
     cluster.sandbox.write("test.env", "A=file\nB='two words'\n");
-    let words = "run -T --env-from-file test.env -e A=own --cap-add SYS_PTRACE --cap-drop ALL web";
-    let ended = cluster.run(words);
+    let message =
+        "run -T --env-from-file test.env -e A=own --cap-add SYS_PTRACE --cap-drop ALL web";
+    let ended = cluster.run(message);
     assert_eq!(ended.code, 0, "{}", ended.stderr);
     let started = cluster.agent.state().started.last().cloned().unwrap();
     let variables = started.environment.iter().map(|(name, value)| format!("{name}={value}"));
     assert_eq!(variables.collect::<Vec<_>>(), ["A=own", "B=two words"]);
     let (cap_add, cap_drop) = (vec!["SYS_PTRACE".to_owned()], vec!["ALL".to_owned()]);
     assert_eq!(started.extras, Extras { cap_add, cap_drop, ..Extras::default() });
-    for (words, said) in [
+    for (message, said) in [
         ("run --volume data:relative web", "invalid mount `data:relative`"),
         ("run --env-from-file none.env web", "cannot read variables from `none.env`"),
     ] {
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 1, "{words}");
-        assert!(ended.stderr.contains(said), "{words}: {}", ended.stderr);
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 1, "{message}");
+        assert!(ended.stderr.contains(said), "{message}: {}", ended.stderr);
     }
 }
 
@@ -236,21 +240,21 @@ fn up_returns_once_the_containers_have_been_started() {
 }
 
 #[test]
-fn services_that_have_completed_run_again_with_the_next_up() {
+fn completed_services_rerun_on_the_next_up() {
     let file =
         "services: {web: {image: \"server:1\"}, setup: {image: \"setup:1\", restart: \"no\"}}";
     let cluster = Cluster::new(file);
     let services = || {
-        let found = last(&cluster).deployments.into_iter();
+        let found = last_revision(&cluster).deployments.into_iter();
         found.map(|(name, one)| (name.to_string(), one.restart, one.request.is_some()))
     };
     let setup = |again| ("setup".to_owned(), RestartPolicy::Never, again);
     let web = |restart| ("web".to_owned(), restart, false);
     let on_failure = RestartPolicy::OnFailure { max_attempts: None };
-    for (words, setup, web) in
+    for (message, setup, web) in
         [("up -d", setup(false), web(on_failure)), ("up -d", setup(true), web(on_failure))]
     {
-        assert_eq!(compose(&cluster, words).code, 0);
+        assert_eq!(compose(&cluster, message).code, 0);
         assert_eq!(services().collect::<Vec<_>>(), [setup, web]);
     }
     assert_eq!(cluster.run("up").code, 0);
@@ -258,7 +262,7 @@ fn services_that_have_completed_run_again_with_the_next_up() {
 }
 
 /// Returns the last revision.
-fn last(cluster: &Cluster) -> Revision {
+fn last_revision(cluster: &Cluster) -> Revision {
     cluster.agent.state().submitted.last().unwrap().revision.open().unwrap()
 }
 
@@ -268,11 +272,11 @@ fn constraints(cluster: &Cluster) -> Vec<Vec<String>> {
         let all = one.placement.constraints.iter();
         all.map(|one| format!("{} {}", one.attribute, one.value)).collect()
     };
-    last(cluster).deployments.values().map(of).collect()
+    last_revision(cluster).deployments.values().map(of).collect()
 }
 
 #[test]
-fn an_app_can_stay_on_one_host_for_scripts_that_use_docker() {
+fn app_can_stay_on_one_host_for_scripts_that_use_docker() {
     let cluster = Cluster::new(SHOP);
     let ended = compose(&cluster, "up -d");
     let note = "\

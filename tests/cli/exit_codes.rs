@@ -9,11 +9,11 @@ use muster::docker::fake::{Behaviour, FakeExit, FakeImage};
 use muster::model::{Intent, Revision, SealedRevision, Stage};
 
 use crate::consoles::Terminal;
-use crate::harness::{Cluster, Ended, inside, wait_until};
-use crate::people::{Host, well};
+use crate::harness::{Cluster, Ended, isolated, wait_until};
+use crate::people::{Host, assert_ok};
 
 /// Commands that wait until the replicas of a running app have started.
-const STARTING: [&str; 13] = [
+const START_COMMANDS: [&str; 13] = [
     "up",
     "up --wait",
     "up --no-monitor",
@@ -53,88 +53,89 @@ fn n_queries(cluster: &Cluster) -> usize {
 }
 
 /// Starts a command, and returns once it is waiting for the app. The fake has started all replicas by then.
-fn waiting(cluster: &Cluster, words: &str) -> Child {
-    let child = cluster.sandbox.command(words).spawn().unwrap();
-    wait_until(&format!("the queries of `{words}`"), || n_queries(cluster) > 5);
+fn spawn_waiting(cluster: &Cluster, message: &str) -> Child {
+    let child = cluster.sandbox.command(message).spawn().unwrap();
+    wait_until(&format!("the queries of `{message}`"), || n_queries(cluster) > 5);
     child
 }
 
 /// Adds the option that limits the time of a command.
-fn with_limit(words: &str) -> String {
-    let is_lifecycle = ["start", "restart", "unpause"].contains(&words);
-    format!("{words} --{} 300ms", if is_lifecycle { "wait-timeout" } else { "timeout" })
+fn with_timeout(message: &str) -> String {
+    let is_lifecycle = ["start", "restart", "unpause"].contains(&message);
+    format!("{message} --{} 300ms", if is_lifecycle { "wait-timeout" } else { "timeout" })
 }
 
 #[track_caller]
-fn fails(words: &str, ended: &Ended, code: i32, reason: &str) {
-    assert!(ended.code == code && ended.stderr.contains(reason), "`{words}`: {ended:?}");
+fn fails(message: &str, ended: &Ended, code: i32, reason: &str) {
+    assert!(ended.code == code && ended.stderr.contains(reason), "`{message}`: {ended:?}");
 }
 
 #[test]
-fn a_script_gets_the_verdict() {
-    for words in ["up", "up -q", "up --no-monitor --wait", "apply .."] {
+fn script_gets_the_verdict() {
+    for message in ["up", "up -q", "up --no-monitor --wait", "apply .."] {
         let cluster = cluster("postgres");
         cluster.agent.state().watched = vec!["db".into()];
-        let child = waiting(&cluster, words);
+        let child = spawn_waiting(&cluster, message);
         let reason = Some("replica `db/1` keeps crashing".to_owned());
         let (stage, from) = (Stage::RolledBack, Some(1));
         let undone = RolloutView { stage, from, updated: 1, total: 3, failed: 1, reason };
         cluster.agent.state().rollouts.insert("db".into(), undone);
-        fails(words, &cluster.sandbox.end_of(child), 1, "keeps crashing");
+        fails(message, &cluster.sandbox.end_of(child), 1, "keeps crashing");
     }
 }
 
 #[test]
-fn a_service_that_serves_and_then_crashes_fails_a_script() {
-    inside("exit_codes::a_service_that_serves_and_then_crashes_fails_a_script", || {
+fn service_that_serves_and_then_crashes_fails_a_script() {
+    isolated(|| {
         let host = Host::new();
         let exit = Some(FakeExit { after: Duration::from_secs(2), code: 9, oom_killed: false });
         let image = FakeImage::new(Behaviour { exit, ..Behaviour::default() });
         host.engine.with(|engine| engine.add_image("crashes", image));
         let file = "services: {web: {image: crashes, expose: [80], restart: 'no'}}\n";
         host.sandbox.write("compose.yaml", file);
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         fails("up", &host.run("up"), 1, "exited with code 9");
     });
 }
 
 #[test]
-fn a_terminal_and_no_monitor_return_before_the_verdict() {
+fn terminal_and_no_monitor_return_before_the_verdict() {
     let watched = || {
         let cluster = cluster("postgres");
         cluster.agent.state().watched = vec!["db".into()];
         cluster
     };
-    for words in ["up --no-monitor", "apply .. --no-monitor"] {
-        assert_eq!(watched().run(words).code, 0, "{words}");
+    for message in ["up --no-monitor", "apply .. --no-monitor"] {
+        assert_eq!(watched().run(message).code, 0, "{message}");
     }
     let cluster = watched();
     let terminal = Terminal::run(&cluster, "MUSTER up >out");
-    terminal.await_shown("still watching");
-    terminal.ends(0);
+    terminal.await_screen("still watching");
+    terminal.expect_exit(0);
 }
 
 #[test]
 fn up_waits_for_an_app_that_the_agent_does_not_know_yet() {
-    for words in ["up", "up --wait", "up --no-monitor", "up --abort-on-container-exit", "apply .."]
+    for message in
+        ["up", "up --wait", "up --no-monitor", "up --abort-on-container-exit", "apply .."]
     {
         let cluster = cluster("broken");
         cluster.agent.state().lag = 3;
-        fails(words, &cluster.run(words), 1, "exited with code 1");
+        fails(message, &cluster.run(message), 1, "exited with code 1");
     }
 }
 
 #[test]
 fn up_times_out_if_the_agent_never_gets_the_app() {
-    for words in ["up", "up --wait", "up --abort-on-container-exit", "create", "apply .."] {
+    for message in ["up", "up --wait", "up --abort-on-container-exit", "create", "apply .."] {
         let cluster = cluster("postgres");
         cluster.agent.state().lag = usize::MAX;
-        fails(words, &cluster.run(&with_limit(words)), 3, "is not ready after");
+        fails(message, &cluster.run(&with_timeout(message)), 3, "is not ready after");
     }
 }
 
 #[test]
-fn the_command_after_a_detached_up_finds_the_app() {
+fn command_after_a_detached_up_finds_the_app() {
     let cluster = cluster("postgres");
     cluster.agent.state().lag = 3;
     assert_eq!(cluster.run("up -d").code, 0);
@@ -143,66 +144,66 @@ fn the_command_after_a_detached_up_finds_the_app() {
 
 #[test]
 fn commands_succeed_only_once_the_replicas_run() {
-    for words in STARTING {
+    for message in START_COMMANDS {
         let cluster = deployed("postgres");
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 0, "`{words}`: {ended:?}");
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "`{message}`: {ended:?}");
         // The fourth response is the first with running replicas.
-        assert!(n_queries(&cluster) >= 4, "`{words}`: {ended:?}");
+        assert!(n_queries(&cluster) >= 4, "`{message}`: {ended:?}");
     }
 }
 
 #[test]
-fn a_replica_that_fails_is_exit_code_1() {
-    for words in STARTING.into_iter().chain(["volume mv shop_data beta"]) {
-        fails(words, &deployed("broken").run(words), 1, "exited with code 1");
+fn failed_replica_exits_with_1() {
+    for message in START_COMMANDS.into_iter().chain(["volume mv shop_data beta"]) {
+        fails(message, &deployed("broken").run(message), 1, "exited with code 1");
     }
 }
 
 #[test]
-fn a_timeout_is_exit_code_3() {
-    for words in STARTING {
-        fails(words, &deployed("stuck").run(&with_limit(words)), 3, "is not ready after");
+fn timeout_exits_with_3() {
+    for message in START_COMMANDS {
+        fails(message, &deployed("stuck").run(&with_timeout(message)), 3, "is not ready after");
     }
 }
 
 #[test]
 fn detached_commands_do_not_wait_for_restored_data() {
-    for words in ["restore -y -d", "volume promote -y -d shop_data"] {
-        assert_eq!(deployed("stuck").run(words).code, 0, "{words}");
+    for message in ["restore -y -d", "volume promote -y -d shop_data"] {
+        assert_eq!(deployed("stuck").run(message).code, 0, "{message}");
     }
 }
 
 #[test]
-fn an_app_that_disappears_is_exit_code_1() {
-    for words in STARTING.into_iter().chain(["wait db"]) {
+fn vanished_app_exits_with_1() {
+    for message in START_COMMANDS.into_iter().chain(["wait db"]) {
         let cluster = deployed("stuck");
-        let child = waiting(&cluster, words);
+        let child = spawn_waiting(&cluster, message);
         cluster.agent.state().apps.clear();
-        fails(words, &cluster.sandbox.end_of(child), 1, "app `shop`");
+        fails(message, &cluster.sandbox.end_of(child), 1, "app `shop`");
     }
 }
 
 #[test]
-fn a_removed_app_has_no_exit_code_to_return() {
-    let words = "up --exit-code-from db";
+fn removed_app_has_no_exit_code_to_return() {
+    let message = "up --exit-code-from db";
     let cluster = cluster("server");
-    let child = waiting(&cluster, words);
+    let child = spawn_waiting(&cluster, message);
     for (revision, _) in cluster.agent.state().apps.values_mut() {
         let (intent, deployments) = (Intent::Remove, Default::default());
         *revision =
             SealedRevision::new(Revision { intent, deployments, ..revision.open().unwrap() });
     }
-    fails(words, &cluster.sandbox.end_of(child), 1, "app `shop` was removed in the meantime");
+    fails(message, &cluster.sandbox.end_of(child), 1, "app `shop` was removed in the meantime");
 }
 
 #[test]
-fn an_agent_that_fails_while_a_command_waits_is_exit_code_3() {
-    for words in STARTING.into_iter().chain(["wait db"]) {
+fn agent_failure_while_waiting_exits_with_3() {
+    for message in START_COMMANDS.into_iter().chain(["wait db"]) {
         let cluster = deployed("stuck");
-        let child = waiting(&cluster, words);
+        let child = spawn_waiting(&cluster, message);
         cluster.agent.state().next_error = Some(ApiError::cluster("the agent is stopping"));
-        fails(words, &cluster.sandbox.end_of(child), 3, "the agent is stopping");
+        fails(message, &cluster.sandbox.end_of(child), 3, "the agent is stopping");
     }
 }
 
@@ -210,9 +211,9 @@ fn an_agent_that_fails_while_a_command_waits_is_exit_code_3() {
 fn commands_that_need_containers_fail_for_an_unknown_app() {
     let cluster = cluster("postgres");
     let others = ["pause", "wait db", "run db", "job run db", "rollout abort db"];
-    let deploys = |words: &&str| words.starts_with("up") || words.starts_with("apply");
-    for words in STARTING.into_iter().filter(|words| !deploys(words)).chain(others) {
-        fails(words, &cluster.run(words), 1, "no app `shop`");
+    let deploys = |message: &&str| message.starts_with("up") || message.starts_with("apply");
+    for message in START_COMMANDS.into_iter().filter(|message| !deploys(message)).chain(others) {
+        fails(message, &cluster.run(message), 1, "no app `shop`");
     }
 }
 
@@ -221,7 +222,7 @@ fn no_command_succeeds_without_an_agent() {
     let cluster = deployed("postgres");
     cluster.sandbox.write("secret", "new");
     cluster.stop();
-    for words in [
+    for message in [
         "start",
         "stop",
         "restart",
@@ -247,16 +248,16 @@ fn no_command_succeeds_without_an_agent() {
         "leave",
         "upgrade",
     ] {
-        fails(words, &cluster.run(words), 1, "no agent is running");
+        fails(message, &cluster.run(message), 1, "no agent is running");
     }
 }
 
 #[test]
-fn a_drain_with_volumes_fails_if_data_stays() {
+fn drain_with_volumes_fails_if_data_stays() {
     let cluster = deployed("pinned");
     assert_eq!(cluster.run("node drain beta").code, 0);
-    let words = "node drain beta --with-volumes";
-    fails(words, &cluster.run(words), 1, "error: `shop/db/1` stays on `beta`");
+    let message = "node drain beta --with-volumes";
+    fails(message, &cluster.run(message), 1, "error: `shop/db/1` stays on `beta`");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn files(sandbox: &Sandbox, folder: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_form_is_a_folder_with_its_report() {
+fn each_format_writes_a_folder_with_a_report() {
     let sandbox = Sandbox::with_file(SHOP);
     let plain = sandbox.run("export --to kubernetes -o plain");
     assert_eq!(plain.code, 0, "{}", plain.stderr);
@@ -68,7 +68,7 @@ fn each_form_is_a_folder_with_its_report() {
 }
 
 #[test]
-fn strict_and_what_was_changed_stop_an_export() {
+fn export_stops_on_strict_mode_or_modified_files() {
     let sandbox = Sandbox::with_file(SHOP);
     let strict = sandbox.run("export --to kubernetes -o out --strict");
     assert_eq!(strict.code, 1);
@@ -83,7 +83,7 @@ fn strict_and_what_was_changed_stop_an_export() {
 }
 
 #[test]
-fn objects_are_printed_and_machines_read_the_report() {
+fn export_prints_objects_and_a_machine_readable_report() {
     let sandbox = Sandbox::with_file(SHOP);
     let printed = sandbox.run("export --to kubernetes --stdout -q");
     assert_eq!((printed.code, printed.stderr.as_str()), (0, ""));

@@ -29,17 +29,17 @@ fn write(cluster: &Cluster, service: &str, text: &str) {
     cluster.agent.state().logs.push(Ok(line));
 }
 
-fn last(cluster: &Cluster) -> Revision {
+fn last_revision(cluster: &Cluster) -> Revision {
     let state = cluster.agent.state();
     state.submitted.last().expect("something was submitted").revision.open().unwrap()
 }
 
-fn held(cluster: &Cluster) -> Vec<Option<Held>> {
-    last(cluster).deployments.values().map(|one| one.held.map(|hold| hold.state)).collect()
+fn hold_states(cluster: &Cluster) -> Vec<Option<Held>> {
+    last_revision(cluster).deployments.values().map(|one| one.held.map(|hold| hold.state)).collect()
 }
 
 #[test]
-fn a_pipeline_gets_the_exit_code_of_its_tests() {
+fn pipeline_gets_the_exit_code_of_its_tests() {
     let cluster = Cluster::new(TESTS);
     write(&cluster, "tests", "1 test failed");
     write(&cluster, "db", "ready");
@@ -48,37 +48,37 @@ fn a_pipeline_gets_the_exit_code_of_its_tests() {
     assert_eq!(ended.stdout, "tests-1 | 1 test failed\ndb-1    | ready\n");
     let said = "tests-1 exited with code 3\nstopping the services; press Ctrl-C to kill them\n";
     assert!(ended.stderr.contains(said), "{}", ended.stderr);
-    assert_eq!(held(&cluster), [Some(Held::Stopped); 2]);
+    assert_eq!(hold_states(&cluster), [Some(Held::Stopped); 2]);
     let first: Revision = cluster.agent.state().submitted[0].revision.open().unwrap();
     let policies = first.deployments.values().map(|one| one.restart);
     assert!(policies.into_iter().all(|policy| policy == RestartPolicy::Never), "{first:?}");
 }
 
 #[test]
-fn the_command_ends_when_all_containers_have() {
+fn up_exits_when_all_containers_have_exited() {
     let cluster = Cluster::new("services: {one: {image: a}, two: {image: exits-2}}");
     let ended = cluster.run("up --no-log-prefix");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
     assert!(ended.stderr.contains("one-1 exited with code 0\n"), "{}", ended.stderr);
     assert!(ended.stderr.contains("two-1 exited with code 2\n"), "{}", ended.stderr);
-    assert_eq!(held(&cluster), [None; 2]);
+    assert_eq!(hold_states(&cluster), [None; 2]);
     let ended = cluster.run("up --abort-on-container-failure --force-recreate");
     assert_eq!(ended.code, 2, "{}", ended.stderr);
 }
 
 /// Waits for a line on standard error.
-fn wait_for(child: &mut Child, words: &str) -> String {
+fn wait_for(child: &mut Child, message: &str) -> String {
     let mut errors = BufReader::new(child.stderr.take().unwrap());
     let mut said = String::new();
-    while !said.contains(words) {
-        assert!(errors.read_line(&mut said).unwrap() > 0, "`{words}` is not in: {said}");
+    while !said.contains(message) {
+        assert!(errors.read_line(&mut said).unwrap() > 0, "`{message}` is not in: {said}");
     }
     std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::sink()));
     said
 }
 
 #[test]
-fn an_interruption_stops_the_services() {
+fn interrupt_stops_the_services() {
     for signal in [rustix::process::Signal::INT, rustix::process::Signal::TERM] {
         let cluster = Cluster::new(TESTS);
         write(&cluster, "db", "ready");
@@ -87,7 +87,7 @@ fn an_interruption_stops_the_services() {
         rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).unwrap();
         let ended = cluster.sandbox.end_of(child);
         assert_eq!((ended.code, ended.stdout.as_str()), (130, "db-1 | ready\n"));
-        let held = last(&cluster).deployments[&"db".into()].held;
+        let held = last_revision(&cluster).deployments[&"db".into()].held;
         assert_eq!(held.map(|hold| (hold.state, hold.timeout)), Some((Held::Stopped, Some(7))));
     }
 }
@@ -100,7 +100,7 @@ services:
   db: {image: db}
   noise: {image: noise, attach: false}
 ";
-    for (words, expected) in [
+    for (message, expected) in [
         ("up --timestamps", "db web"),
         ("up --attach web --attach noise", "noise web"),
         ("up --no-attach db", "web"),
@@ -111,26 +111,26 @@ services:
         ("up --no-attach db --no-attach web", ""),
     ] {
         let cluster = Cluster::new(file);
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 0, "{words}: {}", ended.stderr);
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
         let state = cluster.agent.state();
         let asked = state.logs_asked.first().map(|query| query.services.clone());
         let asked: Vec<String> =
             asked.unwrap_or_default().iter().map(ToString::to_string).collect();
-        assert_eq!(asked.join(" "), expected, "{words}");
+        assert_eq!(asked.join(" "), expected, "{message}");
     }
 }
 
 #[test]
-fn a_wrong_service_changes_nothing() {
+fn unknown_service_changes_nothing() {
     let cluster = Cluster::new(TESTS);
-    for words in ["up --exit-code-from test", "up --attach test"] {
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 1, "{words}");
-        assert!(ended.stderr.contains("`test`"), "{words}: {}", ended.stderr);
+    for message in ["up --exit-code-from test", "up --attach test"] {
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 1, "{message}");
+        assert!(ended.stderr.contains("`test`"), "{message}: {}", ended.stderr);
     }
-    for words in ["up -d --exit-code-from tests", "up --wait --attach db"] {
-        assert_eq!(cluster.run(words).code, 2, "{words}");
+    for message in ["up -d --exit-code-from tests", "up --wait --attach db"] {
+        assert_eq!(cluster.run(message).code, 2, "{message}");
     }
     assert!(cluster.agent.state().submitted.is_empty());
     check(&cluster.run("ls -q"), 0, "", "");

@@ -10,8 +10,8 @@ use data_encoding::BASE64;
 use muster::api::{GitState, GitView};
 use muster::docker::fake::{Behaviour, FakeImage};
 
-use crate::harness::{Sandbox, inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{Sandbox, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 use crate::receivers::Receiver;
 
 /// A repository named `shop` with the branch `main`.
@@ -28,11 +28,11 @@ impl Repository {
         self.0.project().display().to_string()
     }
 
-    fn git(&self, words: &str) -> String {
+    fn git(&self, message: &str) -> String {
         let mut git = Command::new("git");
         git.args(["-c", "user.name=Test", "-c", "user.email=test@example.org"]);
         git.env("GIT_CONFIG_GLOBAL", "/dev/null").current_dir(self.0.project());
-        let output = git.args(words.split(' ')).output().expect("Git is installed");
+        let output = git.args(message.split(' ')).output().expect("Git is installed");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
@@ -88,13 +88,13 @@ fn version(number: u32) -> String {
 
 fn cluster() -> Host {
     let host = Host::new();
-    well(&host.run("init --name one"));
+    assert_ok(&host.run("init --name one"));
     host
 }
 
 /// Returns the output of a command without placeholders for ids.
-fn output(host: &Host, words: &str) -> String {
-    String::from_utf8(host.sandbox.command(words).output().unwrap().stdout).unwrap()
+fn output(host: &Host, message: &str) -> String {
+    String::from_utf8(host.sandbox.command(message).output().unwrap().stdout).unwrap()
 }
 
 pub(crate) fn status(host: &Host) -> GitView {
@@ -102,8 +102,8 @@ pub(crate) fn status(host: &Host) -> GitView {
 }
 
 #[test]
-fn an_app_follows_its_branch_and_shows_drift() {
-    inside("git_deploys::an_app_follows_its_branch_and_shows_drift", || {
+fn app_follows_its_branch_and_shows_drift() {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {} --every 5s", repository.path());
@@ -123,21 +123,21 @@ fn an_app_follows_its_branch_and_shows_drift() {
             host.run("history -p shop").stdout.contains(&format!("deploy git {}", &second[..7]))
         );
 
-        well(&host.run("scale -p shop -d web=2"));
+        assert_ok(&host.run("scale -p shop -d web=2"));
         let view = status(&host);
         assert_eq!(view.state, GitState::Drifted);
         assert_eq!(view.drift, ["web: replicas.count 1 -> 2"]);
-        well(&host.run("deploy sync shop"));
+        assert_ok(&host.run("deploy sync shop"));
         assert_eq!(status(&host).state, GitState::Synced);
-        well(&host.run("rollback -p shop -d 1"));
+        assert_ok(&host.run("rollback -p shop -d 1"));
         let view = status(&host);
         assert_eq!(view.running_commit, Some(first));
         assert_eq!(view.drift, ["web: environment.VERSION 2 -> 1"]);
 
-        refused(&host.run("deploy rm shops"), 1, "follows no Git branch");
-        well(&host.run("deploy rm shop"));
+        assert_refused(&host.run("deploy rm shops"), 1, "follows no Git branch");
+        assert_ok(&host.run("deploy rm shop"));
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "shop\n");
-        refused(&host.run(&add), 1, "cannot ask for confirmation");
+        assert_refused(&host.run(&add), 1, "cannot ask for confirmation");
         let checkouts = fs::read_dir(host.sandbox.project().join("../data/git")).unwrap();
         assert_eq!(checkouts.count(), 0);
     });
@@ -145,19 +145,19 @@ fn an_app_follows_its_branch_and_shows_drift() {
 
 #[test]
 fn request_numbers_increase_after_a_source_is_re_added() {
-    inside("git_deploys::request_numbers_increase_after_a_source_is_re_added", || {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.path());
-        well(&host.run(&add));
+        assert_ok(&host.run(&add));
         for _ in 0..20 {
-            well(&host.run("deploy sync shop --detach"));
+            assert_ok(&host.run("deploy sync shop --detach"));
         }
-        well(&host.run("deploy sync shop"));
+        assert_ok(&host.run("deploy sync shop"));
         let last = status(&host).handled;
 
-        well(&host.run("deploy rm shop"));
-        well(&host.run(&add));
+        assert_ok(&host.run("deploy rm shop"));
+        assert_ok(&host.run(&add));
 
         assert!(status(&host).handled > last);
     });
@@ -165,33 +165,33 @@ fn request_numbers_increase_after_a_source_is_re_added() {
 
 #[test]
 fn sync_waits_for_a_restart_that_followed_the_commit() {
-    inside("git_deploys::sync_waits_for_a_restart_that_followed_the_commit", || {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let slow = Behaviour { stop_delay: Duration::from_secs(2), ..<_>::default() };
         host.engine.with(|engine| engine.add_image("nginx:slow", FakeImage::new(slow)));
         repository.commit("compose.yaml", &web("nginx:slow", ""));
-        well(&host.run(&format!("deploy git {}", repository.path())));
-        well(&host.run("restart -p shop -d"));
-        well(&host.run("deploy sync shop"));
+        assert_ok(&host.run(&format!("deploy git {}", repository.path())));
+        assert_ok(&host.run("restart -p shop -d"));
+        assert_ok(&host.run("deploy sync shop"));
         assert_eq!(status(&host).state, GitState::Synced);
     });
 }
 
 #[test]
-fn a_bad_commit_is_reported_and_the_last_good_one_keeps_running() {
-    inside("git_deploys::a_bad_commit_is_reported_and_the_last_good_one_keeps_running", || {
+fn bad_commit_is_reported_and_the_last_good_one_keeps_running() {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let crashes = Behaviour { fail_start: Some("no entrypoint".to_owned()), ..<_>::default() };
         host.engine.with(|engine| engine.add_image("nginx:bad", FakeImage::new(crashes)));
         let chat = Receiver::http();
-        well(
+        assert_ok(
             &host.run(&format!(
                 "notify add chat --after 0 --webhook http://127.0.0.1:{}",
                 chat.port
             )),
         );
         let good = Some(repository.commit("compose.yaml", &version(1)));
-        well(&host.run(&format!("deploy git {} --every 5s", repository.path())));
+        assert_ok(&host.run(&format!("deploy git {} --every 5s", repository.path())));
 
         repository.commit("compose.yaml", &web("nginx:1.27", "prots: [80]"));
         let ended = host.run("deploy sync shop");
@@ -217,91 +217,92 @@ fn a_bad_commit_is_reported_and_the_last_good_one_keeps_running() {
         assert_eq!(GitView { checked: before.checked, ..status(&host) }, before, "no retry");
 
         let fixed = repository.commit("compose.yaml", &version(3));
-        well(&host.run("deploy sync shop"));
+        assert_ok(&host.run("deploy sync shop"));
         assert_eq!(status(&host).running_commit, Some(fixed));
     });
 }
 
 #[test]
-fn a_commit_waits_for_a_deployer_to_approve_it() {
-    inside("git_deploys::a_commit_waits_for_a_deployer_to_approve_it", || {
+fn commit_waits_for_a_deployer_to_approve_it() {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let first = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {} --approve", repository.path());
-        well(&host.run(&add));
+        assert_ok(&host.run(&add));
         assert_eq!(host.run("ls -q").stdout, "");
         let second = repository.commit("compose.yaml", &version(2));
-        well(&host.run("deploy sync shop"));
+        assert_ok(&host.run("deploy sync shop"));
         let shown = host.run("deploy status shop").stdout;
         assert!(shown.contains(&format!("pending   {} Change", &second[..7])), "{shown}");
         assert!(shown.contains("web/1"), "{shown}");
-        refused(
+        assert_refused(
             &host.run(&format!("deploy approve shop {first}")),
             1,
             "is waiting for approval, not",
         );
-        refused(&host.run("deploy approve shop"), 1, "cannot ask for confirmation");
+        assert_refused(&host.run("deploy approve shop"), 1, "cannot ask for confirmation");
 
         let laptop = laptop();
         for (name, role) in [("olga", "operator"), ("vic", "viewer"), ("dana", "member")] {
             let invitation = host.token(&format!("operator create {name} --role {role}"));
-            well(&laptop.run(&format!("context add {name} {invitation}")));
+            assert_ok(&laptop.run(&format!("context add {name} {invitation}")));
         }
-        let run = |name: &str, words: &str| laptop.run(&format!("--context {name} {words}"));
-        refused(&run("olga", &add), 1, "can only be chosen on a host");
+        let run = |name: &str, message: &str| laptop.run(&format!("--context {name} {message}"));
+        assert_refused(&run("olga", &add), 1, "can only be chosen on a host");
         assert_eq!(
             run("vic", "deploy ls -q").stdout + &run("dana", "deploy ls -q").stdout,
             "shop\n"
         );
         for name in ["vic", "dana"] {
-            refused(&run(name, "deploy approve shop -y"), 1, "permission denied");
-            refused(&run(name, "deploy sync shop"), 1, "permission denied");
+            assert_refused(&run(name, "deploy approve shop -y"), 1, "permission denied");
+            assert_refused(&run(name, "deploy sync shop"), 1, "permission denied");
         }
-        well(&host.run("project grant shop dana deployer"));
+        assert_ok(&host.run("project grant shop dana deployer"));
         assert_eq!(run("dana", "deploy ls -q").stdout, "shop\n");
-        refused(&run("dana", &add), 1, "permission denied");
-        refused(&run("dana", "deploy rm shop"), 1, "permission denied");
-        well(&run("dana", "deploy approve shop -y"));
+        assert_refused(&run("dana", &add), 1, "permission denied");
+        assert_refused(&run("dana", "deploy rm shop"), 1, "permission denied");
+        assert_ok(&run("dana", "deploy approve shop -y"));
         let view = status(&host);
         assert_eq!(
             (view.running_commit, view.approved_by.as_deref()),
             (Some(second), Some("dana"))
         );
-        refused(&host.run("deploy approve shop -y"), 1, "no commit of app `shop` is waiting");
+        assert_refused(
+            &host.run("deploy approve shop -y"),
+            1,
+            "no commit of app `shop` is waiting",
+        );
     });
 }
 
 #[test]
-fn a_project_gets_files_of_the_repository_and_only_its_own_variables() {
-    inside(
-        "git_deploys::a_project_gets_files_of_the_repository_and_only_its_own_variables",
-        || {
-            let (host, repository) = (cluster(), Repository::new());
-            repository.0.write("common/site.conf", "listen 80;");
-            repository.0.write("apps/web/.env", "A=file\nB=file\n");
-            let more = "environment: {ALL: '$A $B ${PATH:-no} ${HOME:-no} ${MUSTER_TEST_INSIDE:-no} $C'}\n    \
+fn project_gets_repository_files_and_only_its_own_variables() {
+    isolated(|| {
+        let (host, repository) = (cluster(), Repository::new());
+        repository.0.write("common/site.conf", "listen 80;");
+        repository.0.write("apps/web/.env", "A=file\nB=file\n");
+        let more = "environment: {ALL: '$A $B ${PATH:-no} ${HOME:-no} ${MUSTER_TEST_INSIDE:-no} $C'}\n    \
                     volumes: ['../../common/site.conf:/etc/site.conf:ro', './data:/data']";
-            let file = format!("name: shop\n{}", web("nginx:1.27", more));
-            repository.commit("apps/web/prod.yaml", &file);
-            repository.git("branch stable");
-            repository.commit("apps/web/prod.yaml", "not a project");
-            let options = "--branch stable --path apps/web/prod.yaml -e B=option";
-            well(&host.run(&format!("deploy git {} {options}", repository.path())));
-            let client = muster::api::client::Client::new(host.sandbox.socket());
-            let revision = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
-            let container = &revision.deployments[&"web".into()].container;
-            assert_eq!(container.environment["ALL"], "file option no no no ");
-            assert_eq!(container.files[0].content, BASE64.encode(b"listen 80;"));
-            assert_eq!(revision.volumes.len(), 1, "`./data` outlives the checkout");
-            let notes = status(&host).notes;
-            assert!(notes.iter().any(|note| note.contains("`C`")), "{notes:?}");
-        },
-    );
+        let file = format!("name: shop\n{}", web("nginx:1.27", more));
+        repository.commit("apps/web/prod.yaml", &file);
+        repository.git("branch stable");
+        repository.commit("apps/web/prod.yaml", "not a project");
+        let options = "--branch stable --path apps/web/prod.yaml -e B=option";
+        assert_ok(&host.run(&format!("deploy git {} {options}", repository.path())));
+        let client = muster::api::client::Client::new(host.sandbox.socket());
+        let revision = host.runtime.block_on(client.revision(&"shop".into())).unwrap();
+        let container = &revision.deployments[&"web".into()].container;
+        assert_eq!(container.environment["ALL"], "file option no no no ");
+        assert_eq!(container.files[0].content, BASE64.encode(b"listen 80;"));
+        assert_eq!(revision.volumes.len(), 1, "`./data` outlives the checkout");
+        let notes = status(&host).notes;
+        assert!(notes.iter().any(|note| note.contains("`C`")), "{notes:?}");
+    });
 }
 
 #[test]
-fn a_token_opens_a_private_repository_and_is_never_shown() {
-    inside("git_deploys::a_token_opens_a_private_repository_and_is_never_shown", || {
+fn token_opens_a_private_repository_and_is_never_shown() {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let commit = repository.commit("compose.yaml", &version(1));
         let add = format!("deploy git {}", repository.serve("127.0.0.1", "hidden"));
@@ -311,29 +312,29 @@ fn a_token_opens_a_private_repository_and_is_never_shown() {
             writeln!(child.stdin.take().unwrap(), "{token}").unwrap();
             host.sandbox.end_of(child)
         };
-        refused(&host.run(&add), 1, "`--token-stdin`");
-        refused(&with_token("wrong"), 1, "Authentication failed");
+        assert_refused(&host.run(&add), 1, "`--token-stdin`");
+        assert_refused(&with_token("wrong"), 1, "Authentication failed");
         let added = with_token("hidden");
-        well(&added);
-        well(&host.run(&format!("{add} --every 2m")));
+        assert_ok(&added);
+        assert_ok(&host.run(&format!("{add} --every 2m")));
         let view = status(&host);
         assert_eq!((view.running_commit, view.every_seconds), (Some(commit), 120));
         let commands = ["deploy ls --json", "deploy status shop", "audit", "secret ls --json"];
-        let shown = added.stderr + &commands.map(|words| output(&host, words)).concat();
+        let shown = added.stderr + &commands.map(|message| output(&host, message)).concat();
         assert!(!shown.contains("hidden"), "{shown}");
     });
 }
 
 #[test]
-fn a_source_that_cannot_work_is_refused() {
-    inside("git_deploys::a_source_that_cannot_work_is_refused", || {
+fn invalid_source_is_rejected() {
+    isolated(|| {
         let (host, repository) = (cluster(), Repository::new());
         let path = repository.path();
-        refused(&host.run(&format!("deploy git {path}")), 1, "has no default branch");
+        assert_refused(&host.run(&format!("deploy git {path}")), 1, "has no default branch");
         repository.0.write("big/content", &"x".repeat(2 << 20));
         repository.0.write("big/compose.yaml", &web("nginx:1.27", "volumes: ['.:/srv:ro']"));
         repository.commit("app/compose.yaml", &version(1));
-        for (options, words) in [
+        for (options, message) in [
             (path.clone(), "no Compose file at its top"),
             (format!("{path}/missing"), "cannot read the repository"),
             (format!("{path} --branch next"), "has no branch `next`"),
@@ -347,7 +348,7 @@ fn a_source_that_cannot_work_is_refused() {
             ("http://me:password@127.0.0.1:1/shop".to_owned(), "contains credentials"),
             ("git@127.0.0.1:shop".to_owned(), "an SSH URL needs a key"),
         ] {
-            refused(&host.run(&format!("deploy git {options}")), 1, words);
+            assert_refused(&host.run(&format!("deploy git {options}")), 1, message);
         }
         assert_eq!(host.run("deploy ls -q").stdout + &host.run("ls -q").stdout, "");
     });
@@ -355,19 +356,19 @@ fn a_source_that_cannot_work_is_refused() {
 
 #[test]
 fn another_host_continues_when_the_polling_host_is_down() {
-    inside("git_deploys::another_host_continues_when_the_polling_host_is_down", || {
+    isolated(|| {
         let (one, two, repository) = (Host::at(7400), Host::at(7401), Repository::new());
-        well(&one.run("init --name one --advertise 127.0.0.1:7400"));
+        assert_ok(&one.run("init --name one --advertise 127.0.0.1:7400"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
         repository.commit("compose.yaml", &version(1));
-        well(&one.run(&format!("deploy git {} --approve", repository.path())));
+        assert_ok(&one.run(&format!("deploy git {} --approve", repository.path())));
         let view = status(&two);
         assert!(view.host == "one" && view.checked.is_some(), "{view:?}");
         one.stop();
         let second = Some(repository.commit("compose.yaml", &version(2)));
         wait_until("the takeover", || status(&two).pending_commit == second);
-        well(&two.run("deploy approve shop -y -d"));
+        assert_ok(&two.run("deploy approve shop -y -d"));
         wait_until("the commit", || status(&two).running_commit == second);
         assert_eq!(status(&two).host, "two");
     });

@@ -21,14 +21,14 @@ volumes: {data: {}}
 ";
 
 /// All options of Docker Compose, from its help. `make parity` compares it with the program.
-const THEIRS: &str = include_str!("../parity/options.tsv");
+const COMPOSE_OPTIONS: &str = include_str!("../parity/options.tsv");
 
 #[test]
-fn every_option_of_docker_compose_is_known_or_refused_with_a_reason() {
+fn every_compose_option_is_supported_or_rejected_with_a_reason() {
     let mut parser = parser();
     parser.build();
     let mut unknown = Vec::new();
-    for line in THEIRS.lines() {
+    for line in COMPOSE_OPTIONS.lines() {
         let [command, long, short] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("`{line}` has other columns")
         };
@@ -62,7 +62,7 @@ fn every_option_of_docker_compose_is_known_or_refused_with_a_reason() {
 }
 
 #[test]
-fn the_table_has_only_options_of_docker_compose() {
+fn table_lists_only_compose_options() {
     for one in OPTIONS {
         for command in one.commands {
             let short = one.short.map(String::from).unwrap_or_default();
@@ -71,7 +71,7 @@ fn the_table_has_only_options_of_docker_compose() {
                 let is_named = one.long.is_empty() || parts[1] == one.long;
                 parts[0] == *command && is_named && (short.is_empty() || parts[2] == short)
             };
-            assert!(THEIRS.lines().any(is_it), "{command} --{} -{short}", one.long);
+            assert!(COMPOSE_OPTIONS.lines().any(is_it), "{command} --{} -{short}", one.long);
         }
     }
 }
@@ -91,7 +91,7 @@ fn services(cluster: &Cluster) -> BTreeMap<ServiceName, Deployment> {
     revision.deployments
 }
 
-fn held(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
+fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
     let all = services(cluster).into_iter();
     all.map(|(name, one)| (name.to_string(), one.held.map(|hold| hold.state))).collect()
 }
@@ -100,7 +100,7 @@ fn held(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
 fn services_are_stopped_paused_removed_and_started() {
     let cluster = up(SHOP);
     let stopped = Some(Held::Stopped);
-    for (words, db, web, said) in [
+    for (message, db, web, said) in [
         ("stop web", None, stopped, "stopped `web` after [TIME] s"),
         ("stop -t 5", stopped, stopped, "stopped `db`, `web` after [TIME] s"),
         ("start db", None, stopped, "started `db` after [TIME] s"),
@@ -112,11 +112,11 @@ fn services_are_stopped_paused_removed_and_started() {
         ("rm -fsv db", Some(Held::Removed), None, "removed `db` after [TIME] s"),
         ("up -d --wait", None, None, "app `shop` is up after [TIME] s"),
     ] {
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 0, "{words}: {}", ended.stderr);
-        assert!(ended.stderr.trim_end().ends_with(said), "{words}: {}", ended.stderr);
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        assert!(ended.stderr.trim_end().ends_with(said), "{message}: {}", ended.stderr);
         let expected = [("db".to_owned(), db), ("web".to_owned(), web)];
-        assert_eq!(held(&cluster), expected, "{words}");
+        assert_eq!(hold_states(&cluster), expected, "{message}");
     }
     let nothing = "no stopped services; add `--stop` to stop and remove them\n";
     check(&cluster.run("rm"), 0, "", nothing);
@@ -133,20 +133,20 @@ fn restarts_and_signals_are_requests_to_containers() {
     let restart = |timeout| Some(ContainerAction::restart(timeout));
     let signal = |name: &str| Some(ContainerAction::Signal(name.to_owned()));
     let recreate = Some(ContainerAction::Recreate);
-    for (words, db, web) in [
+    for (message, db, web) in [
         ("restart db", restart(None), restart(None)),
         ("restart --no-deps -t 3 db", restart(Some(3)), restart(None)),
         ("kill -s hup web", restart(Some(3)), signal("SIGHUP")),
         ("up --force-recreate", recreate.clone(), recreate.clone()),
     ] {
-        let ended = cluster.run(words);
-        assert_eq!(ended.code, 0, "{words}: {}", ended.stderr);
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
         let services = services(&cluster);
         let action = |name: &str| {
             let request = services[&ServiceName::from(name)].request.clone();
             request.map(|request| request.action)
         };
-        assert_eq!((action("db"), action("web")), (db, web), "{words}");
+        assert_eq!((action("db"), action("web")), (db, web), "{message}");
     }
     let unknown = "\
 error: `SIGSTOP` is not a signal that a program can receive
@@ -160,14 +160,14 @@ fn services_are_created_without_being_started() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("create").code, 0);
     let stopped = Some(Held::Stopped);
-    assert_eq!(held(&cluster), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
     assert_eq!(cluster.run("start db").code, 0);
     assert_eq!(cluster.run("up --no-start").code, 0);
-    assert_eq!(held(&cluster), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
 }
 
 #[test]
-fn a_changed_file_does_not_replace_services_that_are_kept() {
+fn changed_file_does_not_recreate_kept_services() {
     let cluster = up(SHOP);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("nginx:1.27", "nginx:1.28"));
     let image =
@@ -179,7 +179,7 @@ fn a_changed_file_does_not_replace_services_that_are_kept() {
 }
 
 #[test]
-fn replicas_are_listed_in_the_forms_of_docker_compose() {
+fn ps_supports_compose_output_formats() {
     let cluster = up(SHOP);
     assert_eq!(cluster.run("stop db").code, 0);
     check(
@@ -213,13 +213,13 @@ fn replicas_are_listed_in_the_forms_of_docker_compose() {
 fn scripts_stop_and_remove_services_that_have_no_containers_yet() {
     let cluster = Cluster::new(SHOP);
     let nothing = "nothing to do: there are no containers\n";
-    for words in ["stop", "rm -fsv web db", "kill db", "down web"] {
-        check(&cluster.run(words), 0, "", nothing);
+    for message in ["stop", "rm -fsv web db", "kill db", "down web"] {
+        check(&cluster.run(message), 0, "", nothing);
     }
     assert_eq!(cluster.run("stop nothing").code, 1);
     assert_eq!(cluster.run("up -q db").code, 0);
     assert_eq!(cluster.run("rm -fsv web db").code, 0);
-    assert_eq!(held(&cluster), [("db".to_owned(), Some(Held::Removed))]);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), Some(Held::Removed))]);
     assert_eq!(cluster.run("down").code, 0);
     check(&cluster.run("rm --stop --force"), 0, "", nothing);
 }
@@ -250,7 +250,7 @@ local    shop_data     db         beta
 }
 
 #[test]
-fn waiting_ends_with_the_exit_code_of_a_program() {
+fn wait_returns_the_container_exit_code() {
     let cluster = up(SHOP);
     assert_eq!(cluster.run("stop db").code, 0);
     check(&cluster.run("wait db"), 0, "`db/1` exited with code 0\n", "");
@@ -260,7 +260,7 @@ fn waiting_ends_with_the_exit_code_of_a_program() {
 }
 
 #[test]
-fn an_option_without_an_equivalent_is_explained() {
+fn option_without_an_equivalent_is_explained() {
     let cluster = up(SHOP);
     let ignored = cluster.run("--ansi never --parallel 4 up --remove-orphans");
     assert_eq!(ignored.code, 0);
@@ -283,10 +283,13 @@ error: cannot run `publish`: muster cannot publish Compose files to a registry
 }
 
 #[test]
-fn a_single_service_is_taken_down() {
+fn single_service_is_taken_down() {
     let cluster = up(SHOP);
     assert_eq!(cluster.run("down web").code, 0);
-    assert_eq!(held(&cluster), [("db".to_owned(), None), ("web".to_owned(), Some(Held::Removed))]);
+    assert_eq!(
+        hold_states(&cluster),
+        [("db".to_owned(), None), ("web".to_owned(), Some(Held::Removed))]
+    );
     let refused = "\
 error: volumes can only be removed together with the app
   hint: run `muster down -v` without services

@@ -65,10 +65,10 @@ impl Sandbox {
         std::fs::write(path, text).unwrap();
     }
 
-    pub(crate) fn command(&self, words: &str) -> Command {
+    pub(crate) fn command(&self, message: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_muster"));
         command
-            .args(words.split_whitespace())
+            .args(message.split_whitespace())
             .current_dir(self.project())
             .env_clear()
             .env("HOME", self.folder.path())
@@ -84,14 +84,14 @@ impl Sandbox {
 
     /// Returns a command that runs as root in its own namespaces, which isolates its network changes. All its child
     /// processes are killed when it exits.
-    pub(crate) fn isolated(&self, words: &str) -> Command {
+    pub(crate) fn isolated(&self, message: &str) -> Command {
         let options = ["--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"];
-        self.run_by("unshare", &options, words)
+        self.run_by("unshare", &options, message)
     }
 
     /// A command that another program starts.
-    pub(crate) fn run_by(&self, program: &str, options: &[&str], words: &str) -> Command {
-        let inner = self.command(words);
+    pub(crate) fn run_by(&self, program: &str, options: &[&str], message: &str) -> Command {
+        let inner = self.command(message);
         let mut command = Command::new(program);
         command
             .args(options)
@@ -111,8 +111,8 @@ impl Sandbox {
 
     /// Runs a command to its end. Paths of this sandbox become `[DIR]`, times `[TIME]`, ids of
     /// Revisions `[ID]`.
-    pub(crate) fn run(&self, words: &str) -> Ended {
-        let child = self.command(words).spawn().unwrap();
+    pub(crate) fn run(&self, message: &str) -> Ended {
+        let child = self.command(message).spawn().unwrap();
         self.end_of(child)
     }
 
@@ -182,14 +182,14 @@ impl Cluster {
         Self { sandbox, agent, supervisor, runtime }
     }
 
-    pub(crate) fn run(&self, words: &str) -> Ended {
-        self.sandbox.run(words)
+    pub(crate) fn run(&self, message: &str) -> Ended {
+        self.sandbox.run(message)
     }
 
     /// Runs a command and parses its JSON output.
     #[track_caller]
-    pub(crate) fn json(&self, words: &str) -> serde_json::Value {
-        let ended = self.run(words);
+    pub(crate) fn json(&self, message: &str) -> serde_json::Value {
+        let ended = self.run(message);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
         serde_json::from_str(&ended.stdout).expect("it is JSON")
     }
@@ -207,6 +207,11 @@ impl Drop for Cluster {
 }
 
 /// Runs `body` as root in new namespaces, in a separate process that runs only this test.
+pub(crate) fn isolated(body: impl FnOnce()) {
+    inside(std::thread::current().name().expect("the thread is named after its test"), body);
+}
+
+/// Like [`isolated`], for the test with this name.
 pub(crate) fn inside(name: &str, body: impl FnOnce()) {
     if std::env::var_os(INSIDE).is_some() {
         let up = Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap();

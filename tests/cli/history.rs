@@ -12,7 +12,7 @@ services:
 ";
 
 /// A cluster with two revisions of the app.
-fn two() -> Cluster {
+fn with_two_revisions() -> Cluster {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
@@ -21,8 +21,8 @@ fn two() -> Cluster {
 }
 
 #[test]
-fn up_returns_when_a_service_serves_and_says_that_it_is_still_watched() {
-    let cluster = two();
+fn up_returns_once_serving_and_says_monitoring_continues() {
+    let cluster = with_two_revisions();
     cluster.agent.state().watched = vec!["web".into()];
     let update = RolloutView { failed: 0, ..rolling(Stage::Rolling, None) };
     cluster.agent.state().rollouts.insert("web".into(), update);
@@ -36,8 +36,8 @@ fn up_returns_when_a_service_serves_and_says_that_it_is_still_watched() {
 }
 
 #[test]
-fn up_waits_for_the_verdict_if_the_command_or_the_file_asks_for_it() {
-    for (words, setting) in [
+fn up_waits_for_the_verdict_on_request() {
+    for (message, setting) in [
         ("up --wait", "deploy: {}"),
         ("up --json", "deploy: {}"),
         ("up", "deploy: { update_config: { monitor: 5s } }"),
@@ -48,7 +48,7 @@ fn up_waits_for_the_verdict_if_the_command_or_the_file_asks_for_it() {
     ] {
         let cluster = Cluster::new(&format!("{SHOP}    {setting}\n"));
         cluster.agent.state().watched = vec!["web".into()];
-        let up = cluster.sandbox.command(words).arg("--no-monitor").spawn().unwrap();
+        let up = cluster.sandbox.command(message).arg("--no-monitor").spawn().unwrap();
         // The fake reports `web` as watched after a few queries.
         wait_until("`up` keeps asking", || {
             cluster.agent.state().apps.values().any(|(_, n_queries)| *n_queries > 8)
@@ -56,13 +56,13 @@ fn up_waits_for_the_verdict_if_the_command_or_the_file_asks_for_it() {
         let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
         cluster.agent.state().rollouts.insert("web".into(), undone);
         let ended = cluster.sandbox.end_of(up);
-        assert_eq!(ended.code, 1, "`{words}` with `{setting}`: {ended:?}");
+        assert_eq!(ended.code, 1, "`{message}` with `{setting}`: {ended:?}");
     }
 }
 
 #[test]
-fn the_next_up_reports_an_update_that_failed_later() {
-    let cluster = two();
+fn next_up_reports_an_update_that_failed_later() {
+    let cluster = with_two_revisions();
     let undone = rolling(Stage::RolledBack, Some("replica `web/1` keeps crashing"));
     cluster.agent.state().rollouts.insert("web".into(), undone);
     let ended = cluster.run("up --detach");
@@ -84,7 +84,7 @@ fn rolling(stage: Stage, reason: Option<&str>) -> RolloutView {
 
 #[test]
 fn history_lists_revisions_and_diff_compares_two() {
-    let cluster = two();
+    let cluster = with_two_revisions();
     let ended = cluster.run("history");
     assert_eq!(ended.code, 0, "{ended:?}");
     let lines: Vec<&str> = ended.stdout.lines().collect();
@@ -103,7 +103,7 @@ web       image   nginx:1.27   nginx:1.28
 
 #[test]
 fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
-    let cluster = two();
+    let cluster = with_two_revisions();
     let looked = cluster.run("rollback --dry-run");
     assert_eq!(looked.code, 0, "{looked:?}");
     assert!(looked.stdout.contains("replace   web/1"), "{looked:?}");
@@ -120,7 +120,7 @@ fn rollback_shows_its_plan_and_makes_an_older_revision_the_newest() {
 }
 
 #[test]
-fn up_says_that_it_was_rolled_back_and_why_and_ps_does_too() {
+fn up_and_ps_report_a_rollback_with_its_reason() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     let reason = "replica `web/2` is not healthy: its health check fails";
@@ -128,18 +128,18 @@ fn up_says_that_it_was_rolled_back_and_why_and_ps_does_too() {
     cluster.agent.state().rollouts.insert("web".into(), view);
     cluster.sandbox.write("compose.yaml", &SHOP.replace("1.27", "1.28"));
     let ended = cluster.run("up");
-    let words = format!("service `web` was rolled back to revision 1: {reason}");
+    let message = format!("service `web` was rolled back to revision 1: {reason}");
     assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(ended.stderr.contains(&format!("error: {words}\n")), "{ended:?}");
+    assert!(ended.stderr.contains(&format!("error: {message}\n")), "{ended:?}");
     assert!(
         ended.stderr.contains("hint: check its output with `muster logs -p shop web`"),
         "{ended:?}"
     );
-    assert!(cluster.run("ps").stderr.contains(&words));
+    assert!(cluster.run("ps").stderr.contains(&message));
 }
 
 #[test]
-fn a_rollout_is_shown_and_decided_of() {
+fn rollout_can_be_inspected_and_controlled() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     check(

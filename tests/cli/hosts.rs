@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::Stdio;
 
-use muster::api::{Happening, HappeningKind, ProviderStepView};
+use muster::api::{ClusterEvent, ClusterEventKind, ProviderStepView};
 use muster::model::{Availability, FleetStage};
 
 use crate::harness::{Cluster, Sandbox, check};
@@ -25,7 +25,7 @@ fn with_shop() -> Cluster {
 }
 
 #[test]
-fn a_drain_shows_the_plan_follows_and_names_what_stays() {
+fn drain_prints_plan_progress_and_pinned_replicas() {
     let cluster = with_shop();
     let talk = "\
 ACTION   SUBJECT      HOST    REASON
@@ -48,7 +48,7 @@ warning: `shop/db/1` stays on `beta`: its data is there
 }
 
 #[test]
-fn a_dry_run_of_a_drain_is_data_and_changes_nothing() {
+fn drain_dry_run_prints_to_stdout_and_changes_nothing() {
     let cluster = with_shop();
     let table = "\
 ACTION   SUBJECT      HOST    REASON
@@ -64,7 +64,7 @@ stay     shop/db/1    beta    its data is there
 }
 
 #[test]
-fn a_drain_as_json_has_what_moved_and_what_stays() {
+fn drain_json_lists_moved_and_pinned_replicas() {
     let cluster = with_shop();
     let json = cluster.json("node drain beta --json --yes");
     assert_eq!(json["changed"]["stored"], 2);
@@ -73,7 +73,7 @@ fn a_drain_as_json_has_what_moved_and_what_stays() {
 }
 
 #[test]
-fn what_is_so_already_is_said_and_an_unknown_host_is_an_error() {
+fn no_op_is_reported_and_unknown_host_is_an_error() {
     let cluster = with_shop();
     check(&cluster.run("node drain gamma"), 0, "", "host `gamma` is drained already\n");
     let unknown = "\
@@ -85,7 +85,7 @@ error: no host `delta` in this cluster
 }
 
 #[test]
-fn a_drain_that_takes_too_long_says_how_to_look() {
+fn drain_timeout_says_how_to_check_progress() {
     let cluster = with_shop();
     let ended = cluster.run("node drain beta --timeout 0");
     assert_eq!(ended.code, 3);
@@ -100,7 +100,7 @@ error: 2 replicas on `beta` did not move within [TIME] s
 }
 
 #[test]
-fn labels_are_set_and_taken_away() {
+fn labels_are_set_and_removed() {
     let cluster = with_shop();
     assert_eq!(cluster.run("node label alpha disk=ssd zone-").code, 0);
     let changes = cluster.agent.state().host_changes.clone();
@@ -110,13 +110,18 @@ fn labels_are_set_and_taken_away() {
     assert_eq!(changes[0].availability, None);
     let ended = cluster.run("node label alpha disk");
     assert_eq!(ended.code, 2);
-    let words = "invalid label `disk`: use `disk=ssd` to set one, or `disk-` to remove it";
-    assert!(ended.stderr.contains(words), "{}", ended.stderr);
+    let message = "invalid label `disk`: use `disk=ssd` to set one, or `disk-` to remove it";
+    assert!(ended.stderr.contains(message), "{}", ended.stderr);
     assert_eq!(cluster.run("node ls -q").stdout, "alpha\nbeta\ngamma\n");
 }
 
-fn happening(at: u64, kind: HappeningKind, app: Option<&str>, message: &str) -> Happening {
-    Happening {
+fn cluster_event(
+    at: u64,
+    kind: ClusterEventKind,
+    app: Option<&str>,
+    message: &str,
+) -> ClusterEvent {
+    ClusterEvent {
         at,
         host: "beta".to_owned(),
         kind,
@@ -127,13 +132,18 @@ fn happening(at: u64, kind: HappeningKind, app: Option<&str>, message: &str) -> 
 }
 
 #[test]
-fn events_are_lines_with_time_and_host_or_json() {
+fn events_print_time_and_host_or_json() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().happenings = vec![
-        happening(1_700_000_000, HappeningKind::HostDead, None, "host `gamma` is considered dead"),
-        happening(
+        cluster_event(
+            1_700_000_000,
+            ClusterEventKind::HostDead,
+            None,
+            "host `gamma` is considered dead",
+        ),
+        cluster_event(
             1_700_000_001,
-            HappeningKind::ReplicaReady,
+            ClusterEventKind::ReplicaReady,
             Some("shop"),
             "`shop/web/1` is ready",
         ),
@@ -150,7 +160,7 @@ fn events_are_lines_with_time_and_host_or_json() {
 }
 
 #[test]
-fn a_doctor_without_an_agent_looks_at_the_machine_and_a_problem_is_exit_code_1() {
+fn doctor_without_an_agent_checks_locally_and_exits_with_1() {
     let sandbox = Sandbox::new();
     let ended =
         sandbox.run("doctor --json --docker unix:///nowhere/docker.sock --listen 127.0.0.1:0");
@@ -169,18 +179,18 @@ fn a_doctor_without_an_agent_looks_at_the_machine_and_a_problem_is_exit_code_1()
 }
 
 #[test]
-fn a_doctor_asks_the_agent_for_the_other_hosts() {
+fn doctor_queries_the_agent_for_other_hosts() {
     let cluster = Cluster::new(SHOP);
     let ended = cluster.run("doctor --docker unix:///nowhere/docker.sock");
     assert_eq!(ended.code, 1);
     let lines = ended.stdout.lines().collect::<Vec<_>>();
-    let says = |words: &str| lines.iter().any(|line| line.contains(words));
+    let says = |message: &str| lines.iter().any(|line| line.contains(message));
     assert!(says("`beta` at 192.0.2.2:7400 responds in 0.5 ms"), "{}", ended.stdout);
     assert!(says("`gamma` at 192.0.2.3:7400: nothing answers"), "{}", ended.stdout);
 }
 
 #[test]
-fn a_doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
+fn doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
     let cluster = Cluster::new(SHOP);
     let finding = |host: &str, check: &str, verdict: &str, found: &str| {
         let fixable = verdict == "warning";
@@ -208,7 +218,7 @@ fn a_doctor_shows_all_hosts_in_one_table_and_fixes_only_when_asked() {
 }
 
 #[test]
-fn the_unit_for_systemd_is_printed_with_the_options_that_were_given() {
+fn systemd_unit_includes_the_given_options() {
     let sandbox = Sandbox::new();
     let ended = sandbox.run("agent install --print --listen 0.0.0.0:7411");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
@@ -224,16 +234,16 @@ fn the_unit_for_systemd_is_printed_with_the_options_that_were_given() {
 
 /// Needs a machine without systemd, such as most containers.
 #[test]
-fn without_systemd_an_install_says_what_to_do() {
+fn install_without_systemd_gives_a_hint() {
     if std::path::Path::new("/run/systemd/system").exists() {
         return;
     }
-    let words = "\
+    let message = "\
 error: this machine does not use systemd
   hint: run `muster agent` as root with your service manager; \
 `muster agent install --print` prints the unit as an example
 ";
-    check(&Sandbox::new().run("agent install"), 1, "", words);
+    check(&Sandbox::new().run("agent install"), 1, "", message);
 }
 
 /// Simulates a machine with systemd: its `systemctl` only records the arguments.
@@ -252,7 +262,7 @@ echo \"--- $(cat asked)\" >&2
 ";
 
 #[test]
-fn an_install_takes_the_place_of_an_agent_that_up_started() {
+fn install_replaces_an_agent_started_by_up() {
     let mut sandbox = Sandbox::with_file(SHOP);
     sandbox.write("install.sh", INSTALL);
     sandbox.set("MUSTER_DOCKER", "unix:///nowhere");
@@ -272,7 +282,7 @@ fn an_install_takes_the_place_of_an_agent_that_up_started() {
 }
 
 #[test]
-fn the_authority_is_shown_and_rotated_and_who_is_without_it_is_named() {
+fn ca_is_shown_and_rotated_and_lagging_hosts_are_listed() {
     let cluster = Cluster::new(SHOP);
     let table = "\
 HOST    STATUS    AUTHORITY
@@ -295,12 +305,12 @@ authority 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
 }
 
 #[test]
-fn a_provider_is_set_changed_shown_and_taken_away() {
+fn provider_is_set_changed_shown_and_removed() {
     let cluster = with_shop();
     let none = "no program adds hosts; set one with `muster node provider set PROGRAM`\n";
     check(&cluster.run("node provider"), 0, "", none);
-    let words = "`/etc/muster/provider` adds hosts, 1 to 8 of them\n";
-    check(&cluster.run("node provider set /etc/muster/provider --min 1 --max 8"), 0, "", words);
+    let message = "`/etc/muster/provider` adds hosts, 1 to 8 of them\n";
+    check(&cluster.run("node provider set /etc/muster/provider --min 1 --max 8"), 0, "", message);
     let set = "node provider set --empty 1h --any-host --json";
     let json = cluster.json(set);
     let found = (&json["command"], &json["empty_seconds"], &json["any_host"], &json["hosts_max"]);
@@ -323,15 +333,15 @@ fn a_provider_is_set_changed_shown_and_taken_away() {
     assert!(ended.stdout.contains("waiting for machine 3: `shop/web/4` has no room"), "{ended:?}");
     assert_eq!(ended.stderr, format!("warning: {problem}\n"));
     cluster.agent.state().provider.problem = None;
-    let words = "hosts are no longer added or removed; existing ones stay\n";
-    check(&cluster.run("node provider off"), 0, "", words);
+    let message = "hosts are no longer added or removed; existing ones stay\n";
+    check(&cluster.run("node provider off"), 0, "", message);
     assert_eq!(cluster.agent.state().provider.command, None);
     assert_eq!(cluster.run("node provider set --max many").code, 2);
     assert_eq!(cluster.run("node provider set --empty soon").code, 2);
 }
 
 #[test]
-fn a_token_is_read_from_standard_input() {
+fn token_is_read_from_standard_input() {
     let cluster = Cluster::new(SHOP);
     cluster.agent.state().in_cluster = false;
     let join = |input: &str| {

@@ -32,7 +32,7 @@ fn image(cluster: &Cluster, service: &str) -> String {
 }
 
 #[test]
-fn the_same_files_are_built_once() {
+fn unchanged_context_is_built_once() {
     let cluster = cluster();
     let ended = cluster.run("up");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
@@ -58,7 +58,7 @@ fn the_same_files_are_built_once() {
 }
 
 #[test]
-fn a_build_is_told_what_the_file_says() {
+fn build_uses_options_from_the_file() {
     let cluster = cluster();
     assert_eq!(cluster.run("up api").code, 0);
     let state = cluster.agent.state();
@@ -69,7 +69,7 @@ fn a_build_is_told_what_the_file_says() {
 }
 
 #[test]
-fn a_plan_names_what_it_would_build_and_builds_nothing() {
+fn plan_lists_builds_without_running_them() {
     let cluster = cluster();
     let ended = cluster.run("plan web");
     assert_eq!(ended.code, 2);
@@ -78,7 +78,7 @@ fn a_plan_names_what_it_would_build_and_builds_nothing() {
 }
 
 #[test]
-fn a_plan_is_not_refused_for_an_image_that_is_not_built_yet() {
+fn plan_accepts_an_unbuilt_image() {
     let cluster = cluster();
     let told = cluster.run("plan web").stderr;
     let start = told.find("shop-web:").expect("it names the image");
@@ -97,37 +97,37 @@ fn a_plan_is_not_refused_for_an_image_that_is_not_built_yet() {
 }
 
 #[test]
-fn without_building_a_missing_image_is_an_error() {
+fn missing_image_is_an_error_with_no_build() {
     let cluster = cluster();
     let ended = cluster.run("up --no-build web");
     assert_eq!(ended.code, 1);
-    let words = "\
+    let message = "\
 error: the image of service `web` has not been built
   hint: remove `--no-build`
 ";
-    assert_eq!(ended.stderr, words);
+    assert_eq!(ended.stderr, message);
     assert_eq!(cluster.run("up web").code, 0);
     assert_eq!(cluster.run("up --no-build web").code, 0);
 }
 
 #[test]
-fn a_build_that_fails_says_why_and_submits_nothing() {
+fn failed_build_reports_why_and_submits_nothing() {
     let cluster = cluster();
     cluster
         .sandbox
         .write("compose.yaml", "services:\n  web:\n    build: {context: ., target: broken}\n");
     let ended = cluster.run("up -q");
     assert_eq!(ended.code, 1);
-    let words = "\
+    let message = "\
 Step 1/1 : FROM scratch
 error: cannot build service `web`: failed to build: no stage `broken`
 ";
-    assert_eq!(ended.stderr, words);
+    assert_eq!(ended.stderr, message);
     assert!(cluster.agent.state().submitted.is_empty());
 }
 
 #[test]
-fn a_build_reads_secrets_of_the_machine_where_it_is_started() {
+fn build_reads_secrets_from_the_client_machine() {
     let cluster = cluster();
     let file = "\
 services:
@@ -179,7 +179,7 @@ nginx:1.27   50MB   2027-01-15T08:00:00Z   alpha, beta, gamma   -
 }
 
 #[test]
-fn pruning_shows_what_is_removed_and_asks() {
+fn prune_lists_images_and_asks_for_confirmation() {
     let cluster = Cluster::new(PULLED);
     let none = "there is nothing to remove; `--all` also removes those with a tag\n";
     check(&cluster.run("image prune"), 0, "", none);
@@ -196,20 +196,20 @@ error: cannot ask for confirmation without a terminal
 }
 
 #[test]
-fn an_image_in_use_is_not_removed() {
+fn image_in_use_is_not_removed() {
     let cluster = Cluster::new(PULLED);
     check(&cluster.run("image rm -q nginx:1.26"), 0, "alpha: nginx:1.26 (20MB)\n", "");
     let kept = cluster.run("image rm nginx:1.27");
-    let words = "error: `nginx:1.27` stays on host `alpha`: a container uses it\n";
-    assert!(kept.code == 1 && kept.stderr.contains(words), "{kept:?}");
+    let message = "error: `nginx:1.27` stays on host `alpha`: a container uses it\n";
+    assert!(kept.code == 1 && kept.stderr.contains(message), "{kept:?}");
     let none = cluster.run("image rm redis");
-    let words =
+    let message =
         "error: no host has image `redis`\n  hint: run `muster image ls` to see all images\n";
-    check(&none, 1, "", words);
+    check(&none, 1, "", message);
 }
 
 #[test]
-fn what_is_not_built_is_pulled_and_what_is_built_is_pushed() {
+fn pull_skips_built_images_and_push_uploads_them() {
     let cluster = Cluster::new(PULLED);
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
     let pulled = cluster.run("pull");
@@ -226,7 +226,7 @@ fn what_is_not_built_is_pulled_and_what_is_built_is_pushed() {
 }
 
 #[test]
-fn up_pulls_what_always_has_to_be_pulled() {
+fn up_honours_pull_policy_always() {
     let cluster = Cluster::new(PULLED);
     cluster.sandbox.write("Dockerfile", "FROM scratch\n");
     assert_eq!(cluster.run("up -q").code, 0);
@@ -241,8 +241,8 @@ fn build_always_builds_and_can_push() {
     let cluster = cluster();
     let built = cluster.run("build --build-arg LEVEL=low --no-cache api");
     assert_eq!(built.code, 0, "{built:?}");
-    let words = "built 1 image\nwarning: `muster up` does not use these images";
-    assert!(built.stderr.contains(words), "{built:?}");
+    let message = "built 1 image\nwarning: `muster up` does not use these images";
+    assert!(built.stderr.contains(message), "{built:?}");
     let (build, _) = cluster.agent.state().builds[0].clone();
     assert_eq!((build.args["LEVEL"].as_str(), build.no_cache), ("low", true));
     assert_eq!(cluster.run("build --push").code, 0);

@@ -12,15 +12,15 @@ use muster::api::client::Client;
 use muster::logic::testing::{deployment, revision};
 use muster::model::Route;
 
-use crate::harness::{Cluster, check, inside, wait_until};
-use crate::people::{Host, refused, well};
+use crate::harness::{Cluster, check, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused};
 use pebble::{Checks, Pebble, serve_names};
 
 const FILE: &str = "services: {web: {image: 'nginx:1.27'}}\n";
 const SITE: &str = "photos.example.org";
 
 #[test]
-fn web_addresses_are_listed_with_their_certificates_and_problems() {
+fn routes_are_listed_with_certificates_and_problems() {
     let cluster = Cluster::new(FILE);
     let table = "\
 ADDRESS           APP    SERVICE   CERTIFICATE      EXPIRES
@@ -32,8 +32,8 @@ old.example.org   shop   web       of the cluster   2027-01-15T08:00:00Z
     check(&cluster.run("ingress ls"), 0, table, hint);
     check(&cluster.run("ingress ls -q"), 0, "example.org\nold.example.org\n", "");
     let set = "ingress set --email anna@example.org";
-    let words = "certificates are ordered from `https://ca.example/dir` for anna@example.org\n";
-    check(&cluster.run(set), 0, "", words);
+    let message = "certificates are ordered from `https://ca.example/dir` for anna@example.org\n";
+    check(&cluster.run(set), 0, "", message);
     let listed = cluster.run("ingress ls");
     assert!(listed.stdout.contains("Example CA"), "{listed:?}");
     let why = "warning: `old.example.org`: the connection was refused; next attempt at \
@@ -60,13 +60,13 @@ fn settings_are_read_from_files() {
     assert_eq!(set.directory_ca.as_deref(), Some("PEM"));
     assert_eq!(set.external.unwrap().key, "c2VjcmV0");
     assert_eq!(set.dns_command.as_deref(), Some("/etc/muster/dns"));
-    for (line, words) in [
+    for (line, message) in [
         ("ingress set --eab-key-id me", "--eab-key-file"),
         ("ingress set --off --email a@example.org", "--off"),
         ("ingress set --directory https://ca.example --staging", "--staging"),
     ] {
         let ended = cluster.run(line);
-        assert!(ended.code == 2 && ended.stderr.contains(words), "{line}: {ended:?}");
+        assert!(ended.code == 2 && ended.stderr.contains(message), "{line}: {ended:?}");
     }
 }
 
@@ -79,17 +79,17 @@ fn certificates_are_added_and_removed() {
     check(&cluster.run("ingress ca"), 0, certificate, scope);
     cluster.sandbox.write("site.pem", certificate);
     cluster.sandbox.write("site.key", "key");
-    let words = "the certificate for `example.org`, `www.example.org`, which expires at \
+    let message = "the certificate for `example.org`, `www.example.org`, which expires at \
                  2027-01-15T08:00:00Z, is stored on 2 of 3 hosts\n";
-    check(&cluster.run("ingress certificate add --cert site.pem --key site.key"), 0, "", words);
+    check(&cluster.run("ingress certificate add --cert site.pem --key site.key"), 0, "", message);
     let listed = cluster.run("ingress ls");
     assert!(listed.stderr.contains("`example.org`, expires at 2027"), "{listed:?}");
     let wrong = cluster.run("ingress certificate add --cert site.key --key site.key");
     check(&wrong, 1, "", "error: there is no certificate in PEM\n");
     let none = cluster.run("ingress certificate add --cert none --key site.key");
     assert!(none.code == 1 && none.stderr.contains("cannot read `none`"), "{none:?}");
-    let words = "the certificate `example.org` is removed on 2 of 3 hosts\n";
-    check(&cluster.run("ingress certificate rm example.org"), 0, "", words);
+    let message = "the certificate `example.org` is removed on 2 of 3 hosts\n";
+    check(&cluster.run("ingress certificate rm example.org"), 0, "", message);
     assert_eq!(cluster.run("ingress certificate rm example.org").code, 1);
 }
 
@@ -119,11 +119,10 @@ fn wait_for(host: &Host, origin: &str) {
 }
 
 #[test]
-fn a_site_gets_certificates_from_the_cluster_an_authority_and_a_user() {
-    let name = "ingress::a_site_gets_certificates_from_the_cluster_an_authority_and_a_user";
-    inside(name, || {
+fn site_gets_cluster_acme_and_custom_certificates() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         assert!(host.run("ingress ca").stderr.contains("no authority for web addresses yet"));
         submit(&host);
         wait_for(&host, "local");
@@ -146,7 +145,7 @@ fn a_site_gets_certificates_from_the_cluster_an_authority_and_a_user() {
             "ingress set --email anna@example.org --directory {directory} --directory-ca ca.pem \
              --dns-command {program}"
         );
-        well(&host.run(&set));
+        assert_ok(&host.run(&set));
         wait_for(&host, "acme");
         let events = host.run("events").stdout;
         assert!(events.contains("obtained a certificate for `photos.example.org`"), "{events}");
@@ -154,30 +153,30 @@ fn a_site_gets_certificates_from_the_cluster_an_authority_and_a_user() {
         let own = rcgen::generate_simple_self_signed(vec![SITE.to_owned()]).unwrap();
         host.sandbox.write("own.pem", &own.cert.pem());
         host.sandbox.write("own.key", &own.signing_key.serialize_pem());
-        well(&host.run("ingress certificate add --cert own.pem --key own.key"));
+        assert_ok(&host.run("ingress certificate add --cert own.pem --key own.key"));
         wait_for(&host, "own");
-        well(&host.run(&format!("ingress certificate rm {SITE}")));
+        assert_ok(&host.run(&format!("ingress certificate rm {SITE}")));
         wait_for(&host, "acme");
     });
 }
 
 #[test]
-fn hosts_share_an_authority_and_know_why_an_order_failed() {
-    inside("ingress::hosts_share_an_authority_and_know_why_an_order_failed", || {
+fn hosts_share_a_ca_and_report_failed_orders() {
+    isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        well(&one.run("init --name one"));
+        assert_ok(&one.run("init --name one"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
+        assert_ok(&two.run(&format!("join {token} --name two")));
         submit(&one);
         wait_for(&one, "local");
         wait_for(&two, "local");
         assert_eq!(one.run("ingress ca").stdout, two.run("ingress ca").stdout);
         let issuer = |host: &Host| host.json("ingress ls --json")["sites"][0]["issuer"].clone();
-        well(&two.run("ingress ca rotate --only --name other.example.org"));
+        assert_ok(&two.run("ingress ca rotate --only --name other.example.org"));
         wait_until("self-signed certificates", || {
             issuer(&one) == "muster" && issuer(&two) == "muster"
         });
-        well(&one.run("ingress ca rotate"));
+        assert_ok(&one.run("ingress ca rotate"));
         wait_for(&one, "local");
         wait_for(&two, "local");
         wait_until("new certificates", || issuer(&one) != "muster" && issuer(&one) == issuer(&two));
@@ -189,7 +188,7 @@ fn hosts_share_an_authority_and_know_why_an_order_failed() {
         two.sandbox.write("ca.pem", &pebble.ca);
         let directory = pebble.directory();
         let set = "ingress set --email anna@example.org --directory-ca ca.pem --directory";
-        well(&two.run(&format!("{set} {directory}")));
+        assert_ok(&two.run(&format!("{set} {directory}")));
         for host in [&one, &two] {
             wait_until("the reason", || {
                 let told = host.run("ingress ls").stderr;
@@ -222,10 +221,10 @@ fn wait_for_signed(host: &Host, expected: &[bool]) {
 }
 
 #[test]
-fn a_name_outside_the_constraints_is_trusted_after_a_rotation() {
-    inside("ingress::a_name_outside_the_constraints_is_trusted_after_a_rotation", || {
+fn name_outside_the_constraints_is_trusted_after_a_rotation() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         submit(&host);
         wait_for(&host, "local");
         let old = host.run("ingress ca");
@@ -241,7 +240,7 @@ fn a_name_outside_the_constraints_is_trusted_after_a_rotation() {
         let warnings = host.run("ingress ls").stderr;
         assert_eq!(warnings.matches("is not valid for this name").count(), 2, "{warnings}");
 
-        refused(&host.run("ingress ca rotate --name https://a.org"), 1, "is not a domain");
+        assert_refused(&host.run("ingress ca rotate --name https://a.org"), 1, "is not a domain");
         assert_eq!(host.run("ingress ca").stdout, old.stdout);
         let rotated = host.json("ingress ca rotate --name example.net --json");
         assert!(rotated["permitted"]["domains"].to_string().contains("example.net"), "{rotated}");

@@ -33,7 +33,7 @@ fn line(service: &str, index: u32, text: &str) -> Result<LogLine, muster::api::A
 }
 
 #[test]
-fn up_waits_until_one_shots_have_ended_and_says_so() {
+fn up_waits_for_one_shots_and_reports_them() {
     let cluster = Cluster::new(SHOP);
     let up = cluster.run("up");
     assert_eq!(up.code, 0, "{}", up.stderr);
@@ -72,8 +72,8 @@ RUN   STATE       CAUSE            HOST   BEGAN                  TOOK   EXIT   R
 error: app `shop` has no job `nightly`
   hint: use one of: backup, locked, tidy
 ";
-    for words in ["job ls nightly", "job run nightly", "job logs nightly"] {
-        check(&cluster.run(words), 1, "", unknown);
+    for message in ["job ls nightly", "job run nightly", "job logs nightly"] {
+        check(&cluster.run(message), 1, "", unknown);
     }
     check(&cluster.run("job rm tidy 1"), 0, "", "removed run 1 of job `tidy`\n");
     assert_eq!(cluster.run("job rm tidy 1").code, 1);
@@ -81,7 +81,7 @@ error: app `shop` has no job `nightly`
 }
 
 #[test]
-fn what_a_run_wrote_is_printed_whole() {
+fn run_output_is_printed_in_full() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     cluster.agent.state().logs =
@@ -98,7 +98,7 @@ error: job `tidy` has no run 7
 }
 
 #[test]
-fn one_container_of_a_service_is_run_and_its_exit_code_passed_on() {
+fn run_starts_one_container_and_forwards_its_exit_code() {
     let cluster = Cluster::new(SHOP);
     assert_eq!(cluster.run("up -q").code, 0);
     cluster.agent.state().logs = vec![line("web-run", 1, "hello")];
@@ -120,7 +120,7 @@ fn one_container_of_a_service_is_run_and_its_exit_code_passed_on() {
 }
 
 #[test]
-fn a_job_that_is_never_due_is_refused_with_its_line() {
+fn job_that_is_never_due_is_refused_with_its_line() {
     let file = "\
 services:
   web: {image: nginx}
@@ -132,11 +132,11 @@ jobs:
         - cron: \"0 0 30 2 *\"
 ";
     let cluster = Cluster::new(file);
-    let words = "\
+    let message = "\
 error: `jobs.never.triggers.schedule.cron` at compose.yaml:8 cannot be run: `0 0 30 2 *`: it is never due: there is no such day
   hint: use a date that exists
 ";
-    check(&cluster.run("up"), 1, "", words);
+    check(&cluster.run("up"), 1, "", message);
     assert!(cluster.agent.state().submitted.is_empty(), "nothing was changed");
     let checked = cluster.run("check");
     assert_eq!(checked.code, 1, "{}", checked.stdout);

@@ -6,8 +6,8 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Sandbox, inside};
-use crate::people::{Host, refused, well};
+use crate::harness::{Sandbox, isolated};
+use crate::people::{Host, assert_ok, assert_refused};
 
 /// Returns a file with `count` services that have these keys, followed by `rest`. `PREVIOUS` is the service before.
 fn services(count: usize, keys: &str, rest: &str) -> String {
@@ -22,7 +22,7 @@ fn repeated(item: &str, count: usize) -> String {
 }
 
 #[test]
-fn a_file_that_multiplies_is_refused_with_little_memory() {
+fn expansion_bomb_is_rejected_in_bounded_memory() {
     let sandbox = Sandbox::new();
     sandbox.write("big", &"a".repeat(1_024_000));
     sandbox.write("big.json", &format!("\"{}\"", "a".repeat(1_000_000)));
@@ -34,7 +34,7 @@ fn a_file_that_multiplies_is_refused_with_little_memory() {
     let mounts = format!("volumes: [{}]", repeated("'data:/#'", 6));
     let of_replica = "volumes: {data: {name: 'data{{.Task.Slot}}'}}";
     let padded = "volumes: {data: {name: '{{.Task.Slot}}{{range 300}}a{{end}}'}}";
-    for (file, words) in [
+    for (file, message) in [
         (services(1, "deploy: {replicas: 2000000000}", ""), "at most 10000 replicas"),
         (services(1, "scale: 10001", ""), "at most 10000 replicas"),
         (services(6, "scale: 10000", ""), "at most 50000 replicas"),
@@ -55,13 +55,13 @@ fn a_file_that_multiplies_is_refused_with_little_memory() {
     ] {
         sandbox.write("compose.yaml", &file);
         // Both translate in the same way, so `plan` only gets some of the files.
-        let is_planned = ["at most 10000 replicas", "at most 64 MiB"].contains(&words);
+        let is_planned = ["at most 10000 replicas", "at most 64 MiB"].contains(&message);
         for command in ["check"].into_iter().chain(is_planned.then_some("plan")) {
             let child = sandbox.run_by("prlimit", &["--data=200000000"], command).spawn().unwrap();
             let ended = sandbox.end_of(child);
             let said = format!("{} {}", ended.stdout, ended.stderr);
             let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(ended.code == 1 && said.contains(words), "{command}, {words}: {said}");
+            assert!(ended.code == 1 && said.contains(message), "{command}, {message}: {said}");
         }
     }
 }
@@ -78,19 +78,19 @@ fn post(host: &Host, path: &str, body: &Value) -> String {
 }
 
 #[test]
-fn the_agent_checks_requests_itself() {
-    inside("limits::the_agent_checks_requests_itself", || {
+fn agent_checks_requests_itself() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         host.sandbox.write("big", &"a".repeat(100_000));
-        well(&host.run("configs create big big"));
+        assert_ok(&host.run("configs create big big"));
         let web = json!({
             "replicas": {"count": 1}, "container": {"image": "nginx:1.27"}, "restart": "always",
             "update": {"parallelism": 1, "delay_ms": 0},
         });
         let stored = json!({"target": "/a", "content": "", "mode": 0, "external": "big"});
         let files = json!({"image": "nginx:1.27", "files": vec![stored; 10_000]});
-        for (key, value, words) in [
+        for (key, value, message) in [
             ("replicas", json!({"count": 2_000_000_000}), "at most 10000 replicas"),
             ("container", files, "at most 64 MiB"),
             ("unknown", json!(vec![[0]; 130_000]), "125000 lists and mappings"),
@@ -104,9 +104,9 @@ fn the_agent_checks_requests_itself() {
             let submit = json!({"revision": revision, "expected": null, "command": "up"});
             for (path, body) in [("/v1/plan", &revision), ("/v1/submit", &submit)] {
                 let response = post(&host, path, body);
-                assert!(response.contains(" 400 ") && response.contains(words), "{response}");
+                assert!(response.contains(" 400 ") && response.contains(message), "{response}");
             }
         }
-        refused(&host.run("ps"), 1, "no app `shop`");
+        assert_refused(&host.run("ps"), 1, "no app `shop`");
     });
 }

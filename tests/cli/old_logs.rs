@@ -5,8 +5,8 @@ use std::net::UdpSocket;
 
 use jiff::Timestamp;
 
-use crate::harness::{check, inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{check, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 use crate::receivers::Receiver;
 
 /// Deploys or updates a single-container app.
@@ -15,7 +15,7 @@ fn deploy(host: &Host, version: u32) {
         format!("services:\n  web:\n    image: nginx:1.27\n    environment: [V={version}]\n");
     host.sandbox
         .write("compose.yaml", &format!("{file}    deploy: {{update_config: {{monitor: 1ms}}}}\n"));
-    well(&host.run("up"));
+    assert_ok(&host.run("up"));
 }
 
 /// Appends a line to the container's log.
@@ -28,9 +28,9 @@ fn write(host: &Host, line: &str) {
 
 #[test]
 fn output_outlives_its_container_and_can_be_searched() {
-    inside("old_logs::output_outlives_its_container_and_can_be_searched", || {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let logs = |options: &str| host.run(&format!("logs --no-log-prefix {options}"));
         deploy(&host, 1);
         check(&logs("--previous"), 0, "", "no saved logs found for app `shop`\n");
@@ -45,7 +45,7 @@ fn output_outlives_its_container_and_can_be_searched() {
         check(&logs("--since 2100-01-01T00:00:00Z"), 0, "", "");
         let invalid = logs("--grep (");
         assert!(invalid.code == 2 && invalid.stderr.contains("invalid pattern `(`"), "{invalid:?}");
-        well(&host.run("down --volumes"));
+        assert_ok(&host.run("down --volumes"));
         host.stop();
         host.start();
         check(&logs("--previous --grep rror web"), 0, "Error 1\nerror 2\n", "");
@@ -54,17 +54,17 @@ fn output_outlives_its_container_and_can_be_searched() {
 
 #[test]
 fn every_line_reaches_each_sink_once_despite_outages() {
-    inside("old_logs::every_line_reaches_each_sink_once_despite_outages", || {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         deploy(&host, 1);
         let (loki, syslog) = (Receiver::http(), Receiver::syslog());
         let file = host.sandbox.project().join("all.jsonl");
         let to_file = format!("log-sink add disk file://{}", file.display());
-        well(&host.run(&to_file));
-        well(&host.run(&format!("log-sink add loki loki+http://127.0.0.1:{}", loki.port)));
-        well(&host.run(&format!("log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port)));
-        well(&host.run(&format!("log-sink add other file://{}2 --app other", file.display())));
+        assert_ok(&host.run(&to_file));
+        assert_ok(&host.run(&format!("log-sink add loki loki+http://127.0.0.1:{}", loki.port)));
+        assert_ok(&host.run(&format!("log-sink add nas syslog+tcp://127.0.0.1:{}", syslog.port)));
+        assert_ok(&host.run(&format!("log-sink add other file://{}2 --app other", file.display())));
         let in_file = || fs::read_to_string(&file).unwrap();
         let counts =
             |line: &str| [loki.count(line), syslog.count(line), in_file().matches(line).count()];
@@ -90,28 +90,34 @@ fn every_line_reaches_each_sink_once_despite_outages() {
         assert_eq!(fs::read_to_string(format!("{}2", file.display())).unwrap().lines().count(), 1);
 
         let laptop = laptop();
-        well(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
-        refused(
+        assert_ok(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
+        assert_refused(
             &laptop.run(&format!("--context lab {to_file}")),
             1,
             "can only be chosen on a host",
         );
-        well(&laptop.run("--context lab log-sink rm disk"));
+        assert_ok(&laptop.run("--context lab log-sink rm disk"));
         check(&host.run("log-sink ls -q"), 0, "loki\nnas\nother\n", "");
     });
 }
 
 #[test]
-fn a_sink_is_only_added_if_a_test_line_arrives() {
-    inside("old_logs::a_sink_is_only_added_if_a_test_line_arrives", || {
+fn sink_is_only_added_if_a_test_line_arrives() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         for url in ["syslog+tcp://127.0.0.1:1", "syslog+udp://127.0.0.1:1", "file:///nowhere/all"] {
-            refused(&host.run(&format!("log-sink add one {url}")), 1, "cannot send a test line");
+            assert_refused(
+                &host.run(&format!("log-sink add one {url}")),
+                1,
+                "cannot send a test line",
+            );
         }
         assert_eq!(host.run("log-sink ls -q").stdout, "");
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
-        well(&host.run(&format!("log-sink add one syslog+udp://{}", server.local_addr().unwrap())));
+        assert_ok(
+            &host.run(&format!("log-sink add one syslog+udp://{}", server.local_addr().unwrap())),
+        );
         server.set_nonblocking(true).unwrap();
         let mut message = [0; 512];
         let length = server.recv(&mut message).unwrap();

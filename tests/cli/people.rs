@@ -15,7 +15,7 @@ use muster::docker::fake::{Behaviour, FakeEngine, FakeImage};
 use muster::supervisor::Supervisor;
 use tokio::runtime::Runtime;
 
-use crate::harness::{Ended, Sandbox, check, inside, wait_until};
+use crate::harness::{Ended, Sandbox, check, isolated, wait_until};
 
 const SHOP: &str = "\
 services:
@@ -104,35 +104,35 @@ impl Host {
     }
 
     /// Returns this host's current CA, and the names of the hosts that have it.
-    fn authority(&self) -> (u64, Vec<String>) {
+    fn ca_status(&self) -> (u64, Vec<String>) {
         let ca = self.json("ca --json");
         let hosts = ca["hosts"].as_array().unwrap().iter().filter(|host| host["has_it"] == true);
         let names = hosts.map(|host| host["name"].as_str().unwrap().to_owned());
         (ca["number"].as_u64().unwrap(), names.collect())
     }
 
-    pub(crate) fn run(&self, words: &str) -> Ended {
-        self.sandbox.run(words)
+    pub(crate) fn run(&self, message: &str) -> Ended {
+        self.sandbox.run(message)
     }
 
     /// Runs a command and parses its JSON output.
     #[track_caller]
-    pub(crate) fn json(&self, words: &str) -> serde_json::Value {
-        let ended = self.run(words);
-        well(&ended);
+    pub(crate) fn json(&self, message: &str) -> serde_json::Value {
+        let ended = self.run(message);
+        assert_ok(&ended);
         serde_json::from_str(&ended.stdout).unwrap()
     }
 
     /// Returns the invitation or token that a command prints.
     #[track_caller]
-    pub(crate) fn token(&self, words: &str) -> String {
-        let ended = self.run(words);
+    pub(crate) fn token(&self, message: &str) -> String {
+        let ended = self.run(message);
         assert_eq!(ended.code, 0, "{}", ended.stderr);
         ended.stdout.trim().to_owned()
     }
 
     /// Returns the action and result of each audit entry for `who`.
-    fn audited(&self, who: &str) -> Vec<(String, String)> {
+    fn audit_entries(&self, who: &str) -> Vec<(String, String)> {
         let log = self.json("audit --json");
         let entries = log["entries"].as_array().unwrap().iter();
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
@@ -157,48 +157,52 @@ pub(crate) fn laptop() -> Sandbox {
 }
 
 #[track_caller]
-pub(crate) fn well(ended: &Ended) {
+pub(crate) fn assert_ok(ended: &Ended) {
     assert_eq!(ended.code, 0, "{}\n{}", ended.stdout, ended.stderr);
 }
 
 #[track_caller]
-pub(crate) fn refused(ended: &Ended, code: i32, words: &str) {
+pub(crate) fn assert_refused(ended: &Ended, code: i32, message: &str) {
     assert_eq!(ended.code, code, "{}\n{}", ended.stdout, ended.stderr);
-    assert!(ended.stderr.contains(words), "{}", ended.stderr);
+    assert!(ended.stderr.contains(message), "{}", ended.stderr);
     assert!(ended.stderr.contains("hint: "), "{}", ended.stderr);
 }
 
 #[test]
-fn a_person_is_let_in_works_from_elsewhere_and_is_taken_away() {
-    inside("people::a_person_is_let_in_works_from_elsewhere_and_is_taken_away", || {
+fn operator_is_admitted_works_remotely_and_is_removed() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let laptop = laptop();
 
         // A token of another kind, and one that was used.
         let join = host.token("token create");
-        refused(&laptop.run(&format!("context add lab {join}")), 1, "this token is for a host");
+        assert_refused(
+            &laptop.run(&format!("context add lab {join}")),
+            1,
+            "this token is for a host",
+        );
         let token = host.token("operator create anna");
-        refused(&host.run("operator create no/name"), 1, "invalid operator name `no/name`");
-        well(&laptop.run(&format!("context add lab {token}")));
-        refused(&laptop.run(&format!("context add two {token}")), 1, "was already used");
-        refused(
+        assert_refused(&host.run("operator create no/name"), 1, "invalid operator name `no/name`");
+        assert_ok(&laptop.run(&format!("context add lab {token}")));
+        assert_refused(&laptop.run(&format!("context add two {token}")), 1, "was already used");
+        assert_refused(
             &laptop.run(&format!("context add lab {token}")),
             1,
             "context `lab` already exists",
         );
-        refused(&host.run("operator create anna"), 1, "there is already an operator `anna`");
-        the_key_is_its_owners_alone(&laptop);
+        assert_refused(&host.run("operator create anna"), 1, "there is already an operator `anna`");
+        check_key_permissions(&laptop);
 
-        which_agent_is_used_is_plain(&laptop);
-        the_app_is_brought_up_from_elsewhere(&laptop);
-        what_belongs_to_a_host_is_refused(&laptop);
-        a_viewer_looks_and_changes_nothing(&host, &laptop);
-        removed_within_seconds(&host, &laptop);
+        check_agent_selection(&laptop);
+        check_remote_up(&laptop);
+        check_local_only_commands(&laptop);
+        check_viewer_is_read_only(&host, &laptop);
+        check_operator_removal(&host, &laptop);
     });
 }
 
-fn the_key_is_its_owners_alone(laptop: &Sandbox) {
+fn check_key_permissions(laptop: &Sandbox) {
     let contexts = laptop.project().join("../.config/muster/contexts");
     let mode =
         |path: &std::path::Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
@@ -209,7 +213,7 @@ fn the_key_is_its_owners_alone(laptop: &Sandbox) {
     assert_eq!(std::fs::read_dir(contexts).unwrap().count(), 1);
 }
 
-fn which_agent_is_used_is_plain(laptop: &Sandbox) {
+fn check_agent_selection(laptop: &Sandbox) {
     let socket = "using the agent on `/run/muster.sock` and no context";
     let ended = laptop.run("context ls");
     assert!(ended.stdout.contains("lab ") && !ended.stdout.contains('*'), "{}", ended.stdout);
@@ -219,9 +223,9 @@ fn which_agent_is_used_is_plain(laptop: &Sandbox) {
     for _ in 0..20 {
         check(&laptop.run("--context lab ls -q"), 0, "", "");
     }
-    refused(&laptop.run("--context elsewhere nodes"), 1, "context `elsewhere`: no context");
-    refused(&laptop.run("context use elsewhere"), 1, "no context `elsewhere`");
-    well(&laptop.run("context use lab"));
+    assert_refused(&laptop.run("--context elsewhere nodes"), 1, "context `elsewhere`: no context");
+    assert_refused(&laptop.run("context use elsewhere"), 1, "no context `elsewhere`");
+    assert_ok(&laptop.run("context use lab"));
     let ended = laptop.run("context ls");
     assert!(ended.stdout.contains("lab *"), "{}", ended.stdout);
     check(&laptop.run("nodes -q"), 0, "one\n", "");
@@ -230,16 +234,16 @@ fn which_agent_is_used_is_plain(laptop: &Sandbox) {
     assert_eq!(shown["role"], "operator");
     assert_eq!(shown["members"].as_array().unwrap().len(), 1);
     // The socket wins.
-    refused(
+    assert_refused(
         &laptop.run("--socket /nowhere.sock nodes"),
         1,
         "no agent is running on `/nowhere.sock`",
     );
 }
 
-fn the_app_is_brought_up_from_elsewhere(laptop: &Sandbox) {
+fn check_remote_up(laptop: &Sandbox) {
     let ended = laptop.run("up --no-monitor");
-    well(&ended);
+    assert_ok(&ended);
     assert!(ended.stderr.contains("app `shop` is up after"), "{}", ended.stderr);
     assert!(!ended.stderr.contains("started an agent"), "{}", ended.stderr);
     let ended = laptop.run("ps -q");
@@ -249,48 +253,49 @@ fn the_app_is_brought_up_from_elsewhere(laptop: &Sandbox) {
     check(&laptop.run("ls -q"), 0, "shop\n", "");
     let ended = laptop.run("events");
     assert!(ended.stdout.contains("app `shop` has revision 1"), "{}", ended.stdout);
-    well(&laptop.run("scale web=3"));
+    assert_ok(&laptop.run("scale web=3"));
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n");
     assert_eq!(laptop.run("plan").code, 2, "the file says two");
-    well(&laptop.run("config -q"));
+    assert_ok(&laptop.run("config -q"));
     // The host's Docker is checked, and not that of this machine.
     let doctor = laptop.run("doctor -q").stdout;
     assert!(doctor.contains("`/nowhere`") && !doctor.contains("docker.sock"), "{doctor}");
 }
 
-fn what_belongs_to_a_host_is_refused(laptop: &Sandbox) {
-    refused(&laptop.run("init"), 1, "only available on the host itself");
-    refused(&laptop.run("join muster-x"), 1, "only available on the host itself");
+fn check_local_only_commands(laptop: &Sandbox) {
+    assert_refused(&laptop.run("init"), 1, "only available on the host itself");
+    assert_refused(&laptop.run("join muster-x"), 1, "only available on the host itself");
     laptop.write("bound.yaml", "services:\n  web:\n    image: nginx:1.27\n    volumes: [./x:/x]\n");
     laptop.write("x", "");
     let ended = laptop.run("-f bound.yaml up");
     let why = "`services.web.volumes` at bound.yaml:4 cannot be run: no host has the file `./x`";
-    refused(&ended, 1, why);
-    refused(&laptop.run("operator rm anna"), 1, "an operator cannot remove itself");
+    assert_refused(&ended, 1, why);
+    assert_refused(&laptop.run("operator rm anna"), 1, "an operator cannot remove itself");
 }
 
-fn a_viewer_looks_and_changes_nothing(host: &Host, laptop: &Sandbox) {
+fn check_viewer_is_read_only(host: &Host, laptop: &Sandbox) {
     // Invited by an operator, from elsewhere.
     let token = laptop.run("operator create ben --role viewer").stdout.trim().to_owned();
-    well(&laptop.run(&format!("context add look {token}")));
+    assert_ok(&laptop.run(&format!("context add look {token}")));
     check(&host.run("operator ls -q"), 0, "anna\nben\n", "");
     let all = laptop.run("operator ls");
     assert!(all.stdout.contains("anna ([ID])"), "who invited: {}", all.stdout);
     check(&laptop.run("--context look ps -q web"), 0, "web/1\nweb/2\nweb/3\n", "");
     assert_eq!(laptop.run("--context look plan").code, 2);
     assert_eq!(laptop.run("--context look plan api").code, 0, "secrets it cannot see");
-    let words = "permission denied: `ben` has the role `viewer`, which may not change anything";
+    let message = "permission denied: `ben` has the role `viewer`, which may not change anything";
     for command in ["up", "down", "scale web=1", "token create", "operator create eve"] {
-        refused(&laptop.run(&format!("--context look {command}")), 1, words);
+        assert_refused(&laptop.run(&format!("--context look {command}")), 1, message);
     }
-    refused(&laptop.run("--context look node drain one"), 1, words);
+    assert_refused(&laptop.run("--context look node drain one"), 1, message);
     assert_eq!(laptop.run("ps -q web").stdout, "web/1\nweb/2\nweb/3\n", "nothing was changed");
-    let by_ben = host.audited("ben");
+    let by_ben = host.audit_entries("ben");
     assert!(by_ben.len() >= 6, "{by_ben:?}");
     assert!(
         by_ben.iter().all(|(_, result)| result.starts_with("refused: permission denied: `ben`"))
     );
-    let by_anna: Vec<String> = host.audited("anna").into_iter().map(|(what, _)| what).collect();
+    let by_anna: Vec<String> =
+        host.audit_entries("anna").into_iter().map(|(what, _)| what).collect();
     for what in ["up shop", "scale shop"] {
         assert!(by_anna.iter().any(|one| one == what), "{what}: {by_anna:?}");
     }
@@ -298,13 +303,13 @@ fn a_viewer_looks_and_changes_nothing(host: &Host, laptop: &Sandbox) {
     assert!(by_anna.iter().any(|one| one.starts_with("operator create ben")), "{by_anna:?}");
 }
 
-fn removed_within_seconds(host: &Host, laptop: &Sandbox) {
+fn check_operator_removal(host: &Host, laptop: &Sandbox) {
     let mut follow =
         laptop.command("events -f").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     let begun = Instant::now();
-    well(&host.run("operator rm anna"));
+    assert_ok(&host.run("operator rm anna"));
     // Its output ends when it exits.
     assert!(lines.all(|line| line.is_ok()));
     let ended = laptop.end_of(follow);
@@ -312,38 +317,38 @@ fn removed_within_seconds(host: &Host, laptop: &Sandbox) {
     assert_ne!(ended.code, 0, "{}", ended.stderr);
     let out = "context `lab`: this operator was removed from the cluster";
     for command in ["ps", "up", "operator ls"] {
-        refused(&laptop.run(command), 1, out);
+        assert_refused(&laptop.run(command), 1, out);
     }
     check(&host.run("operator ls -q"), 0, "ben\n", "");
-    refused(&host.run("operator rm anna"), 1, "no operator `anna`");
-    well(&laptop.run("--context look ls"));
+    assert_refused(&host.run("operator rm anna"), 1, "no operator `anna`");
+    assert_ok(&laptop.run("--context look ls"));
     // The name is free again, and the context can be recreated.
     let token = host.token("operator create anna");
-    well(&laptop.run("context rm lab"));
+    assert_ok(&laptop.run("context rm lab"));
     assert!(laptop.run("context ls").stdout.contains("look"), "the other one stays");
-    well(&laptop.run(&format!("context add lab {token}")));
+    assert_ok(&laptop.run(&format!("context add lab {token}")));
     check(&laptop.run("--context lab ls -q"), 0, "shop\n", "");
 }
 
 #[test]
-fn the_authority_is_rotated_while_a_host_is_away_and_a_person_goes_on() {
-    inside("people::the_authority_is_rotated_while_a_host_is_away_and_a_person_goes_on", || {
+fn ca_rotation_with_an_offline_host_keeps_operator_access() {
+    isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
-        well(&one.run("init --name one"));
+        assert_ok(&one.run("init --name one"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
+        assert_ok(&two.run(&format!("join {token} --name two")));
         let laptop = laptop();
         let invitation = one.token("operator create anna");
-        well(&laptop.run(&format!("context add lab {invitation}")));
+        assert_ok(&laptop.run(&format!("context add lab {invitation}")));
         let void = one.token("operator create ben");
-        wait_until("both hosts in the list", || one.authority() == (1, names(&["one", "two"])));
+        wait_until("both hosts in the list", || one.ca_status() == (1, names(&["one", "two"])));
         two.stop();
         let ended = one.run("ca rotate");
-        well(&ended);
+        assert_ok(&ended);
         assert!(ended.stdout.contains("has an older one"), "{}", ended.stdout);
-        assert_eq!(one.authority(), (2, names(&["one"])));
-        assert_eq!(one.audited("local").last().unwrap().0, "ca rotate");
-        refused(&laptop.run(&format!("context add late {void}")), 1, "another cluster");
+        assert_eq!(one.ca_status(), (2, names(&["one"])));
+        assert_eq!(one.audit_entries("local").last().unwrap().0, "ca rotate");
+        assert_refused(&laptop.run(&format!("context add late {void}")), 1, "another cluster");
         // An existing operator gets a certificate from the new CA with any command.
         let file = laptop.project().join("../.config/muster/contexts/lab.json");
         let before = std::fs::read_to_string(&file).unwrap();
@@ -358,14 +363,14 @@ fn the_authority_is_rotated_while_a_host_is_away_and_a_person_goes_on() {
         // The offline host receives the new CA when it returns.
         two.start();
         wait_until("the authority on the host that was away", || {
-            two.authority() == (2, names(&["one", "two"])) && one.authority() == two.authority()
+            two.ca_status() == (2, names(&["one", "two"])) && one.ca_status() == two.ca_status()
         });
         assert_eq!(two.run("nodes -q").stdout, "one\ntwo\n");
         // The rotation is visible to the very next query.
         let rotated = one.run("ca rotate");
         assert_eq!(rotated.stdout.matches("has it").count(), 2, "{}", rotated.stdout);
         for host in [&one, &two] {
-            assert_eq!(host.authority(), (3, names(&["one", "two"])));
+            assert_eq!(host.ca_status(), (3, names(&["one", "two"])));
         }
     });
 }

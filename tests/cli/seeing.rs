@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 
-use muster::api::{Advice, ApiError, Happening, HappeningKind, HostNote, RolloutView};
+use muster::api::{Advice, ApiError, ClusterEvent, ClusterEventKind, HostNote, RolloutView};
 use muster::model::Stage;
 
 use crate::consoles::Terminal;
@@ -28,7 +28,7 @@ fn with_shop() -> Cluster {
 const SILENT: &str = "warning: no response from `gamma`: nothing answers\n";
 
 #[test]
-fn stats_are_shown_once_where_there_is_no_terminal() {
+fn stats_print_once_without_a_terminal() {
     let cluster = with_shop();
     let table = "\
 REPLICA   HOST    CPU %    MEM USAGE / LIMIT   MEM %   NET I/O         CONNECTIONS   PIDS
@@ -45,7 +45,7 @@ web       2/2     50.00%   192MiB   12.5     2             2kB / 4.1kB
 }
 
 #[test]
-fn stats_of_some_services_or_as_json() {
+fn stats_filter_by_service_and_print_json() {
     let cluster = with_shop();
     let json = cluster.json("stats --no-stream --json web");
     assert_eq!(json["services"].as_array().unwrap().len(), 1);
@@ -54,18 +54,18 @@ fn stats_of_some_services_or_as_json() {
     assert_eq!(json["replicas"].as_array().unwrap().len(), 2);
     assert_eq!(json["replicas"][1]["usage"]["memory"], 96 << 20);
     assert_eq!(json["silent"][0]["host"], "gamma");
-    let words = "\
+    let message = "\
 error: app `shop` has no service `cache`
   hint: use one of: db, web
 ";
-    check(&cluster.run("stats cache"), 1, "", words);
+    check(&cluster.run("stats cache"), 1, "", message);
     let ended = cluster.run("stats -p other");
     assert_eq!(ended.code, 1);
     assert!(ended.stderr.contains("no app `other`"), "{}", ended.stderr);
 }
 
 #[test]
-fn metrics_are_told_on_the_socket() {
+fn metrics_are_served_on_the_socket() {
     let cluster = Cluster::new(SHOP);
     let mut stream = UnixStream::connect(cluster.sandbox.socket()).unwrap();
     let request = b"GET /metrics HTTP/1.1\r\nhost: muster\r\nconnection: close\r\n\r\n";
@@ -78,7 +78,7 @@ fn metrics_are_told_on_the_socket() {
 }
 
 #[test]
-fn a_doctor_of_the_network_shows_hosts_by_hosts_and_what_is_wrong() {
+fn network_doctor_prints_a_host_matrix_and_problems() {
     let cluster = Cluster::new(SHOP);
     let ended = cluster.run("doctor --network");
     assert_eq!(ended.code, 1, "{}", ended.stderr);
@@ -109,11 +109,11 @@ warning   dns     the resolver of `beta` at 10.208.16.1 cannot resolve names out
 }
 
 #[test]
-fn a_doctor_asks_the_resolver() {
+fn doctor_queries_the_resolver() {
     let cluster = Cluster::new(SHOP);
     let ended = cluster.run("doctor --docker unix:///nowhere/docker.sock");
-    let words = "the resolver at 10.208.0.1 resolves cluster names";
-    assert!(ended.stdout.contains(words), "{}", ended.stdout);
+    let message = "the resolver at 10.208.0.1 resolves cluster names";
+    assert!(ended.stdout.contains(message), "{}", ended.stdout);
 }
 
 const SCALED: &str = "\
@@ -141,7 +141,7 @@ services:
 ";
 
 #[test]
-fn what_replicas_are_given_is_shown() {
+fn autoscale_shows_replica_limits() {
     let cluster = Cluster::new(SIZED);
     assert_eq!(cluster.run("up").code, 0);
     let table = "\
@@ -170,7 +170,7 @@ warning: replica `web/2` on `beta` keeps its limits: it uses 300 MiB, which is t
 }
 
 #[test]
-fn how_services_are_scaled_is_shown() {
+fn autoscale_shows_scaling_status() {
     let cluster = Cluster::new(SCALED);
     assert_eq!(cluster.run("up").code, 0);
     let table = "\
@@ -188,29 +188,29 @@ web       2027-01-15T08:00:00Z   2      3    `cpu` is 91 %, the target is 70 %
     let json = cluster.json("autoscale --json web");
     assert_eq!(json[0]["rules"][0]["wants"], 3);
     assert_eq!(json[0]["decisions"][0]["to"], 3);
-    let words = "\
+    let message = "\
 error: app `shop` has no service `db` with `x-autoscale`
   hint: use one of: web
 ";
-    check(&cluster.run("autoscale db"), 1, "", words);
+    check(&cluster.run("autoscale db"), 1, "", message);
     let plain = with_shop();
     check(&plain.run("autoscale"), 0, "", "no service of app `shop` has `x-autoscale`\n");
 }
 
 #[test]
-fn a_number_asked_for_by_hand_is_within_the_rules() {
+fn manual_scale_stays_within_autoscale_bounds() {
     let cluster = Cluster::new(SCALED);
     assert_eq!(cluster.run("up").code, 0);
-    let words = "\
+    let message = "\
 error: service `web` can have 1 to 5 replicas
   hint: change `min` or `max` of its `x-autoscale`, then `muster up`
 ";
-    check(&cluster.run("scale web=6"), 1, "", words);
+    check(&cluster.run("scale web=6"), 1, "", message);
     let ended = cluster.run("scale web=4");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
-    let words = "autoscaling of service `web` continues from 4 replicas; \
+    let message = "autoscaling of service `web` continues from 4 replicas; \
                  check it with `muster autoscale web`";
-    assert!(ended.stderr.contains(words), "{}", ended.stderr);
+    assert!(ended.stderr.contains(message), "{}", ended.stderr);
     let state = cluster.agent.state();
     let request = state.submitted.last().unwrap();
     let web = &request.revision.deployments[&"web".into()];
@@ -220,20 +220,20 @@ error: service `web` can have 1 to 5 replicas
 }
 
 #[test]
-fn rules_that_mean_nothing_are_told_with_their_place() {
+fn invalid_rules_are_reported_with_their_location() {
     let text = SCALED.replace("{min: 1, max: 5, cpu: 70}", "{min: 7, max: 5, cpu: 70}");
     let cluster = Cluster::new(&text);
     let ended = cluster.run("up");
     assert_eq!(ended.code, 1, "{}", ended.stderr);
     let place = "at compose.yaml:6";
-    for words in [place, "`min` is 7, but `max` is only 5", "increase `max`"] {
-        assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
+    for message in [place, "`min` is 7, but `max` is only 5", "increase `max`"] {
+        assert!(ended.stderr.contains(message), "{message}: {}", ended.stderr);
     }
     assert!(!cluster.run("ls").stdout.contains("shop"), "nothing was changed");
 }
 
 #[test]
-fn hosts_that_are_missing_or_back_are_told_beside_the_data() {
+fn host_outage_and_recovery_are_reported_on_stderr() {
     let cluster = with_shop();
     let note = |missing: Option<&str>| HostNote {
         host: "gamma".to_owned(),
@@ -248,7 +248,7 @@ fn hosts_that_are_missing_or_back_are_told_beside_the_data() {
 }
 
 #[test]
-fn stats_say_once_that_a_host_is_missing_or_back() {
+fn stats_report_host_outage_and_recovery_once() {
     let cluster = with_shop();
     let terminal = Terminal::run(&cluster, "MUSTER stats 2> said");
     let said = || std::fs::read_to_string(cluster.sandbox.project().join("said"));
@@ -257,7 +257,7 @@ fn stats_say_once_that_a_host_is_missing_or_back() {
     cluster.agent.state().host_notes = vec![HostNote { host: "gamma".to_owned(), missing: None }];
     let expected = format!("{SILENT}`gamma` is back\n");
     wait_until("that it is back", || said().is_ok_and(|said| said == expected));
-    terminal.await_shown("no response from `gamma`: nothing answers");
+    terminal.await_screen("no response from `gamma`: nothing answers");
     let before = looks();
     wait_until("another look", || looks() > before + 1);
     assert_eq!(said().unwrap(), expected);
@@ -266,23 +266,23 @@ fn stats_say_once_that_a_host_is_missing_or_back() {
 
 /// Hostile program output or name: clears the screen, rings the bell, and starts a new line.
 const HOSTILE: &str = "bad\u{1b}[2J\u{9b}31m\u{7}\nerror: forged";
-const SHOWN: &str = "bad\\x1b[2J\\x9b31m\\x07\\nerror: forged";
+const ESCAPED: &str = "bad\\x1b[2J\\x9b31m\\x07\\nerror: forged";
 
 #[test]
-fn control_characters_of_others_are_shown_and_not_obeyed() {
+fn untrusted_control_characters_are_escaped() {
     let cluster = with_shop();
-    let check = |words: &str| {
-        let ended = cluster.run(words);
+    let check = |message: &str| {
+        let ended = cluster.run(message);
         let all = ended.stdout + &ended.stderr;
-        assert!(all.contains(SHOWN), "{words}: {all:?}");
-        assert!(all.chars().all(|c| c == '\n' || !c.is_control()), "{words}: {all:?}");
-        assert!(!all.lines().any(|line| line.starts_with("error: forged")), "{words}: {all}");
+        assert!(all.contains(ESCAPED), "{message}: {all:?}");
+        assert!(all.chars().all(|c| c == '\n' || !c.is_control()), "{message}: {all:?}");
+        assert!(!all.lines().any(|line| line.starts_with("error: forged")), "{message}: {all}");
     };
     let hostile = || HOSTILE.to_owned();
-    cluster.agent.state().happenings = vec![Happening {
+    cluster.agent.state().happenings = vec![ClusterEvent {
         at: 0,
         host: hostile(),
-        kind: HappeningKind::ReplicaFailed,
+        kind: ClusterEventKind::ReplicaFailed,
         subject: hostile(),
         app: None,
         message: hostile(),

@@ -7,9 +7,9 @@ fn cluster() -> Cluster {
     let cluster = Cluster::new("services: {db: {image: 'postgres:17'}}\n");
     cluster.sandbox.write("pass", "a b c\n");
     let set = cluster.run("backup set /mnt/nas --password-file pass");
-    let words = "volumes are backed up to `/mnt/nas`: only with `muster backup run`\nstore the \
+    let message = "volumes are backed up to `/mnt/nas`: only with `muster backup run`\nstore the \
                  password outside the cluster too; without it, nobody can read the backups\n";
-    check(&set, 0, "", words);
+    check(&set, 0, "", message);
     cluster
 }
 
@@ -34,7 +34,7 @@ fn settings_reach_the_agent_and_credentials_come_from_files() {
 }
 
 #[test]
-fn keys_of_servers_come_from_files_and_hosts_without_access_are_named() {
+fn server_keys_come_from_files_and_hosts_without_access_are_listed() {
     let cluster = cluster();
     for (file, text) in [("key", "one"), ("known", "two"), ("ca", "three"), ("own", "four")] {
         cluster.sandbox.write(file, text);
@@ -42,15 +42,15 @@ fn keys_of_servers_come_from_files_and_hosts_without_access_are_named() {
     let files = "--ssh-key key --known-hosts known --cacert ca --tls-client-cert own";
     let set =
         cluster.run(&format!("backup set rest:https://me:word@nas/ --password-file pass {files}"));
-    let words = "warning: host `beta` cannot use the repository: cannot reach the server";
-    assert!(set.code == 0 && set.stderr.contains(words), "{set:?}");
+    let message = "warning: host `beta` cannot use the repository: cannot reach the server";
+    assert!(set.code == 0 && set.stderr.contains(message), "{set:?}");
     let said = cluster.agent.state().backups.clone().unwrap();
     let texts = [said.ssh_key, said.known_hosts, said.ca_certificate, said.client_certificate];
     assert_eq!(texts.map(Option::unwrap), ["one", "two", "three", "four"]);
 }
 
 #[test]
-fn a_backup_says_what_it_has_and_what_not() {
+fn backup_lists_included_and_excluded_data() {
     let cluster = cluster();
     let table = "\
 VOLUME      HOST    SIZE   NEW   SNAPSHOT
@@ -80,7 +80,7 @@ fn backups_are_listed_with_problems() {
 }
 
 #[test]
-fn data_is_only_replaced_after_a_question() {
+fn restore_asks_before_replacing_data() {
     let cluster = cluster();
     assert_eq!(cluster.run("up -d").code, 0);
     let unasked = cluster.run("restore shop");

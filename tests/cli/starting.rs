@@ -5,7 +5,7 @@ use crate::harness::Sandbox;
 const SHOP: &str = "services:\n  web:\n    image: nginx:1.27\n";
 
 #[test]
-fn up_starts_an_agent_and_a_cluster_of_one_host() {
+fn up_starts_an_agent_and_a_single_host_cluster() {
     let mut sandbox = Sandbox::with_file(SHOP);
     // Without Docker the agent still starts, and says what is missing.
     let docker = format!("unix://{}/no-docker.sock", sandbox.project().display());
@@ -19,7 +19,7 @@ fn up_starts_an_agent_and_a_cluster_of_one_host() {
 }
 
 #[test]
-fn an_agent_that_cannot_start_says_why() {
+fn agent_start_failure_reports_the_reason() {
     let mut sandbox = Sandbox::with_file(SHOP);
     sandbox.set("MUSTER_LISTEN", "nowhere");
     let ended = sandbox.end_of(sandbox.isolated("up").spawn().unwrap());

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 
-use crate::harness::{Sandbox, inside, wait_until};
+use crate::harness::{Sandbox, isolated, wait_until};
 
 const SHOP: &str = "services:\n  web:\n    image: nginx:1.27\n";
 
@@ -21,7 +21,7 @@ fn machine() -> Sandbox {
 }
 
 #[test]
-fn an_agent_whose_state_key_is_missing_says_what_to_do() {
+fn missing_state_key_gives_a_hint() {
     let sandbox = machine();
     // Makes a cluster of this host.
     sandbox.end_of(sandbox.isolated("up").spawn().unwrap());
@@ -39,24 +39,24 @@ fn an_agent_whose_state_key_is_missing_says_what_to_do() {
 }
 
 #[test]
-fn row_55_a_crash_of_the_agent_writes_no_core_dump() {
-    inside("state_key::row_55_a_crash_of_the_agent_writes_no_core_dump", || {
+fn row_55_agent_crash_writes_no_core_dump() {
+    isolated(|| {
         let Rlimit { maximum, .. } = getrlimit(Resource::Core);
         setrlimit(Resource::Core, Rlimit { current: maximum, maximum }).unwrap();
         let sandbox = machine();
         let sleep = Command::new("sleep").arg("100").current_dir(sandbox.project()).spawn();
-        if !dumps(sleep.unwrap()) {
+        if !dumps_core(sleep.unwrap()) {
             return skip::skip("this machine writes no core dumps");
         }
         let mut agent = sandbox.command("agent");
         let agent = agent.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         wait_until("the agent listens", || sandbox.socket().exists());
-        assert!(!dumps(agent));
+        assert!(!dumps_core(agent));
     });
 }
 
 /// Returns true if a process that aborts leaves a core dump.
-fn dumps(mut child: Child) -> bool {
+fn dumps_core(mut child: Child) -> bool {
     kill_process(Pid::from_child(&child), Signal::ABORT).unwrap();
     let status = child.wait().unwrap();
     assert_eq!(status.signal(), Some(Signal::ABORT.as_raw()));

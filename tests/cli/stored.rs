@@ -7,8 +7,8 @@ use muster::api::client::Client;
 use muster::model::{AppName, ServiceName};
 
 use crate::consoles::Terminal;
-use crate::harness::{Cluster, Ended, Sandbox, check, inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{Cluster, Ended, Sandbox, check, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 const SHOP: &str = "\
 services:
@@ -23,8 +23,8 @@ configs:
 ";
 
 /// Runs a command with this text on standard input.
-fn with_input(sandbox: &Sandbox, words: &str, input: &str) -> Ended {
-    let mut child = sandbox.command(words).stdin(Stdio::piped()).spawn().unwrap();
+fn with_input(sandbox: &Sandbox, message: &str, input: &str) -> Ended {
+    let mut child = sandbox.command(message).stdin(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     sandbox.end_of(child)
 }
@@ -40,7 +40,7 @@ fn secrets_are_listed_with_the_apps_that_use_them() {
     check(&with_input(&cluster.sandbox, create, "very secret"), 0, "", stored);
     let stored = "config `site` is stored on 2 of 3 hosts\n";
     check(&cluster.run("configs create site site"), 0, "", stored);
-    well(&cluster.run("up -q"));
+    assert_ok(&cluster.run("up -q"));
     let table = "\
 NAME          SIZE   APPS   UPDATED                CREATED                LABELS
 db_password   12B    shop   2027-01-15T08:00:00Z   2027-01-15T08:00:00Z   team=a
@@ -57,7 +57,7 @@ db_password   12B    shop   2027-01-15T08:00:00Z   2027-01-15T08:00:00Z   team=a
 }
 
 #[test]
-fn a_login_is_stored_under_its_registry_and_up_shares_that_of_docker() {
+fn login_is_stored_per_registry_and_up_shares_the_docker_login() {
     let mut cluster = Cluster::new("services:\n  web: {image: \"ghcr.io/me/web:1\"}\n");
     let none = "no logins; add one with `muster registry login REGISTRY`\n";
     assert_eq!(cluster.run("registry ls").stderr, none);
@@ -77,19 +77,19 @@ fn a_login_is_stored_under_its_registry_and_up_shares_that_of_docker() {
 }
 
 #[test]
-fn a_rotation_shows_a_plan_and_updates_each_app() {
+fn rotation_shows_a_plan_and_updates_each_app() {
     let cluster = Cluster::new(SHOP);
-    well(&with_input(&cluster.sandbox, "secret create db_password", "one"));
-    well(&cluster.run("up -q"));
+    assert_ok(&with_input(&cluster.sandbox, "secret create db_password", "one"));
+    assert_ok(&cluster.run("up -q"));
     let ended = with_input(&cluster.sandbox, "secret rotate db_password", "two");
-    well(&ended);
+    assert_ok(&ended);
     let shown = [
         "app `shop` will be updated:",
         "its spec changed",
         "the new content of secret `db_password` is stored on 2 of 3 hosts",
         "app `shop` is up after",
     ];
-    let places = shown.map(|words| ended.stderr.find(words));
+    let places = shown.map(|message| ended.stderr.find(message));
     assert!(places.is_sorted() && places[0].is_some(), "{places:?}\n{}", ended.stderr);
     let state = cluster.agent.state();
     let last = state.submitted.last().unwrap();
@@ -99,27 +99,28 @@ fn a_rotation_shows_a_plan_and_updates_each_app() {
 }
 
 #[test]
-fn a_secret_that_is_typed_is_not_shown() {
+fn typed_secret_is_not_echoed() {
     let cluster = Cluster::new(SHOP);
     let mut terminal = Terminal::run(&cluster, "MUSTER secret create db_password");
-    terminal.await_shown("secret `db_password`: ");
+    terminal.await_screen("secret `db_password`: ");
     terminal.keys.write_all(b"correct horse\n").unwrap();
-    terminal.await_shown("code 0");
-    let shown = terminal.shown();
+    terminal.await_screen("code 0");
+    let shown = terminal.screen();
     assert!(!shown.contains("horse"), "{shown}");
-    terminal.ends(0);
+    terminal.expect_exit(0);
     let state = cluster.agent.state();
     let stored = state.stored.values().next().unwrap();
     assert_eq!(stored.content, "Y29ycmVjdCBob3JzZQ==");
 }
 
 #[test]
-fn check_names_what_the_cluster_must_have() {
+fn check_lists_required_external_resources() {
     let sandbox = Sandbox::with_file(SHOP);
     let ended = sandbox.run("check");
-    well(&ended);
-    for words in ["the cluster must have secret `db_password`", "muster configs create site FILE"] {
-        assert!(ended.stdout.contains(words), "{}", ended.stdout);
+    assert_ok(&ended);
+    for message in ["the cluster must have secret `db_password`", "muster configs create site FILE"]
+    {
+        assert!(ended.stdout.contains(message), "{}", ended.stdout);
     }
 }
 
@@ -133,61 +134,65 @@ fn contents(host: &Host) -> Vec<String> {
 }
 
 #[test]
-fn an_external_secret_reaches_the_app_and_nobody_who_may_only_look() {
-    inside("stored::an_external_secret_reaches_the_app_and_nobody_who_may_only_look", || {
+fn external_secret_reaches_the_app_but_not_viewers() {
+    isolated(|| {
         let (one, two) = (Host::new(), Host::at(7401));
         for host in [&one, &two] {
             host.sandbox.write("compose.yaml", SHOP);
         }
-        well(&one.run("init --name one"));
+        assert_ok(&one.run("init --name one"));
         let token = one.token("token create");
-        well(&two.run(&format!("join {token} --name two")));
+        assert_ok(&two.run(&format!("join {token} --name two")));
 
         let missing = "the cluster has no secret `db_password`";
-        refused(&one.run("plan"), 1, missing);
-        refused(&one.run("up"), 1, "run `muster configs create site FILE` to create it");
+        assert_refused(&one.run("plan"), 1, missing);
+        assert_refused(&one.run("up"), 1, "run `muster configs create site FILE` to create it");
         assert_eq!(one.run("ls -q").stdout, "", "nothing was changed");
-        well(&with_input(&one.sandbox, "secret create db_password", "first"));
-        well(&with_input(&one.sandbox, "configs create site", "server {}"));
+        assert_ok(&with_input(&one.sandbox, "secret create db_password", "first"));
+        assert_ok(&with_input(&one.sandbox, "configs create site", "server {}"));
         let twice = with_input(&one.sandbox, "secret create db_password", "x");
-        refused(&twice, 1, "secret `db_password` already exists");
-        refused(&with_input(&one.sandbox, "secret create new", ""), 1, "is empty");
-        refused(&one.run("secret create new /dev/zero"), 1, "larger than 500 KiB");
+        assert_refused(&twice, 1, "secret `db_password` already exists");
+        assert_refused(&with_input(&one.sandbox, "secret create new", ""), 1, "is empty");
+        assert_refused(&one.run("secret create new /dev/zero"), 1, "larger than 500 KiB");
 
         // From the other host.
         let names = || two.run("secret ls -q").stdout + &two.run("configs ls -q").stdout;
         wait_until("both on the other host", || names() == "db_password\nsite\n");
-        well(&two.run("up --no-monitor"));
+        assert_ok(&two.run("up --no-monitor"));
         assert_eq!(contents(&two), ["c2VydmVyIHt9", "Zmlyc3Q="]);
         assert_eq!(two.run("plan").code, 0, "nothing would change");
-        refused(&two.run("secret rm db_password"), 1, "secret `db_password` is used by app `shop`");
+        assert_refused(
+            &two.run("secret rm db_password"),
+            1,
+            "secret `db_password` is used by app `shop`",
+        );
 
         let ended = with_input(&two.sandbox, "secret rotate db_password --no-update", "second");
-        well(&ended);
+        assert_ok(&ended);
         assert!(ended.stderr.contains("not updated to the new secret: `shop`"), "{}", ended.stderr);
         assert_eq!(contents(&two)[1], "Zmlyc3Q=");
         assert_eq!(two.run("plan").code, 2, "the next `up` takes the new one");
-        well(&with_input(&two.sandbox, "secret rotate db_password", "third"));
+        assert_ok(&with_input(&two.sandbox, "secret rotate db_password", "third"));
         assert_eq!(contents(&two)[1], "dGhpcmQ=");
         let history = two.run("history");
         assert!(history.stdout.contains("secret rotate db_password"), "{}", history.stdout);
-        well(&two.run("rollback"));
+        assert_ok(&two.run("rollback"));
         assert_eq!(contents(&two)[1], "Zmlyc3Q=", "an old revision has its old content");
 
         let laptop = laptop();
         laptop.write("compose.yaml", SHOP);
         let invitation = one.token("operator create ben --role viewer");
-        well(&laptop.run(&format!("context add look {invitation}")));
+        assert_ok(&laptop.run(&format!("context add look {invitation}")));
         check(&laptop.run("--context look secret ls -q"), 0, "db_password\n", "");
         assert_eq!(laptop.run("--context look plan").code, 2);
         laptop.write("content", "x");
         for command in ["create other content", "rm db_password", "rotate db_password content"] {
             let ended = laptop.run(&format!("--context look secret {command}"));
-            refused(&ended, 1, "which may not change anything");
+            assert_refused(&ended, 1, "which may not change anything");
         }
 
-        well(&two.run("down"));
-        well(&two.run("secret rm db_password"));
+        assert_ok(&two.run("down"));
+        assert_ok(&two.run("secret rm db_password"));
         wait_until("the removal on the other host", || one.run("secret ls -q").stdout.is_empty());
         let audit = two.run("audit");
         for what in ["secret rotate db_password", "secret rm db_password"] {

@@ -3,17 +3,17 @@
 
 use serde_json::{Value, json};
 
-use crate::browser::{ask, link, sign_in};
-use crate::harness::{Ended, Sandbox, check, inside, wait_until};
-use crate::people::{Host, laptop, refused, well};
+use crate::browser::{link, request_json, sign_in};
+use crate::harness::{Ended, Sandbox, check, isolated, wait_until};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 const CREATOR_REMOVED: &str = "the person who created it was removed";
 
 fn two_hosts() -> (Host, Host) {
     let (one, two) = (Host::at(7400), Host::at(7401));
-    well(&one.run("init --name one --advertise 127.0.0.1:7400"));
+    assert_ok(&one.run("init --name one --advertise 127.0.0.1:7400"));
     let token = one.token("token create");
-    well(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+    assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
     wait_until("both hosts", || one.run("nodes -q").stdout == "one\ntwo\n");
     (one, two)
 }
@@ -21,14 +21,14 @@ fn two_hosts() -> (Host, Host) {
 /// Returns the laptop of a person whom a host has admitted.
 fn admit(host: &Host, person: &str) -> Sandbox {
     let (laptop, invitation) = (laptop(), host.token(&format!("operator create {person}")));
-    well(&laptop.run(&format!("context add lab {invitation}")));
-    well(&laptop.run("context use lab"));
+    assert_ok(&laptop.run(&format!("context add lab {invitation}")));
+    assert_ok(&laptop.run("context use lab"));
     laptop
 }
 
 #[track_caller]
 fn secret(ended: &Ended) -> String {
-    well(ended);
+    assert_ok(ended);
     ended.stdout.trim().to_owned()
 }
 
@@ -41,26 +41,26 @@ fn join(token: &str) -> Ended {
 }
 
 #[test]
-fn tokens_end_with_their_creator_even_if_the_name_is_used_again() {
-    inside("tokens::tokens_end_with_their_creator_even_if_the_name_is_used_again", || {
+fn tokens_expire_with_their_creator_even_if_the_name_is_reused() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         let spare = host.token("operator create bob --ttl 30d");
         let bob = admit(&host, "bob");
         let invitation = secret(&bob.run("operator create bob2 --ttl 30d"));
         let token = secret(&bob.run("token create --reusable 5 --ttl 30d"));
         let unrelated = host.token("operator create carl");
-        well(&host.run("operator rm bob"));
-        refused(&accept(&invitation), 1, CREATOR_REMOVED);
-        refused(&accept(&spare), 1, "the person that it invites was removed");
+        assert_ok(&host.run("operator rm bob"));
+        assert_refused(&accept(&invitation), 1, CREATOR_REMOVED);
+        assert_refused(&accept(&spare), 1, "the person that it invites was removed");
 
         host.stop();
         host.start();
         admit(&host, "bob");
-        refused(&accept(&invitation), 1, CREATOR_REMOVED);
-        refused(&join(&token), 1, CREATOR_REMOVED);
+        assert_refused(&accept(&invitation), 1, CREATOR_REMOVED);
+        assert_refused(&join(&token), 1, CREATOR_REMOVED);
         assert_eq!(host.run("token ls -q").stdout.lines().count(), 1);
-        well(&accept(&unrelated));
+        assert_ok(&accept(&unrelated));
         check(&host.run("operator ls -q"), 0, "bob\ncarl\n", "");
         assert!(host.run("audit").stdout.contains(CREATOR_REMOVED));
     });
@@ -68,7 +68,7 @@ fn tokens_end_with_their_creator_even_if_the_name_is_used_again() {
 
 #[test]
 fn tokens_of_all_hosts_are_listed_and_revoked() {
-    inside("tokens::tokens_of_all_hosts_are_listed_and_revoked", || {
+    isolated(|| {
         let (one, two) = two_hosts();
         let viewer = admit(&one, "vera --role viewer");
         let member = admit(&one, "max --role member");
@@ -92,38 +92,38 @@ fn tokens_of_all_hosts_are_listed_and_revoked() {
         // The harness masks ids.
         let ids = String::from_utf8(one.sandbox.command("token ls -q").output().unwrap().stdout);
         let remove = format!("token rm {}", ids.unwrap().lines().last().unwrap());
-        refused(&member.run("token ls"), 1, "permission denied");
-        refused(&viewer.run(&remove), 1, "permission denied");
-        refused(&one.run("token rm anna"), 1, "invalid token id");
-        refused(&one.run("token rm 0123456789ab"), 1, "no token");
+        assert_refused(&member.run("token ls"), 1, "permission denied");
+        assert_refused(&viewer.run(&remove), 1, "permission denied");
+        assert_refused(&one.run("token rm anna"), 1, "invalid token id");
+        assert_refused(&one.run("token rm 0123456789ab"), 1, "no token");
 
         check(&one.run(&remove), 0, "", "revoked invitation `[ID]` for `anna` on host `two`\n");
         assert_eq!(two.json(&format!("token rm {token} --json"))["host"], "one");
         check(&one.run("token ls -q"), 0, "", "");
-        refused(&join(&token), 1, "this token was revoked");
+        assert_refused(&join(&token), 1, "this token was revoked");
 
         let unreachable = two.token("token create");
         two.stop();
         let ended = one.run(&format!("token rm {unreachable}"));
         assert!(ended.code != 0 && ended.stderr.contains("it may be on `two`"), "{ended:?}");
         two.start();
-        refused(&accept(&invitation), 1, "this token was revoked");
+        assert_refused(&accept(&invitation), 1, "this token was revoked");
     });
 }
 
 #[test]
-fn a_host_that_was_offline_accepts_no_token_that_ended_meanwhile() {
-    inside("tokens::a_host_that_was_offline_accepts_no_token_that_ended_meanwhile", || {
+fn host_rejects_tokens_revoked_while_it_was_offline() {
+    isolated(|| {
         let (one, two) = two_hosts();
         let bob = admit(&two, "bob");
         let invitation = secret(&bob.run("operator create bob2"));
         let of_the_host = two.token("operator create carl");
         two.stop();
-        well(&one.run("operator rm bob"));
+        assert_ok(&one.run("operator rm bob"));
         one.stop();
         two.start();
-        refused(&accept(&invitation), 1, "reaches no other host");
-        well(&accept(&two.token("operator create dora")));
+        assert_refused(&accept(&invitation), 1, "reaches no other host");
+        assert_ok(&accept(&two.token("operator create dora")));
 
         two.stop();
         one.start();
@@ -133,51 +133,48 @@ fn a_host_that_was_offline_accepts_no_token_that_ended_meanwhile() {
         wait_until("the reason", || accept(&invitation).stderr.contains(CREATOR_REMOVED));
 
         two.stop();
-        well(&one.run("node rm two --force"));
+        assert_ok(&one.run("node rm two --force"));
         two.start();
         assert_ne!(accept(&of_the_host).code, 0);
     });
 }
 
 #[test]
-fn sessions_and_their_invitations_end_with_the_person_or_host_behind_them() {
-    inside(
-        "tokens::sessions_and_their_invitations_end_with_the_person_or_host_behind_them",
-        || {
-            let host = Host::new();
-            well(&host.run("init --name one --advertise 127.0.0.1:7400"));
-            well(&host.run("dashboard enable"));
-            let invite = |session: &str, name: &str| {
-                let request = json!({"name": name, "role": "operator", "ttl_seconds": 3600});
-                ask(session, "operators/create", Some(request))["token"]
-                    .as_str()
-                    .unwrap()
-                    .to_owned()
-            };
-            let has_ended = |session: &str| ask(session, "me", None)["kind"] == "forbidden";
+fn sessions_and_their_invitations_expire_with_their_creator() {
+    isolated(|| {
+        let host = Host::new();
+        assert_ok(&host.run("init --name one --advertise 127.0.0.1:7400"));
+        assert_ok(&host.run("dashboard enable"));
+        let invite = |session: &str, name: &str| {
+            let request = json!({"name": name, "role": "operator", "ttl_seconds": 3600});
+            request_json(session, "operators/create", Some(request))["token"]
+                .as_str()
+                .unwrap()
+                .to_owned()
+        };
+        let has_ended = |session: &str| request_json(session, "me", None)["kind"] == "forbidden";
 
-            // This session is older than the person's certificate.
-            let early = sign_in(&link(&host.sandbox, "bob --role operator"));
-            let bob = admit(&host, "bob");
-            let carl = sign_in(&link(&bob, "carl --role operator"));
-            let (used, unused) = (invite(&carl, "dora"), invite(&carl, "eve"));
-            well(&accept(&used));
-            well(&host.run("operator rm bob"));
-            assert!(has_ended(&early) && has_ended(&carl));
-            refused(&accept(&unused), 1, CREATOR_REMOVED);
+        // This session is older than the person's certificate.
+        let early = sign_in(&link(&host.sandbox, "bob --role operator"));
+        let bob = admit(&host, "bob");
+        let carl = sign_in(&link(&bob, "carl --role operator"));
+        let (used, unused) = (invite(&carl, "dora"), invite(&carl, "eve"));
+        assert_ok(&accept(&used));
+        assert_ok(&host.run("operator rm bob"));
+        assert!(has_ended(&early) && has_ended(&carl));
+        assert_refused(&accept(&unused), 1, CREATOR_REMOVED);
 
-            let invitation = invite(&sign_in(&link(&host.sandbox, "finn --role operator")), "eve");
-            well(&host.run("dashboard revoke finn"));
-            sign_in(&link(&host.sandbox, "finn --role operator"));
-            refused(&accept(&invitation), 1, "the dashboard session that created it has ended");
+        let invitation = invite(&sign_in(&link(&host.sandbox, "finn --role operator")), "eve");
+        assert_ok(&host.run("dashboard revoke finn"));
+        sign_in(&link(&host.sandbox, "finn --role operator"));
+        assert_refused(&accept(&invitation), 1, "the dashboard session that created it has ended");
 
-            let (two, token) = (Host::at(7401), host.token("token create"));
-            well(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
-            wait_until("the settings", || two.run("dashboard sessions -q").stdout == "finn\n");
-            let of_two = sign_in(&link(&two.sandbox, "gus --role operator --host one"));
-            assert!(!has_ended(&of_two));
-            well(&host.run("node rm two --force"));
-            assert!(has_ended(&of_two));
-        },
-    );
+        let (two, token) = (Host::at(7401), host.token("token create"));
+        assert_ok(&two.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        wait_until("the settings", || two.run("dashboard sessions -q").stdout == "finn\n");
+        let of_two = sign_in(&link(&two.sandbox, "gus --role operator --host one"));
+        assert!(!has_ended(&of_two));
+        assert_ok(&host.run("node rm two --force"));
+        assert!(has_ended(&of_two));
+    });
 }

@@ -17,7 +17,7 @@ fn commit() -> Option<String> {
 }
 
 /// Returns the version of the binary as it prints it.
-fn own() -> String {
+fn cli_version() -> String {
     commit().map_or(VERSION.to_owned(), |commit| format!("{VERSION} ({commit})"))
 }
 
@@ -36,7 +36,7 @@ fn mixed() -> Cluster {
 }
 
 /// Returns what `doctor` finds with a check, as `verdict: text`.
-fn found(cluster: &Cluster, check: &str) -> Vec<String> {
+fn doctor_findings(cluster: &Cluster, check: &str) -> Vec<String> {
     let all: Vec<serde_json::Value> = serde_json::from_str(&cluster.run(DOCTOR).stdout).unwrap();
     let text = |one: &serde_json::Value, key: &str| one[key].as_str().unwrap().to_owned();
     let all = all.iter().filter(|one| one["check"] == check && one["host"] != "alpha");
@@ -44,7 +44,7 @@ fn found(cluster: &Cluster, check: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_binary_has_a_commit_if_its_source_is_in_git() {
+fn binary_has_a_commit_if_its_source_is_in_git() {
     let exists = |commit: &str| {
         let mut git = Command::new("git");
         git.args(["-C", env!("CARGO_MANIFEST_DIR"), "cat-file", "commit", commit]);
@@ -58,7 +58,7 @@ fn the_binary_has_a_commit_if_its_source_is_in_git() {
 #[test]
 fn version_needs_no_agent() {
     let sandbox = Sandbox::new();
-    check(&sandbox.run("version"), 0, &format!("muster {}\n", own()), "");
+    check(&sandbox.run("version"), 0, &format!("muster {}\n", cli_version()), "");
     check(&sandbox.run("--version"), 0, &format!("muster {VERSION}\n"), "");
     let json: serde_json::Value =
         serde_json::from_str(&sandbox.run("version --json").stdout).unwrap();
@@ -70,7 +70,7 @@ fn version_succeeds_if_the_agent_hangs() {
     let sandbox = Sandbox::new();
     let _socket = std::os::unix::net::UnixListener::bind(sandbox.socket()).unwrap();
     let warning = "warning: cannot list the agents: no response within 3 s\n";
-    check(&sandbox.run("version"), 0, &format!("muster {}\n", own()), warning);
+    check(&sandbox.run("version"), 0, &format!("muster {}\n", cli_version()), warning);
 }
 
 #[test]
@@ -78,24 +78,24 @@ fn version_lists_each_agent() {
     let cluster = mixed();
     let agents = "agent on alpha: 7.0.0 (aaaa1111)\nagent on beta: 7.0.0 (bbbb2222)\n\
                   agent on gamma: 0.1.0\n";
-    check(&cluster.run("version"), 0, &format!("muster {}\n{agents}", own()), "");
+    check(&cluster.run("version"), 0, &format!("muster {}\n{agents}", cli_version()), "");
     check(&cluster.run("version --short"), 0, &format!("{VERSION}\n"), "");
     let agents = &cluster.json("version --json")["agents"];
     assert_eq!(agents[1], json!({"host": "beta", "version": "7.0.0", "commit": "bbbb2222"}));
     assert_eq!(agents[2], json!({"host": "gamma", "version": "0.1.0", "commit": null}));
 
     cluster.agent.state().in_cluster = false;
-    let alone = format!("muster {}\nagent on alpha: {VERSION}\n", own());
+    let alone = format!("muster {}\nagent on alpha: {VERSION}\n", cli_version());
     check(&cluster.run("version"), 0, &alone, "");
 }
 
 #[test]
-fn nodes_shows_commits_and_a_command_line_that_differs() {
+fn nodes_shows_commits_and_cli_version_mismatch() {
     let cluster = mixed();
     let ended = cluster.run("nodes");
     let last = ended.stdout.lines().map(|line| line.rsplit("   ").next().unwrap().trim());
     assert_eq!(Vec::from_iter(last), ["MUSTER", "7.0.0 (aaaa1111)", "7.0.0 (bbbb2222)", "0.1.0"]);
-    assert_eq!(ended.stderr, format!("this command line is muster {}\n", own()));
+    assert_eq!(ended.stderr, format!("this command line is muster {}\n", cli_version()));
     let json = cluster.json("nodes --json");
     assert_eq!(
         (&json[0]["agent_version"], &json[0]["agent_commit"]),
@@ -104,7 +104,7 @@ fn nodes_shows_commits_and_a_command_line_that_differs() {
 }
 
 #[test]
-fn doctor_sees_a_mixed_cluster() {
+fn doctor_detects_mixed_versions() {
     let (a, b, old) = (("7.0.0", Some("a")), ("7.0.0", Some("b")), ("0.1.0", None));
     let differ = "warning: the versions of muster differ:";
     for (builds, expected) in [
@@ -112,18 +112,18 @@ fn doctor_sees_a_mixed_cluster() {
         ([a, a, b], format!("{differ} 7.0.0 (a) on alpha, beta; 7.0.0 (b) on gamma")),
         ([a, old, a], format!("{differ} 0.1.0 on beta; 7.0.0 (a) on alpha, gamma")),
     ] {
-        assert_eq!(found(&cluster(builds), "versions"), [expected]);
+        assert_eq!(doctor_findings(&cluster(builds), "versions"), [expected]);
     }
 }
 
 #[test]
-fn doctor_compares_the_command_line_with_the_agents() {
+fn doctor_compares_cli_and_agent_versions() {
     let (commit, old) = (commit(), ("0.1.0", None));
-    let is = format!("this command line is muster {}", own());
+    let is = format!("this command line is muster {}", cli_version());
     let upgrading = cluster([old, (VERSION, commit.as_deref()), old]);
-    assert_eq!(found(&upgrading, "client"), [format!("ok: {is}")]);
+    assert_eq!(doctor_findings(&upgrading, "client"), [format!("ok: {is}")]);
     let expected = format!("warning: {is}, but the agents run 0.1.0");
-    assert_eq!(found(&cluster([old; 3]), "client"), [expected]);
+    assert_eq!(doctor_findings(&cluster([old; 3]), "client"), [expected]);
 }
 
 #[test]
@@ -137,5 +137,5 @@ fn doctor_ignores_that_old_agents_miss_their_own_socket() {
         finding("beta", "ok", "the agent is listening on 7400/udp"),
         finding("gamma", "warning", "the agent is not listening on 7400/udp"),
     ];
-    assert_eq!(found(&cluster, "port"), ["ok: the agent is listening on 7400/udp"]);
+    assert_eq!(doctor_findings(&cluster, "port"), ["ok: the agent is listening on 7400/udp"]);
 }

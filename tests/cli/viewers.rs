@@ -2,8 +2,8 @@
 
 use muster::model::SealedRevision;
 
-use crate::harness::{Sandbox, inside};
-use crate::people::{Host, laptop, refused, well};
+use crate::harness::{Sandbox, isolated};
+use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 /// Every credential contains the variable `TOKEN`, which has eight characters.
 const SHOP: &str = r#"
@@ -29,25 +29,25 @@ secrets:
 "#;
 
 /// Returns the exit code and the output of a command, with its ids.
-fn output(machine: &Sandbox, token: &str, words: &str) -> (Option<i32>, String) {
-    let output = machine.command(words).env("TOKEN", token).output().unwrap();
+fn output(machine: &Sandbox, token: &str, message: &str) -> (Option<i32>, String) {
+    let output = machine.command(message).env("TOKEN", token).output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 fn invite(host: &Host, name: &str, role: &str) -> Sandbox {
     let mut machine = laptop();
     let invitation = host.token(&format!("operator create {name} --role {role}"));
-    well(&machine.run(&format!("context add lab {invitation}")));
+    assert_ok(&machine.run(&format!("context add lab {invitation}")));
     machine.set("MUSTER_CONTEXT", "lab");
     machine.write("compose.yaml", SHOP);
     machine
 }
 
 #[test]
-fn a_viewer_learns_nothing_that_depends_on_a_secret() {
-    inside("viewers::a_viewer_learns_nothing_that_depends_on_a_secret", || {
+fn viewer_learns_nothing_that_depends_on_a_secret() {
+    isolated(|| {
         let host = Host::new();
-        well(&host.run("init --name one"));
+        assert_ok(&host.run("init --name one"));
         host.sandbox.write("compose.yaml", SHOP);
         let client = muster::api::client::Client::new(host.sandbox.socket());
         let mut revisions: Vec<SealedRevision> = Vec::new();
@@ -58,9 +58,9 @@ fn a_viewer_learns_nothing_that_depends_on_a_secret() {
         }
         assert!(output(&host.sandbox, "", "diff 1 2").1.contains("Bearer private2"));
         host.sandbox.write("key", "private");
-        well(&host.run("secret create key key"));
+        assert_ok(&host.run("secret create key key"));
         let (ben, eve) = (invite(&host, "ben", "viewer"), invite(&host, "eve", "member"));
-        well(&host.run("project grant shop eve viewer"));
+        assert_ok(&host.run("project grant shop eve viewer"));
         crate::harness::wait_until("the update", || {
             host.runtime.block_on(client.app(&"shop".into())).unwrap().settled
         });
@@ -79,14 +79,14 @@ fn a_viewer_learns_nothing_that_depends_on_a_secret() {
                 let has_id = revisions.iter().any(|one| said.contains(one.id().short()));
                 assert!(code == Some(0) && !has_id && !said.contains("private"), "{said}");
             }
-            refused(
+            assert_refused(
                 &viewer.run(&format!("diff 1 {}", revisions[1].id().short())),
                 1,
                 "no revision",
             );
             let history: serde_json::Value =
                 serde_json::from_str(&output(viewer, "", "history --json").1).unwrap();
-            well(&viewer.run(&format!("diff 1 {}", history[0]["revision"].as_str().unwrap())));
+            assert_ok(&viewer.run(&format!("diff 1 {}", history[0]["revision"].as_str().unwrap())));
         }
         assert!(ben.run("secret ls --json").stdout.contains(r#""size": 0"#));
     });

@@ -19,7 +19,7 @@ shop_old    alpha   5MB    -      unused
 }
 
 #[test]
-fn only_volumes_that_no_app_needs_are_removed() {
+fn only_unused_volumes_are_removed() {
     let cluster = Cluster::new(FILE);
     let kept = cluster.run("volume rm -y shop_data");
     let why = "error: `shop_data` stays on host `alpha`: container `shop-db-1.1` uses it\n  hint: \
@@ -34,7 +34,7 @@ fn only_volumes_that_no_app_needs_are_removed() {
 }
 
 #[test]
-fn a_volume_moves_only_if_its_app_can() {
+fn volume_moves_only_if_its_app_can() {
     let cluster = Cluster::new(FILE);
     for (line, why) in [
         ("volume mv other beta", "error: no host has volume `other`"),
@@ -47,7 +47,7 @@ fn a_volume_moves_only_if_its_app_can() {
 }
 
 #[test]
-fn a_volume_continues_from_its_copy_only_after_a_confirmation() {
+fn standby_promotion_requires_confirmation() {
     let cluster = Cluster::new(FILE);
     let looked = cluster.run("volume promote --dry-run shop_data");
     let found = "`shop_data` will continue on host `beta` with the copy from ";
@@ -58,6 +58,6 @@ fn a_volume_continues_from_its_copy_only_after_a_confirmation() {
     assert!(unsure.code != 0 && unsure.stderr.contains("--yes"), "{unsure:?}");
     assert_eq!(cluster.run("up -d").code, 0);
     let done = cluster.run("volume promote -y shop_data beta");
-    let words = "the volume continues on host `beta`\n";
-    assert!(done.code == 0 && done.stderr.contains(words), "{done:?}");
+    let message = "the volume continues on host `beta`\n";
+    assert!(done.code == 0 && done.stderr.contains(message), "{done:?}");
 }

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command, CommandFactory};
 use muster::cli::Cli;
-use muster::cli::foreign::{self, Answer};
+use muster::cli::foreign::{self, Handling};
 
 use crate::reference::compare;
 
-const HEAD: &str = "\
+const HEADER: &str = "\
 # Command line
 
 Every command with its arguments and options. `make docs` writes this page from the program; `muster COMMAND --help`
@@ -34,7 +34,7 @@ program that they ran.
 fn reference_page_of_commands() {
     let mut root = Cli::command();
     root.build();
-    let mut page = HEAD.to_owned();
+    let mut page = HEADER.to_owned();
     page.push_str("\n## Commands\n\n| command | purpose |\n|---|---|\n");
     for command in shown(&root) {
         let name = format!("muster {}", command.get_name());
@@ -139,10 +139,10 @@ fn reference_page_of_docker_compose() {
         });
         let place = [names.join(", "), commands.collect::<Vec<_>>().join(", ")].join(" | ");
         match one.answer {
-            Answer::Always(reason) | Answer::Ignored(reason) => {
+            Handling::Always(reason) | Handling::Ignored(reason) => {
                 writeln!(accepted, "| {place} | {reason} |").unwrap();
             }
-            Answer::Refused(reason, instead) => {
+            Handling::Refused(reason, instead) => {
                 writeln!(refused, "| {place} | {reason} | {instead} |").unwrap();
             }
         }

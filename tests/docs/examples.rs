@@ -12,7 +12,7 @@ use muster::translate::check::report;
 use crate::markdown::{Block, Page, pages};
 
 /// Languages of blocks that hold no commands.
-const DATA: [&str; 4] = ["yaml", "json", "ini", "text"];
+const DATA_LANGUAGES: [&str; 4] = ["yaml", "json", "ini", "text"];
 
 /// Returns the `muster` commands in a line of shell, each as its words.
 fn commands(line: &str) -> Vec<Vec<String>> {
@@ -20,7 +20,7 @@ fn commands(line: &str) -> Vec<Vec<String>> {
     let mut found: Vec<Vec<String>> = Vec::new();
     let mut is_inside = false;
     let mut may_begin = true;
-    for word in words(line) {
+    for word in shell_split(line) {
         let is_end = matches!(word.as_str(), "|" | "&&" | "||" | ";" | "&")
             || word.starts_with(['<', '>'])
             || word.starts_with("2>");
@@ -52,7 +52,7 @@ fn without_prompt(line: &str) -> &str {
 }
 
 /// Splits a line as a shell does, without expanding anything. A comment ends it.
-fn words(line: &str) -> Vec<String> {
+fn shell_split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quote = None;
@@ -87,7 +87,7 @@ fn commands_of(block: &Block) -> Vec<(usize, Vec<String>)> {
 }
 
 /// Returns what is wrong with a command.
-fn complaint(command: &[String]) -> Option<String> {
+fn usage_error(command: &[String]) -> Option<String> {
     let error = Cli::try_parse_from(command).err()?;
     let is_answer = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
     (!is_answer).then(|| error.to_string())
@@ -96,7 +96,8 @@ fn complaint(command: &[String]) -> Option<String> {
 fn in_blocks(pages: &[Page]) -> Vec<(String, Vec<String>)> {
     let mut all = Vec::new();
     for page in pages {
-        let shell = page.blocks.iter().filter(|block| !DATA.contains(&block.language.as_str()));
+        let shell =
+            page.blocks.iter().filter(|block| !DATA_LANGUAGES.contains(&block.language.as_str()));
         for (line, command) in shell.flat_map(commands_of) {
             all.push((format!("{}:{line}", page.path.display()), command));
         }
@@ -105,11 +106,11 @@ fn in_blocks(pages: &[Page]) -> Vec<(String, Vec<String>)> {
 }
 
 #[test]
-fn the_parser_accepts_every_command_in_an_example() {
+fn parser_accepts_every_command_in_an_example() {
     let all = in_blocks(&pages());
     assert!(all.len() >= 50, "only {} commands were found", all.len());
     let wrong = all.iter().filter_map(|(place, command)| {
-        complaint(command).map(|error| format!("{place}: {}\n{error}", command.join(" ")))
+        usage_error(command).map(|error| format!("{place}: {}\n{error}", command.join(" ")))
     });
     let wrong: Vec<String> = wrong.collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -117,7 +118,7 @@ fn the_parser_accepts_every_command_in_an_example() {
 
 /// In the text, arguments may be missing: `muster node rm` names the command.
 #[test]
-fn the_text_names_commands_and_options_that_exist() {
+fn mentioned_commands_and_options_exist() {
     let mut wrong = Vec::new();
     for page in &pages() {
         for (line, text) in &page.prose {
@@ -183,7 +184,7 @@ fn every_compose_file_in_an_example_can_run() {
 }
 
 #[test]
-fn commands_are_found_in_shell() {
+fn commands_are_extracted_from_shell_lines() {
     let check = |line: &str, expected: &[&str]| {
         let found: Vec<String> = commands(line).iter().map(|words| words.join(" ")).collect();
         assert_eq!(found, expected, "{line}");
@@ -194,5 +195,5 @@ fn commands_are_found_in_shell() {
     check("A=b muster run web sh -c 'ls /srv'", &["muster run web sh -c ls /srv"]);
     check("apt-get install muster", &[]);
     check("muster exec -T db psql <dump.sql", &["muster exec -T db psql"]);
-    assert!(complaint(&["muster".to_owned(), "frobnicate".to_owned()]).is_some());
+    assert!(usage_error(&["muster".to_owned(), "frobnicate".to_owned()]).is_some());
 }

@@ -107,7 +107,7 @@ fn without_code(line: &str) -> String {
 }
 
 /// Resolves `..` without looking at the disk.
-fn joined(folder: &Path, target: &str) -> PathBuf {
+fn join_normalized(folder: &Path, target: &str) -> PathBuf {
     let mut path = PathBuf::new();
     for part in folder.join(target).components() {
         match part {
@@ -120,7 +120,7 @@ fn joined(folder: &Path, target: &str) -> PathBuf {
 }
 
 #[test]
-fn every_relative_link_leads_somewhere() {
+fn every_relative_link_resolves() {
     let pages = pages();
     let anchors: BTreeMap<&Path, _> =
         pages.iter().map(|page| (page.path.as_path(), page.anchors())).collect();
@@ -132,7 +132,7 @@ fn every_relative_link_leads_somewhere() {
             let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let target = match file {
                 "" => page.path.clone(),
-                file => joined(page.path.parent().unwrap(), file),
+                file => join_normalized(page.path.parent().unwrap(), file),
             };
             let leads = match anchors.get(target.as_path()) {
                 Some(known) => anchor.is_empty() || known.contains(anchor),
@@ -153,7 +153,7 @@ fn every_page_of_the_manual_is_in_the_table_of_contents() {
     let contents = Path::new("docs/README.md");
     let contents = pages.iter().find(|page| page.path == contents).unwrap();
     let listed: BTreeSet<PathBuf> =
-        contents.links().map(|(_, link)| joined(Path::new("docs"), &link)).collect();
+        contents.links().map(|(_, link)| join_normalized(Path::new("docs"), &link)).collect();
     let pages = pages.iter().map(|page| &page.path).filter(|path| path.starts_with("docs"));
     let missing: Vec<_> = pages
         .filter(|path| **path != contents.path && !listed.contains(*path))
@@ -163,7 +163,7 @@ fn every_page_of_the_manual_is_in_the_table_of_contents() {
 }
 
 #[test]
-fn the_text_names_files_and_make_targets_that_exist() {
+fn mentioned_files_and_make_targets_exist() {
     let makefile = fs::read_to_string(root().join("Makefile")).unwrap();
     let targets: BTreeSet<&str> =
         makefile.lines().filter_map(|line| line.split_once(':').map(|(name, _)| name)).collect();
@@ -190,7 +190,7 @@ fn the_text_names_files_and_make_targets_that_exist() {
 }
 
 #[test]
-fn anchors_are_those_of_github() {
+fn anchors_match_github() {
     assert_eq!(anchor(" `x-autoscale`: how many, and why?"), "x-autoscale-how-many-and-why");
     assert_eq!(anchor(" muster up"), "muster-up");
     assert_eq!(without_code("a `b](c)` d"), "a ` d");

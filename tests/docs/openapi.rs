@@ -47,9 +47,9 @@ fn rows<'p>(page: &'p str, columns: &str) -> Vec<Row<'p>> {
 }
 
 /// Splits "query `limit: integer`" into the words and the code.
-fn words_and_code(part: &str) -> (&str, &str) {
-    let (words, code) = part.split_once('`').unwrap_or((part, ""));
-    (words.trim(), code.trim_end_matches('`'))
+fn split_text_and_code(part: &str) -> (&str, &str) {
+    let (message, code) = part.split_once('`').unwrap_or((part, ""));
+    (message.trim(), code.trim_end_matches('`'))
 }
 
 fn content(media_type: &str, schema: Value) -> Value {
@@ -75,7 +75,7 @@ fn operation(schemas: &mut Schemas, row: &Row, who: &BTreeMap<&str, &str>) -> Va
     for part in request.split(", ").filter(|part| !part.is_empty()) {
         let mut body =
             |content| operation["requestBody"] = json!({"required": true, "content": content});
-        match words_and_code(part) {
+        match split_text_and_code(part) {
             ("", name) => body(content("application/json", schemas.of_text(name))),
             ("tar", "") => body(json!({"application/x-tar": {}})),
             ("frames", "") => body(json!({"application/octet-stream": {}})),
@@ -121,7 +121,7 @@ fn header(name: &str, content: Value) -> Value {
 }
 
 fn success(schemas: &mut Schemas, response: &str) -> Value {
-    let (description, content) = match words_and_code(response) {
+    let (description, content) = match split_text_and_code(response) {
         ("WebSocket", "") => return json!({"101": {"description": "A WebSocket."}}),
         ("", name) => ("Success.", content("application/json", schemas.of_text(name))),
         ("text", "") => ("Success.", content("text/plain", json!({"type": "string"}))),
@@ -166,10 +166,10 @@ fn document() -> Value {
 }
 
 /// Writes each path and schema on a line of its own. This keeps the file, which is part of the program, small.
-fn text(value: &Value, indent: usize) -> String {
+fn render(value: &Value, indent: usize) -> String {
     let field = |(key, value): (&String, &Value)| {
         let is_list = ["paths", "components", "schemas"].contains(&key.as_str());
-        let value = if is_list { text(value, indent + 1) } else { value.to_string() };
+        let value = if is_list { render(value, indent + 1) } else { value.to_string() };
         format!("{} {}: {value}", " ".repeat(indent), json!(key))
     };
     let fields: Vec<String> = value.as_object().unwrap().iter().map(field).collect();
@@ -177,8 +177,8 @@ fn text(value: &Value, indent: usize) -> String {
 }
 
 #[test]
-fn the_reference_page_openapi_json_matches_the_types() {
-    compare("openapi.json", &(text(&document(), 0) + "\n"));
+fn reference_page_openapi_json_matches_the_types() {
+    compare("openapi.json", &(render(&document(), 0) + "\n"));
 }
 
 /// Catches a row of api.md that still names the former type of a request or response.

@@ -36,7 +36,7 @@ fn lists_all(page: &str, files: &[&str], start: &str) {
 }
 
 #[test]
-fn the_page_of_metrics_lists_all() {
+fn metrics_page_lists_every_metric() {
     let parts = fs::read_dir(root().join("src/agent/metrics")).unwrap();
     let parts = parts.map(|file| file.unwrap().path()).filter(|path| !path.ends_with("tests.rs"));
     let parts: Vec<_> = parts.collect();
@@ -47,7 +47,7 @@ fn the_page_of_metrics_lists_all() {
 }
 
 #[test]
-fn the_page_of_the_api_lists_every_route() {
+fn api_page_lists_every_route() {
     let files =
         fs::read_dir(root().join("src/api/router")).unwrap().map(|file| file.unwrap().path());
     let files: Vec<_> = files.filter(|path| path.is_file()).collect();

@@ -16,7 +16,7 @@ use muster::compose::{self, LoadOptions, print, render_all};
 /// Stand for the case's folder and the one above it, so that the expectation is the same on every
 /// machine.
 const ROOT: &str = "/PROJECT";
-const ABOVE: &str = "/ABOVE";
+const PARENT: &str = "/ABOVE";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/cases")
@@ -43,7 +43,7 @@ fn outcome(folder: &Path) -> BTreeMap<&'static str, String> {
     let above = folder.parent().unwrap();
     let shown = |text: String| {
         let text = text.replace(folder.to_str().unwrap(), ROOT);
-        text.replace(above.to_str().unwrap(), ABOVE) + "\n"
+        text.replace(above.to_str().unwrap(), PARENT) + "\n"
     };
     let mut files = BTreeMap::new();
     match compose::load(&options(folder)) {
@@ -61,7 +61,7 @@ fn outcome(folder: &Path) -> BTreeMap<&'static str, String> {
 }
 
 #[test]
-fn every_case_gives_what_it_should() {
+fn every_case_matches_its_golden_files() {
     let bless = std::env::var_os("MUSTER_BLESS").is_some();
     let folders = folders(&root());
     assert!(folders.len() >= 20, "the cases are gone");
@@ -92,7 +92,7 @@ fn every_case_gives_what_it_should() {
 }
 
 #[test]
-fn what_is_printed_loads_again_as_the_same_project() {
+fn printed_project_round_trips() {
     let mut n_checked = 0;
     for folder in folders(&root()) {
         let Ok(first) = compose::load(&options(&folder)) else { continue };

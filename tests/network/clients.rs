@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use muster::model::{NetworkIntent, Protocol};
 
 use crate::lab::{
-    Agent, B1, CLIENT, HOST_A, HOST_B, Lab, RESOLVER_A, ask_on, intent_a, intent_b, publish,
+    Agent, B1, CLIENT, HOST_A, HOST_B, Lab, RESOLVER_A, intent_a, intent_b, publish, query_on,
     wait_until,
 };
 
-const OUTSIDE: u16 = 8080;
-const UDP: u16 = 5300;
-const TUNNELS: Option<u16> = Some(7400);
+const PUBLISHED_PORT: u16 = 8080;
+const UDP_PORT: u16 = 5300;
+const TUNNEL_PORT: Option<u16> = Some(7400);
 
 /// Returns host A's intent. `able` is whether B accepts forwarded client packets.
 fn published(able: bool) -> NetworkIntent {
     let mut intent = intent_a();
-    publish(&mut intent, (None, OUTSIDE, Protocol::Tcp), &[B1]);
-    publish(&mut intent, (None, UDP, Protocol::Udp), &[B1]);
+    publish(&mut intent, (None, PUBLISHED_PORT, Protocol::Tcp), &[B1]);
+    publish(&mut intent, (None, UDP_PORT, Protocol::Udp), &[B1]);
     for hop in intent.routes.values_mut() {
         hop.own_addresses = able.then(|| BTreeSet::from([HOST_B.parse().unwrap()]));
     }
@@ -25,21 +25,21 @@ fn published(able: bool) -> NetworkIntent {
 }
 
 fn agents(lab: &Lab) -> (Agent, Agent) {
-    let agents = (lab.agent_with("a", TUNNELS), lab.agent_with("b", TUNNELS));
-    agents.0.want(&published(true));
-    agents.1.want(&intent_b());
+    let agents = (lab.agent_with("a", TUNNEL_PORT), lab.agent_with("b", TUNNEL_PORT));
+    agents.0.apply(&published(true));
+    agents.1.apply(&intent_b());
     agents
 }
 
 /// Who answers a client at host A, and which address it sees.
-fn seen(lab: &Lab, from: &str, to: &str) -> Option<String> {
-    let (who, sees) = lab.ask(from, to, OUTSIDE).ok()?;
+fn response(lab: &Lab, from: &str, to: &str) -> Option<String> {
+    let (who, sees) = lab.query(from, to, PUBLISHED_PORT).ok()?;
     assert_eq!(who, "b1");
     Some(sees)
 }
 
 #[test]
-fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
+fn client_address_is_preserved_across_hosts() {
     let lab = Lab::new();
     lab.tunnel();
     for host in ["a", "b"] {
@@ -48,8 +48,8 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
         lab.exec(host, "iptables -t nat -A POSTROUTING -s 10.99.0.0/24 -j MASQUERADE");
     }
     let running = agents(&lab);
-    wait_until("it is seen", || seen(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
-    let answered = lab.ask_udp("client", HOST_A, UDP).unwrap();
+    wait_until("it is seen", || response(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
+    let answered = lab.query_udp("client", HOST_A, UDP_PORT).unwrap();
     assert_eq!(answered, ("b1".to_owned(), CLIENT.to_owned()));
     // The container's host would reject its own address as a remote source.
     for (from, to, sees) in [
@@ -58,17 +58,17 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
         ("b", HOST_A, RESOLVER_A),
         ("a1", HOST_A, RESOLVER_A),
     ] {
-        assert_eq!(seen(&lab, from, to).as_deref(), Some(sees), "{from} to {to}");
+        assert_eq!(response(&lab, from, to).as_deref(), Some(sees), "{from} to {to}");
     }
 
     // Forwarding continues after the agents stop.
-    let mut connection = lab.connection("client", HOST_A, OUTSIDE);
+    let mut connection = lab.connection("client", HOST_A, PUBLISHED_PORT);
     let socket = lab.udp("client");
-    assert_eq!(ask_on(&socket, HOST_A, UDP).unwrap().1, CLIENT);
+    assert_eq!(query_on(&socket, HOST_A, UDP_PORT).unwrap().1, CLIENT);
     drop(running);
     assert!(connection.is_alive());
-    assert_eq!(ask_on(&socket, HOST_A, UDP).unwrap().1, CLIENT);
-    assert_eq!(seen(&lab, "client", HOST_A).as_deref(), Some(CLIENT));
+    assert_eq!(query_on(&socket, HOST_A, UDP_PORT).unwrap().1, CLIENT);
+    assert_eq!(response(&lab, "client", HOST_A).as_deref(), Some(CLIENT));
 
     // State that another program removes is restored.
     let (a, _b) = agents(&lab);
@@ -76,12 +76,14 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
     lab.ip("b", "rule del pref 1770");
     lab.ip("b", "route flush table 177");
     wait_until("the rule is back", || lab.ip("b", "rule list") == rules);
-    wait_until("it is seen again", || seen(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
+    wait_until("it is seen again", || response(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
     assert!(connection.is_alive());
 
     // An older host gets packets in the form that it supports.
-    a.want(&published(false));
-    wait_until("the host is seen", || seen(&lab, "client", HOST_A).as_deref() == Some(RESOLVER_A));
+    a.apply(&published(false));
+    wait_until("the host is seen", || {
+        response(&lab, "client", HOST_A).as_deref() == Some(RESOLVER_A)
+    });
     assert!(connection.is_alive(), "a connection keeps the address it has");
 
     // Without the device, replies do not leave by another one.
@@ -91,12 +93,12 @@ fn a_container_sees_the_address_of_a_client_that_asked_another_host() {
 }
 
 #[test]
-fn nothing_is_left_of_it_on_a_host_that_leaves() {
+fn client_routing_is_removed_when_a_host_leaves() {
     let lab = Lab::new();
     lab.tunnel();
     let before = lab.ip("b", "rule list");
     let agents = agents(&lab);
-    wait_until("it is seen", || seen(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
+    wait_until("it is seen", || response(&lab, "client", HOST_A).as_deref() == Some(CLIENT));
     assert_ne!(lab.ip("b", "rule list"), before);
     drop(agents);
     lab.remove_all("b").unwrap();

@@ -19,9 +19,9 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::sync::{oneshot, watch};
 
 /// Longest wait for anything: the machine may be busy with other tests.
-const PATIENCE: Duration = Duration::from_secs(15);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Limit for an "immediate" result on a busy machine, far below any kernel timeout.
-pub(crate) const AT_ONCE: Duration = Duration::from_secs(1);
+pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Where the containers listen.
 pub(crate) const PORT: u16 = 80;
 
@@ -177,22 +177,23 @@ impl Lab {
     }
 
     /// Runs `ip WORDS` in a namespace.
-    pub(crate) fn ip(&self, name: &str, words: &str) -> String {
+    pub(crate) fn ip(&self, name: &str, message: &str) -> String {
         let namespace = self.namespace(name);
-        let arguments: Vec<&str> = ["-n", &namespace].into_iter().chain(words.split(' ')).collect();
+        let arguments: Vec<&str> =
+            ["-n", &namespace].into_iter().chain(message.split(' ')).collect();
         run("ip", &arguments, None)
     }
 
     /// Runs a program in a namespace.
-    pub(crate) fn exec(&self, name: &str, words: &str) -> String {
+    pub(crate) fn exec(&self, name: &str, message: &str) -> String {
         let namespace = self.namespace(name);
         let start = ["netns", "exec", &namespace];
-        let arguments: Vec<&str> = start.into_iter().chain(words.split(' ')).collect();
+        let arguments: Vec<&str> = start.into_iter().chain(message.split(' ')).collect();
         run("ip", &arguments, None)
     }
 
     /// Runs `work` in a namespace.
-    pub(crate) fn inside<T: Send>(&self, name: &str, work: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn in_namespace<T: Send>(&self, name: &str, work: impl FnOnce() -> T + Send) -> T {
         let namespace = self.namespace(name);
         thread::scope(|scope| {
             let thread = scope.spawn(move || {
@@ -206,7 +207,7 @@ impl Lab {
     /// Listens on [`PORT`], TCP and UDP. Replies with `NAME CLIENT-ADDRESS`, then echoes each line.
     fn serve(&self, name: &'static str) {
         let listen = SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT));
-        let (tcp, udp) = self.inside(name, || {
+        let (tcp, udp) = self.in_namespace(name, || {
             (TcpListener::bind(listen).unwrap(), UdpSocket::bind(listen).unwrap())
         });
         thread::spawn(move || {
@@ -223,29 +224,34 @@ impl Lab {
     }
 
     /// Connects from a namespace. Returns the server's name and the client address that it saw.
-    pub(crate) fn ask(&self, from: &str, to: &str, port: u16) -> io::Result<(String, String)> {
-        self.inside(from, || {
-            let mut words = String::new();
-            BufReader::new(connect(to, port)?).read_line(&mut words)?;
-            Ok(pair(&words))
+    pub(crate) fn query(&self, from: &str, to: &str, port: u16) -> io::Result<(String, String)> {
+        self.in_namespace(from, || {
+            let mut message = String::new();
+            BufReader::new(connect(to, port)?).read_line(&mut message)?;
+            Ok(pair(&message))
         })
     }
 
     /// The same over UDP, with a socket of its own.
-    pub(crate) fn ask_udp(&self, from: &str, to: &str, port: u16) -> io::Result<(String, String)> {
-        ask_on(&self.udp(from), to, port)
+    pub(crate) fn query_udp(
+        &self,
+        from: &str,
+        to: &str,
+        port: u16,
+    ) -> io::Result<(String, String)> {
+        query_on(&self.udp(from), to, port)
     }
 
     /// A UDP socket in a namespace.
     pub(crate) fn udp(&self, from: &str) -> UdpSocket {
-        let socket = self.inside(from, || UdpSocket::bind("0.0.0.0:0").unwrap());
+        let socket = self.in_namespace(from, || UdpSocket::bind("0.0.0.0:0").unwrap());
         socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         socket
     }
 
     /// An IPv6 UDP socket in a namespace.
     pub(crate) fn udp6(&self, from: &str) -> UdpSocket {
-        let socket = self.inside(from, || UdpSocket::bind("[::]:0").unwrap());
+        let socket = self.in_namespace(from, || UdpSocket::bind("[::]:0").unwrap());
         socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
         socket
     }
@@ -274,7 +280,7 @@ impl Lab {
 
     /// A connection from a namespace that stays open.
     pub(crate) fn connection(&self, from: &str, to: &str, port: u16) -> Connection {
-        let stream = self.inside(from, || connect(to, port)).unwrap();
+        let stream = self.in_namespace(from, || connect(to, port)).unwrap();
         let mut connection = Connection(BufReader::new(stream));
         connection.line();
         connection
@@ -296,7 +302,7 @@ impl Lab {
             socket.bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, by)))?;
             tokio::time::timeout(Duration::from_secs(2), socket.connect(to)).await??.into_std()
         };
-        let stream = self.inside(from, || runtime().block_on(connect))?;
+        let stream = self.in_namespace(from, || runtime().block_on(connect))?;
         stream.set_nonblocking(false)?;
         Ok(stream)
     }
@@ -305,15 +311,15 @@ impl Lab {
     #[track_caller]
     pub(crate) fn check_refused(&self, from: &str, to: &str, port: u16) {
         let start = Instant::now();
-        let error = self.ask(from, to, port).expect_err("nobody should answer");
+        let error = self.query(from, to, port).expect_err("nobody should answer");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused, "{from} to {to}:{port}");
-        assert!(start.elapsed() < AT_ONCE, "refused after {:?}", start.elapsed());
+        assert!(start.elapsed() < REFUSAL_TIMEOUT, "refused after {:?}", start.elapsed());
     }
 
     /// Asserts who answers, and which address it sees.
     #[track_caller]
     pub(crate) fn check_answer(&self, (from, to, port): (&str, &str, u16), who: &str, sees: &str) {
-        let answer = self.ask(from, to, port);
+        let answer = self.query(from, to, port);
         let answer = answer.unwrap_or_else(|error| panic!("{from} to {to}:{port}: {error}"));
         assert_eq!(answer, (who.to_owned(), sees.to_owned()), "{from} to {to}:{port}");
     }
@@ -354,7 +360,7 @@ impl Lab {
 
     /// Removes all of muster's network state from a host.
     pub(crate) fn remove_all(&self, host: &str) -> Result<(), network::NetworkError> {
-        self.inside(host, || runtime().block_on(network::remove_all()))
+        self.in_namespace(host, || runtime().block_on(network::remove_all()))
     }
 }
 
@@ -375,7 +381,7 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Sets the network intent.
-    pub(crate) fn want(&self, intent: &NetworkIntent) {
+    pub(crate) fn apply(&self, intent: &NetworkIntent) {
         self.intent.send(Some(intent.clone())).unwrap();
     }
 }
@@ -469,7 +475,7 @@ pub(crate) fn publish(
 }
 
 /// Sends a packet from `socket`. Returns the server's name and the client address that it saw.
-pub(crate) fn ask_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(String, String)> {
+pub(crate) fn query_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(String, String)> {
     let mut buffer = [0; 64];
     socket.send_to(b"who?", (to.parse::<IpAddr>().unwrap(), port))?;
     let length = socket.recv(&mut buffer)?;
@@ -481,7 +487,7 @@ pub(crate) fn ask_on(socket: &UdpSocket, to: &str, port: u16) -> io::Result<(Str
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> Duration {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "in vain: {what}");
         thread::sleep(Duration::from_millis(20));
     }
     start.elapsed()
@@ -512,8 +518,8 @@ fn answer(mut stream: TcpStream, name: &str) {
     }
 }
 
-fn pair(words: &str) -> (String, String) {
-    let (who, sees) = words.trim().split_once(' ').unwrap_or((words, ""));
+fn pair(message: &str) -> (String, String) {
+    let (who, sees) = message.trim().split_once(' ').unwrap_or((message, ""));
     (who.to_owned(), sees.to_owned())
 }
 

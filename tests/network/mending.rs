@@ -10,18 +10,18 @@ use crate::lab::{
 };
 
 /// The guarantee is two seconds. The rest is slack for a busy machine.
-const MENDED_IN: Duration = Duration::from_secs(4);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[test]
-fn what_another_program_takes_away_is_put_back() {
+fn externally_removed_state_is_restored() {
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[B1]);
-    a.want(&intent);
-    b.want(&intent_b());
+    a.apply(&intent);
+    b.apply(&intent_b());
     // Out of the host by a service address, and into it past Docker's rules.
-    let works = || lab.ask("a1", SERVICE, PORT).is_ok() && lab.ask("b1", A1, PORT).is_ok();
+    let works = || lab.query("a1", SERVICE, PORT).is_ok() && lab.query("b1", A1, PORT).is_ok();
     wait_until("both hosts reach each other", works);
     let device = lab.ip("a", "-o address show to 10.208.0.1");
     let device = device.split_whitespace().nth(1).expect("the resolver's address is somewhere");
@@ -46,7 +46,7 @@ fn what_another_program_takes_away_is_put_back() {
             lab.exec("a", "iptables -A FORWARD -i mst0 -j ACCEPT");
         }
         let took = wait_until(damage, works);
-        assert!(took < MENDED_IN, "`{damage}` was mended after {took:?}");
+        assert!(took < REPAIR_TIMEOUT, "`{damage}` was mended after {took:?}");
     }
     // The service answers without this one; a host that has no such device has it on `lo`.
     lab.exec("a", &address);
@@ -56,15 +56,15 @@ fn what_another_program_takes_away_is_put_back() {
 }
 
 #[test]
-fn what_is_right_is_not_written_again() {
+fn correct_state_is_not_rewritten() {
     let lab = Lab::new();
     let agent = lab.agent("a");
     let mut intent = intent_a();
     serve(&mut intent, &[A1, A2, B1]);
     publish(&mut intent, (None, 8080, muster::model::Protocol::Tcp), &[A1]);
-    agent.want(&intent);
+    agent.apply(&intent);
     let route = || lab.ip("a", "route show 10.208.16.0/20").contains("via");
-    wait_until("the service answers", || lab.ask("a1", SERVICE, PORT).is_ok() && route());
+    wait_until("the service answers", || lab.query("a1", SERVICE, PORT).is_ok() && route());
     // Recreated rules get new kernel handles, so the handles reveal a rewrite.
     let numbered = || lab.exec("a", "nft -a list table ip muster");
     let before = numbered();
@@ -76,21 +76,21 @@ fn what_is_right_is_not_written_again() {
 }
 
 #[test]
-fn a_host_that_is_gone_has_no_route_any_more() {
+fn route_to_a_removed_host_is_deleted() {
     let lab = Lab::new();
     let agent = lab.agent("a");
-    agent.want(&intent_a());
+    agent.apply(&intent_a());
     let route = || lab.ip("a", "route show 10.208.16.0/20");
     wait_until("there is a route", || route().contains("via 10.99.0.2"));
     let mut moved = intent_a();
     moved.routes.values_mut().for_each(|hop| *hop = next_hop("10.99.0.3"));
-    agent.want(&moved);
+    agent.apply(&moved);
     wait_until("the route follows", || route().contains("via 10.99.0.3"));
     let mut alone = intent_a();
     // An unreachable next hop does not prevent the other routes from being added.
     let far = ("10.208.32.0/20".parse().unwrap(), next_hop("192.0.2.1"));
     alone.routes = [far, ("10.208.48.0/20".parse().unwrap(), next_hop("10.99.0.4"))].into();
-    agent.want(&alone);
+    agent.apply(&alone);
     wait_until("it is gone", || route().is_empty());
     wait_until("the other is there", || {
         lab.ip("a", "route show 10.208.48.0/20").contains("via 10.99.0.4")
@@ -118,8 +118,8 @@ fn nothing_is_left_after_remove_all() {
     let mut intent = intent_a();
     serve(&mut intent, &[A1]);
     publish(&mut intent, (None, 8080, muster::model::Protocol::Tcp), &[A1, B1]);
-    agent.want(&intent);
-    wait_until("the service answers", || lab.ask("a2", SERVICE, PORT).is_ok());
+    agent.apply(&intent);
+    wait_until("the service answers", || lab.query("a2", SERVICE, PORT).is_ok());
     drop(agent);
     assert_ne!(state(), before);
     lab.remove_all("a").unwrap();
@@ -133,14 +133,14 @@ fn without_tables(state: &str) -> String {
 }
 
 #[test]
-fn a_pool_that_overlaps_a_route_of_the_machine_is_refused() {
+fn pool_overlapping_a_host_route_is_rejected() {
     let lab = Lab::new();
     let pool = "10.208.0.0/12".parse().unwrap();
-    let ask = || lab.inside("a", || preflight(pool, Overlay::Direct));
+    let ask = || lab.in_namespace("a", || preflight(pool, Overlay::Direct));
     // Our own Docker bridges and routes do not count as overlaps.
     ask().unwrap();
     let agent = lab.agent("a");
-    agent.want(&intent_a());
+    agent.apply(&intent_a());
     wait_until("there is a route", || !lab.ip("a", "route show 10.208.16.0/20").is_empty());
     ask().unwrap();
     lab.ip("a", "route add default via 10.99.0.9");
@@ -156,7 +156,7 @@ fn a_pool_that_overlaps_a_route_of_the_machine_is_refused() {
 }
 
 /// Returns the result of one `muster doctor` check on a machine where some files are missing.
-fn found(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value {
+fn doctor_finding(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();
     let doctor = [env!("CARGO_BIN_EXE_muster"), "doctor", "--json", "--data-dir", folder];
@@ -169,17 +169,17 @@ fn found(lab: &Lab, covered: &[&str], check: &str) -> serde_json::Value {
 }
 
 #[test]
-fn a_machine_without_nft_or_a_tun_device_is_told_what_to_do() {
+fn missing_nft_or_tun_device_gives_a_hint() {
     let lab = Lab::new();
-    assert_eq!(found(&lab, &[], "nftables")["verdict"], "ok");
+    assert_eq!(doctor_finding(&lab, &[], "nftables")["verdict"], "ok");
     let nft = ["/usr/sbin/nft", "/usr/bin/nft"].into_iter().filter(|file| is_program(file));
-    let lacks = found(&lab, &nft.collect::<Vec<_>>(), "nftables");
+    let lacks = doctor_finding(&lab, &nft.collect::<Vec<_>>(), "nftables");
     assert_eq!(lacks["verdict"], "problem");
     assert!(lacks["remedy"].as_str().unwrap().contains("install nftables`"), "{lacks}");
-    let lacks = found(&lab, &["/dev/net"], "addresses");
+    let lacks = doctor_finding(&lab, &["/dev/net"], "addresses");
     assert_eq!(lacks["verdict"], "problem");
-    let (words, remedy) = (lacks["found"].as_str().unwrap(), lacks["remedy"].as_str().unwrap());
-    assert!(words.contains("no TUN device"), "{words}");
+    let (message, remedy) = (lacks["found"].as_str().unwrap(), lacks["remedy"].as_str().unwrap());
+    assert!(message.contains("no TUN device"), "{message}");
     assert!(remedy.contains("--overlay direct"), "the way without one is named: {remedy}");
 }
 

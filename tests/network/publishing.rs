@@ -4,12 +4,12 @@ use muster::model::{NetworkIntent, PortMode, Protocol, PublishedPort};
 use muster::network::ports_taken;
 
 use crate::lab::{
-    A1, A3, Agent, B1, CLIENT, HOST_A, HOST_A_6, HOST_B, Lab, RESOLVER_A, ask_on, intent_a,
-    intent_b, publish, wait_until,
+    A1, A3, Agent, B1, CLIENT, HOST_A, HOST_A_6, HOST_B, Lab, RESOLVER_A, intent_a, intent_b,
+    publish, query_on, wait_until,
 };
 
-const OUTSIDE: u16 = 8080;
-const TCP: (Option<&str>, u16, Protocol) = (None, OUTSIDE, Protocol::Tcp);
+const PUBLISHED_PORT: u16 = 8080;
+const TCP: (Option<&str>, u16, Protocol) = (None, PUBLISHED_PORT, Protocol::Tcp);
 const LOOPBACK: &str = "127.0.0.1";
 
 /// Starts both agents, with `change` applied to A's intent.
@@ -17,38 +17,38 @@ fn agents(lab: &Lab, change: impl FnOnce(&mut NetworkIntent)) -> (Agent, Agent) 
     let agents = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     change(&mut intent);
-    agents.0.want(&intent);
-    agents.1.want(&intent_b());
+    agents.0.apply(&intent);
+    agents.1.apply(&intent_b());
     agents
 }
 
 #[test]
-fn a_client_s_address_reaches_a_container_of_the_host_it_asked() {
+fn local_container_sees_the_client_address() {
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
-    lab.check_answer(("client", HOST_A, OUTSIDE), "a1", CLIENT);
-    lab.check_answer(("a", HOST_A, OUTSIDE), "a1", HOST_A);
-    lab.check_answer(("a", LOOPBACK, OUTSIDE), "a1", RESOLVER_A);
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
+    lab.check_answer(("client", HOST_A, PUBLISHED_PORT), "a1", CLIENT);
+    lab.check_answer(("a", HOST_A, PUBLISHED_PORT), "a1", HOST_A);
+    lab.check_answer(("a", LOOPBACK, PUBLISHED_PORT), "a1", RESOLVER_A);
     // From a container: of the same network, of another one, and of another host.
-    assert_eq!(lab.ask("a2", HOST_A, OUTSIDE).unwrap().0, "a1");
-    assert_eq!(lab.ask("a1", HOST_A, OUTSIDE).unwrap().0, "a1");
-    assert_eq!(lab.ask("a3", HOST_A, OUTSIDE).unwrap().0, "a1");
-    lab.check_answer(("b1", HOST_A, OUTSIDE), "a1", HOST_B);
+    assert_eq!(lab.query("a2", HOST_A, PUBLISHED_PORT).unwrap().0, "a1");
+    assert_eq!(lab.query("a1", HOST_A, PUBLISHED_PORT).unwrap().0, "a1");
+    assert_eq!(lab.query("a3", HOST_A, PUBLISHED_PORT).unwrap().0, "a1");
+    lab.check_answer(("b1", HOST_A, PUBLISHED_PORT), "a1", HOST_B);
 }
 
 #[test]
-fn a_published_port_reaches_a_container_of_another_host() {
+fn published_port_reaches_a_remote_container() {
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[B1]));
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
     for from in ["client", "a"] {
-        lab.check_answer((from, HOST_A, OUTSIDE), "b1", RESOLVER_A);
+        lab.check_answer((from, HOST_A, PUBLISHED_PORT), "b1", RESOLVER_A);
     }
-    lab.check_answer(("a", LOOPBACK, OUTSIDE), "b1", RESOLVER_A);
+    lab.check_answer(("a", LOOPBACK, PUBLISHED_PORT), "b1", RESOLVER_A);
     // From a container too, whichever network it is on.
     for from in ["a1", "a3"] {
-        lab.check_answer((from, HOST_A, OUTSIDE), "b1", RESOLVER_A);
+        lab.check_answer((from, HOST_A, PUBLISHED_PORT), "b1", RESOLVER_A);
     }
 }
 
@@ -57,45 +57,45 @@ fn udp_is_published_too() {
     let lab = Lab::new();
     let udp = (None, 5300, Protocol::Udp);
     let agents = agents(&lab, |intent| publish(intent, udp, &[A1]));
-    wait_until("it answers", || lab.ask_udp("client", HOST_A, 5300).is_ok());
-    let seen = |from: &str, to: &str| lab.ask_udp(from, to, 5300).unwrap();
+    wait_until("it answers", || lab.query_udp("client", HOST_A, 5300).is_ok());
+    let seen = |from: &str, to: &str| lab.query_udp(from, to, 5300).unwrap();
     assert_eq!(seen("client", HOST_A), ("a1".to_owned(), CLIENT.to_owned()));
     assert_eq!(seen("a", LOOPBACK), ("a1".to_owned(), RESOLVER_A.to_owned()));
     // One client that never changes its port follows the endpoint.
     let socket = lab.udp("client");
-    assert_eq!(crate::lab::ask_on(&socket, HOST_A, 5300).unwrap().0, "a1");
+    assert_eq!(crate::lab::query_on(&socket, HOST_A, 5300).unwrap().0, "a1");
     let mut moved = intent_a();
     publish(&mut moved, udp, &[B1]);
-    agents.0.want(&moved);
+    agents.0.apply(&moved);
     wait_until("the flow moves", || {
-        crate::lab::ask_on(&socket, HOST_A, 5300).is_ok_and(|answer| answer.0 == "b1")
+        crate::lab::query_on(&socket, HOST_A, 5300).is_ok_and(|answer| answer.0 == "b1")
     });
 }
 
 #[test]
-fn a_port_without_endpoints_is_refused_at_once() {
+fn port_without_endpoints_is_refused_at_once() {
     let lab = Lab::new();
     let agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
     let mut empty = intent_a();
     publish(&mut empty, TCP, &[]);
-    agents.0.want(&empty);
-    wait_until("it no longer answers", || lab.ask("client", HOST_A, OUTSIDE).is_err());
+    agents.0.apply(&empty);
+    wait_until("it no longer answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_err());
     for from in ["client", "a", "a1"] {
-        lab.check_refused(from, HOST_A, OUTSIDE);
+        lab.check_refused(from, HOST_A, PUBLISHED_PORT);
     }
-    lab.check_refused("a", LOOPBACK, OUTSIDE);
+    lab.check_refused("a", LOOPBACK, PUBLISHED_PORT);
 }
 
 #[test]
-fn a_port_on_one_address_is_on_no_other() {
+fn port_bound_to_one_address_is_closed_on_others() {
     let lab = Lab::new();
     let agents = agents(&lab, |intent| {
         publish(intent, (Some(LOOPBACK), 8081, Protocol::Tcp), &[A1]);
         publish(intent, (Some(HOST_A), 8082, Protocol::Tcp), &[A3]);
         publish(intent, (Some(HOST_B), 8083, Protocol::Tcp), &[A3]);
     });
-    wait_until("it answers", || lab.ask("a", LOOPBACK, 8081).is_ok());
+    wait_until("it answers", || lab.query("a", LOOPBACK, 8081).is_ok());
     lab.check_refused("client", HOST_A, 8081);
     lab.check_refused("a", HOST_A, 8081);
     lab.check_answer(("client", HOST_A, 8082), "a3", CLIENT);
@@ -105,35 +105,36 @@ fn a_port_on_one_address_is_on_no_other() {
     lab.ip("client", "address del 127.0.0.1/8 dev lo");
     lab.exec("client", "sysctl -qw net.ipv4.conf.eth0.route_localnet=1");
     lab.ip("client", &format!("route add 127.0.0.1/32 via {HOST_A}"));
-    assert!(lab.ask("client", LOOPBACK, 8081).is_err());
+    assert!(lab.query("client", LOOPBACK, 8081).is_err());
     drop(agents);
     lab.exec("a", "nft flush chain ip muster source_guard");
     lab.check_answer(("client", LOOPBACK, 8081), "a1", CLIENT);
 }
 
 #[test]
-fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
+fn published_port_is_reserved_and_conflicts_name_the_holder() {
     let lab = Lab::new();
     let asked = PublishedPort {
         host_ip: None,
-        published: OUTSIDE,
+        published: PUBLISHED_PORT,
         target: 80,
         protocol: Protocol::Tcp,
         mode: PortMode::Ingress,
     };
-    let taken = || lab.inside("a", || ports_taken(std::slice::from_ref(&asked)));
+    let taken = || lab.in_namespace("a", || ports_taken(std::slice::from_ref(&asked)));
     assert_eq!(taken(), []);
-    let other = lab.inside("a", || std::net::TcpListener::bind(("0.0.0.0", OUTSIDE)).unwrap());
-    let words = taken().remove(0).1;
-    assert!(words.contains(&format!("(process {})", std::process::id())), "{words}");
+    let other =
+        lab.in_namespace("a", || std::net::TcpListener::bind(("0.0.0.0", PUBLISHED_PORT)).unwrap());
+    let message = taken().remove(0).1;
+    assert!(message.contains(&format!("(process {})", std::process::id())), "{message}");
     // While another program listens on the port, it gets the traffic.
     let agents = agents(&lab, |intent| {
         publish(intent, TCP, &[A1]);
         publish(intent, (None, 8081, Protocol::Tcp), &[A1]);
     });
-    wait_until("the other port answers", || lab.ask("client", HOST_A, 8081).is_ok());
-    let to = (HOST_A.parse::<std::net::Ipv4Addr>().unwrap(), OUTSIDE);
-    let client = lab.inside("client", || std::net::TcpStream::connect(to).unwrap());
+    wait_until("the other port answers", || lab.query("client", HOST_A, 8081).is_ok());
+    let to = (HOST_A.parse::<std::net::Ipv4Addr>().unwrap(), PUBLISHED_PORT);
+    let client = lab.in_namespace("client", || std::net::TcpStream::connect(to).unwrap());
     let (mut accepted, from) = other.accept().unwrap();
     assert_eq!(from, client.local_addr().unwrap());
     // The client closes first, so that no connection state remains on the host.
@@ -141,7 +142,7 @@ fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
     assert_eq!(std::io::Read::read(&mut accepted, &mut [0]).unwrap(), 0);
     drop((accepted, other));
     wait_until("the port is ours", || {
-        lab.ask("client", HOST_A, OUTSIDE).is_ok_and(|answer| answer.0 == "a1")
+        lab.query("client", HOST_A, PUBLISHED_PORT).is_ok_and(|answer| answer.0 == "a1")
     });
     wait_until("the port is kept for us", || taken().len() == 1);
     drop(agents);
@@ -149,7 +150,7 @@ fn a_published_port_is_kept_from_other_programs_and_its_holder_is_named() {
 }
 
 #[test]
-fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
+fn ipv6_port_is_published_on_exactly_its_address() {
     let lab = Lab::new();
     let (udp, sixth) = (Protocol::Udp, "::1");
     let agents = agents(&lab, |intent| {
@@ -159,13 +160,13 @@ fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
         publish(intent, (Some("::"), 8083, Protocol::Tcp), &[B1]);
         publish(intent, (None, 5300, udp), &[A1]);
     });
-    wait_until("it answers", || lab.ask("client", HOST_A_6, OUTSIDE).is_ok());
+    wait_until("it answers", || lab.query("client", HOST_A_6, PUBLISHED_PORT).is_ok());
     // A local container sees this host's bridge address, and a remote one its pool address.
     for (from, to) in [("client", HOST_A_6), ("a", HOST_A_6), ("a", sixth)] {
-        lab.check_answer((from, to, OUTSIDE), "a1", "10.208.0.65");
+        lab.check_answer((from, to, PUBLISHED_PORT), "a1", "10.208.0.65");
         lab.check_answer((from, to, 8083), "b1", RESOLVER_A);
     }
-    lab.check_answer(("client", HOST_A, OUTSIDE), "a1", CLIENT);
+    lab.check_answer(("client", HOST_A, PUBLISHED_PORT), "a1", CLIENT);
     lab.check_answer(("a", sixth, 8081), "a1", "10.208.0.65");
     for (from, to, port) in [
         ("client", HOST_A_6, 8081),
@@ -178,70 +179,74 @@ fn a_port_is_published_over_ipv6_as_well_and_on_exactly_the_address_it_names() {
     }
     for (from, to) in [("client", HOST_A_6), ("a", sixth)] {
         wait_until("it answers over UDP", || {
-            let answer = ask_on(&lab.udp6(from), to, 5300);
+            let answer = query_on(&lab.udp6(from), to, 5300);
             answer.is_ok_and(|answer| answer == ("a1".to_owned(), "10.208.0.65".to_owned()))
         });
     }
-    ipv6_follows_the_endpoints(&lab, &agents.0);
+    check_ipv6_endpoint_changes(&lab, &agents.0);
 }
 
 /// Open connections survive while endpoints are replaced, removed and added again.
-fn ipv6_follows_the_endpoints(lab: &Lab, agent: &Agent) {
+fn check_ipv6_endpoint_changes(lab: &Lab, agent: &Agent) {
     let want = |endpoints: &[&str]| {
         let mut intent = intent_a();
         publish(&mut intent, TCP, endpoints);
         publish(&mut intent, (None, 5300, Protocol::Udp), endpoints);
-        agent.want(&intent);
+        agent.apply(&intent);
     };
-    let who = |port| lab.ask("client", HOST_A_6, port).map(|answer| answer.0);
-    let mut stands = lab.connection("client", HOST_A_6, OUTSIDE);
+    let who = |port| lab.query("client", HOST_A_6, port).map(|answer| answer.0);
+    let mut stands = lab.connection("client", HOST_A_6, PUBLISHED_PORT);
     let socket = lab.udp6("client");
     want(&[B1]);
-    wait_until("it moves", || who(OUTSIDE).is_ok_and(|who| who == "b1"));
+    wait_until("it moves", || who(PUBLISHED_PORT).is_ok_and(|who| who == "b1"));
     wait_until("datagrams move", || {
-        ask_on(&socket, HOST_A_6, 5300).is_ok_and(|answer| answer.0 == "b1")
+        query_on(&socket, HOST_A_6, 5300).is_ok_and(|answer| answer.0 == "b1")
     });
     assert!(stands.is_alive());
     want(&[]);
-    wait_until("it no longer answers", || who(OUTSIDE).is_err());
-    lab.check_refused("client", HOST_A_6, OUTSIDE);
+    wait_until("it no longer answers", || who(PUBLISHED_PORT).is_err());
+    lab.check_refused("client", HOST_A_6, PUBLISHED_PORT);
     assert!(stands.is_alive(), "a connection that stands is not cut");
     want(&[A3]);
-    wait_until("it answers again", || who(OUTSIDE).is_ok_and(|who| who == "a3"));
-    agent.want(&intent_a());
-    wait_until("it is published no more", || who(OUTSIDE).is_err());
+    wait_until("it answers again", || who(PUBLISHED_PORT).is_ok_and(|who| who == "a3"));
+    agent.apply(&intent_a());
+    wait_until("it is published no more", || who(PUBLISHED_PORT).is_err());
     assert!(stands.is_alive(), "nor when its port is published no more");
-    let other = lab.inside("a", || std::net::TcpListener::bind(("::", OUTSIDE)).is_ok());
+    let other =
+        lab.in_namespace("a", || std::net::TcpListener::bind(("::", PUBLISHED_PORT)).is_ok());
     assert!(other, "another program can have the port");
 }
 
 #[test]
-fn a_port_that_is_taken_over_ipv6_alone_is_found_and_ipv4_goes_on() {
+fn ipv6_only_port_conflict_is_reported_and_ipv4_still_works() {
     let lab = Lab::new();
     let asked = |host_ip: Option<&str>| PublishedPort {
         host_ip: host_ip.map(|text| text.parse().unwrap()),
-        published: OUTSIDE,
+        published: PUBLISHED_PORT,
         target: 80,
         protocol: Protocol::Tcp,
         mode: PortMode::Ingress,
     };
-    let other = lab.inside("a", || std::net::TcpListener::bind((HOST_A_6, OUTSIDE)).unwrap());
-    let taken = |port: PublishedPort| lab.inside("a", || ports_taken(&[port]).len());
+    let other =
+        lab.in_namespace("a", || std::net::TcpListener::bind((HOST_A_6, PUBLISHED_PORT)).unwrap());
+    let taken = |port: PublishedPort| lab.in_namespace("a", || ports_taken(&[port]).len());
     assert_eq!(taken(asked(None)), 1);
     assert_eq!(taken(asked(Some(HOST_A_6))), 1);
     for host_ip in ["0.0.0.0", "::1", LOOPBACK] {
         assert_eq!(taken(asked(Some(host_ip))), 0, "{host_ip}");
     }
     let _agents = agents(&lab, |intent| publish(intent, TCP, &[A1]));
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
-    lab.inside("client", || std::net::TcpStream::connect((HOST_A_6, OUTSIDE)).unwrap());
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
+    lab.in_namespace("client", || {
+        std::net::TcpStream::connect((HOST_A_6, PUBLISHED_PORT)).unwrap()
+    });
     other.accept().unwrap();
     drop(other);
-    wait_until("the port is ours", || lab.ask("client", HOST_A_6, OUTSIDE).is_ok());
+    wait_until("the port is ours", || lab.query("client", HOST_A_6, PUBLISHED_PORT).is_ok());
 }
 
 #[test]
-fn a_host_without_ipv6_publishes_over_ipv4() {
+fn host_without_ipv6_publishes_over_ipv4() {
     let lab = Lab::new();
     lab.exec("a", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1");
     let _agents = agents(&lab, |intent| {
@@ -249,20 +254,20 @@ fn a_host_without_ipv6_publishes_over_ipv4() {
         publish(intent, (Some("::1"), 8081, Protocol::Tcp), &[A1]);
         publish(intent, (None, 5300, Protocol::Udp), &[A1]);
     });
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
-    assert_eq!(lab.ask_udp("client", HOST_A, 5300).unwrap().0, "a1");
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
+    assert_eq!(lab.query_udp("client", HOST_A, 5300).unwrap().0, "a1");
 }
 
 /// The kernel accepts the rules whether or not containers support SCTP, and other ports are unaffected.
 #[test]
-fn rules_for_sctp_are_taken_beside_the_others() {
+fn sctp_rules_load_alongside_others() {
     let lab = Lab::new();
     let _agents = agents(&lab, |intent| {
         publish(intent, TCP, &[A1]);
         publish(intent, (None, 3868, Protocol::Sctp), &[A1, B1]);
         publish(intent, (Some(HOST_A), 3869, Protocol::Sctp), &[]);
     });
-    wait_until("it answers", || lab.ask("client", HOST_A, OUTSIDE).is_ok());
+    wait_until("it answers", || lab.query("client", HOST_A, PUBLISHED_PORT).is_ok());
     let table = lab.exec("a", "nft list table ip muster");
     for part in ["sctp . 3868 : goto port_sctp_3868", "10.99.0.1 . sctp . 3869"] {
         assert!(table.contains(part), "`{part}` is not in {table}");

@@ -14,36 +14,36 @@ const CLIENTS: usize = 16;
 /// The agents of both hosts. Only host A has clients.
 fn agents(lab: &Lab) -> (Agent, Agent) {
     let agents = (lab.agent("a"), lab.agent("b"));
-    agents.1.want(&intent_b());
+    agents.1.apply(&intent_b());
     agents
 }
 
 /// Puts endpoints behind the service and waits until the last one answers.
-fn want(lab: &Lab, agent: &Agent, endpoints: &[(&str, &str)]) {
+fn set_endpoints(lab: &Lab, agent: &Agent, endpoints: &[(&str, &str)]) {
     let mut intent = intent_a();
     serve(&mut intent, &endpoints.iter().map(|(_, address)| *address).collect::<Vec<_>>());
-    agent.want(&intent);
+    agent.apply(&intent);
     wait_until("the last endpoint answers", || {
-        let answer = lab.ask("a", SERVICE, PORT);
+        let answer = lab.query("a", SERVICE, PORT);
         answer.is_ok_and(|(who, _)| endpoints.last().is_some_and(|(last, _)| *last == who))
     });
 }
 
 #[test]
-fn a_refused_connection_gets_another_replica_once_the_first_has_left() {
+fn refused_connection_fails_over_once_the_endpoint_is_removed() {
     let lab = Lab::new();
     let (agent, _other) = agents(&lab);
-    let _there = lab.inside("a2", || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
+    let _there = lab.in_namespace("a2", || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
     // A container as the client, then the host itself.
     for from in ["a1", "a"] {
-        want(&lab, &agent, &[("a2", A2), ("b1", B1)]);
+        set_endpoints(&lab, &agent, &[("a2", A2), ("b1", B1)]);
         thread::scope(|scope| {
             let connect = || lab.connect_from(from, 0, SERVICE, OTHER_PORT).map(drop);
             let clients: Vec<_> = (0..CLIENTS).map(|_| scope.spawn(connect)).collect();
             wait_until("somebody was refused", || {
                 lab.exec("a", "nft list set ip muster refused_once").contains("elements")
             });
-            want(&lab, &agent, &[("a2", A2)]);
+            set_endpoints(&lab, &agent, &[("a2", A2)]);
             for client in clients {
                 client.join().unwrap().unwrap();
             }
@@ -52,13 +52,13 @@ fn a_refused_connection_gets_another_replica_once_the_first_has_left() {
 }
 
 #[test]
-fn a_refusal_reaches_the_client() {
+fn refusal_reaches_the_client() {
     let lab = Lab::new();
     let (agent, _other) = agents(&lab);
-    want(&lab, &agent, &[("b1", B1)]);
+    set_endpoints(&lab, &agent, &[("b1", B1)]);
     lab.check_refused("a1", SERVICE, OTHER_PORT);
     // Both endpoints refuse, so the client gets the refusal on its second attempt.
-    want(&lab, &agent, &[("a2", A2), ("b1", B1)]);
+    set_endpoints(&lab, &agent, &[("a2", A2), ("b1", B1)]);
     for from in ["a1", "a"] {
         let error = lab.connect_from(from, 0, SERVICE, OTHER_PORT).expect_err("nobody listens");
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused, "{from}");

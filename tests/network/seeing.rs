@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use muster::model::Protocol;
-use muster::network::{Probed, handed_out, probe};
+use muster::network::{PathMeasurement, connection_counts, probe};
 
 use crate::lab::{
     A2, B1, HOST_A, Lab, PORT, RESOLVER_A, SERVICE, intent_a, intent_b, publish, serve, wait_until,
@@ -15,52 +15,52 @@ use crate::lab::{
 const RESOLVER_B: &str = "10.208.16.1";
 
 /// Returns the connections that host A has routed, by destination address and endpoint.
-fn counted(lab: &Lab) -> BTreeMap<(String, String), u64> {
-    let all = lab.inside("a", handed_out).unwrap_or_default().into_iter();
+fn counts_of(lab: &Lab) -> BTreeMap<(String, String), u64> {
+    let all = lab.in_namespace("a", connection_counts).unwrap_or_default().into_iter();
     let all = all.map(|one| ((one.asked.to_string(), one.endpoint.to_string()), one.connections));
     all.collect()
 }
 
 /// Returns the number of connections to an address since `before`, over all endpoints.
-fn more(lab: &Lab, before: &BTreeMap<(String, String), u64>, asked: &str) -> u64 {
+fn count_since(lab: &Lab, before: &BTreeMap<(String, String), u64>, asked: &str) -> u64 {
     let sum = |all: &BTreeMap<(String, String), u64>| -> u64 {
         all.iter().filter(|((of, _), _)| of == asked).map(|(_, n)| n).sum()
     };
-    sum(&counted(lab)) - sum(before)
+    sum(&counts_of(lab)) - sum(before)
 }
 
 #[test]
-fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
+fn connection_counts_are_exact_and_survive_rule_changes() {
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[A2, B1]);
     publish(&mut intent, (None, 8080, Protocol::Tcp), &[A2]);
-    a.want(&intent);
-    b.want(&intent_b());
+    a.apply(&intent);
+    b.apply(&intent_b());
     wait_until("both endpoints are reached", || {
-        lab.ask("a1", B1, PORT).is_ok()
-            && lab.ask("a1", SERVICE, PORT).is_ok()
-            && lab.ask("client", HOST_A, 8080).is_ok()
-            && !counted(&lab).is_empty()
+        lab.query("a1", B1, PORT).is_ok()
+            && lab.query("a1", SERVICE, PORT).is_ok()
+            && lab.query("client", HOST_A, 8080).is_ok()
+            && !counts_of(&lab).is_empty()
     });
-    let before = counted(&lab);
+    let before = counts_of(&lab);
     for _ in 0..20 {
-        lab.ask("a1", SERVICE, PORT).unwrap();
+        lab.query("a1", SERVICE, PORT).unwrap();
     }
     for _ in 0..7 {
-        lab.ask("client", HOST_A, 8080).unwrap();
+        lab.query("client", HOST_A, 8080).unwrap();
     }
     // A direct connection bypasses the service and is not counted.
-    lab.ask("a1", B1, PORT).unwrap();
+    lab.query("a1", B1, PORT).unwrap();
     // A UDP flow counts once, however many datagrams it has.
     let socket = lab.udp("a1");
     for _ in 0..5 {
-        crate::lab::ask_on(&socket, SERVICE, PORT).unwrap();
+        crate::lab::query_on(&socket, SERVICE, PORT).unwrap();
     }
-    assert_eq!(more(&lab, &before, SERVICE), 21);
-    assert_eq!(more(&lab, &before, HOST_A), 7);
-    let pairs: Vec<(String, String)> = counted(&lab).into_keys().collect();
+    assert_eq!(count_since(&lab, &before, SERVICE), 21);
+    assert_eq!(count_since(&lab, &before, HOST_A), 7);
+    let pairs: Vec<(String, String)> = counts_of(&lab).into_keys().collect();
     let expected = [(SERVICE, A2), (SERVICE, B1), (HOST_A, A2)];
     for (asked, endpoint) in expected {
         let pair = (asked.to_owned(), endpoint.to_owned());
@@ -68,53 +68,53 @@ fn connections_are_counted_exactly_and_outlive_every_change_of_the_rules() {
     }
     assert_eq!(pairs.len(), expected.len(), "{pairs:?}");
     // The packets of one connection count once.
-    let before = counted(&lab);
+    let before = counts_of(&lab);
     let mut connection = lab.connection("a1", SERVICE, PORT);
     for _ in 0..10 {
         assert!(connection.is_alive());
     }
-    assert_eq!(more(&lab, &before, SERVICE), 1);
+    assert_eq!(count_since(&lab, &before, SERVICE), 1);
 
     // Change the rules, then let them be restored after an external deletion.
-    let before = counted(&lab);
+    let before = counts_of(&lab);
     serve(&mut intent, &[B1]);
-    a.want(&intent);
+    a.apply(&intent);
     wait_until("only one is left", || {
-        (0..10).all(|_| lab.ask("a1", SERVICE, PORT).is_ok_and(|(who, _)| who == "b1"))
+        (0..10).all(|_| lab.query("a1", SERVICE, PORT).is_ok_and(|(who, _)| who == "b1"))
     });
     lab.exec("a", "nft delete table ip muster");
-    wait_until("the rules are back", || lab.ask("a1", SERVICE, PORT).is_ok());
+    wait_until("the rules are back", || lab.query("a1", SERVICE, PORT).is_ok());
     for (pair, n) in &before {
-        assert!(counted(&lab).get(pair) >= Some(n), "{pair:?} was forgotten");
+        assert!(counts_of(&lab).get(pair) >= Some(n), "{pair:?} was forgotten");
     }
-    let before = counted(&lab);
-    lab.ask("a1", SERVICE, PORT).unwrap();
-    assert_eq!(more(&lab, &before, SERVICE), 1);
+    let before = counts_of(&lab);
+    lab.query("a1", SERVICE, PORT).unwrap();
+    assert_eq!(count_since(&lab, &before, SERVICE), 1);
 
     // Refused connections are not counted.
     serve(&mut intent, &[]);
-    a.want(&intent);
-    wait_until("it no longer answers", || lab.ask("a1", SERVICE, PORT).is_err());
-    let before = counted(&lab);
+    a.apply(&intent);
+    wait_until("it no longer answers", || lab.query("a1", SERVICE, PORT).is_err());
+    let before = counts_of(&lab);
     lab.check_refused("a1", SERVICE, PORT);
-    assert_eq!(more(&lab, &before, SERVICE), 0);
+    assert_eq!(count_since(&lab, &before, SERVICE), 0);
     drop((a, b));
 }
 
 #[test]
-fn counting_begins_anew_when_another_program_takes_the_table_away() {
+fn counters_reset_when_the_table_is_deleted_externally() {
     let lab = Lab::new();
     let agent = lab.agent("a");
     let mut intent = intent_a();
     serve(&mut intent, &[A2]);
-    agent.want(&intent);
-    let asked = || lab.ask("a1", SERVICE, PORT).is_ok() && !counted(&lab).is_empty();
+    agent.apply(&intent);
+    let asked = || lab.query("a1", SERVICE, PORT).is_ok() && !counts_of(&lab).is_empty();
     wait_until("connections are counted", asked);
     for damage in ["nft delete table ip muster_counters", "nft flush table ip muster_counters"] {
         lab.exec("a", damage);
         wait_until(damage, || {
-            let before = counted(&lab);
-            lab.ask("a1", SERVICE, PORT).is_ok() && counted(&lab) != before
+            let before = counts_of(&lab);
+            lab.query("a1", SERVICE, PORT).is_ok() && counts_of(&lab) != before
         });
     }
     // A table to which ours cannot be added, and one that would count a second time.
@@ -134,10 +134,10 @@ fn counting_begins_anew_when_another_program_takes_the_table_away() {
     assert!(!lab.exec("a", "nft list tables").contains("muster"));
 }
 
-fn tried(lab: &Lab) -> (Probed, Duration) {
+fn probe_path(lab: &Lab) -> (PathMeasurement, Duration) {
     let (from, to): (Ipv4Addr, Ipv4Addr) = (parsed(RESOLVER_A), parsed(RESOLVER_B));
     let begun = Instant::now();
-    (lab.inside("a", || probe(from, to)).unwrap(), begun.elapsed())
+    (lab.in_namespace("a", || probe(from, to)).unwrap(), begun.elapsed())
 }
 
 fn parsed(address: &str) -> Ipv4Addr {
@@ -145,27 +145,27 @@ fn parsed(address: &str) -> Ipv4Addr {
 }
 
 #[test]
-fn a_way_is_known_by_its_answers_and_its_narrowest_place() {
+fn path_probe_reports_reachability_and_mtu() {
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
-    a.want(&intent_a());
-    b.want(&intent_b());
-    let from_a = || lab.inside("a", || probe(parsed(RESOLVER_A), parsed(RESOLVER_B)));
+    a.apply(&intent_a());
+    b.apply(&intent_b());
+    let from_a = || lab.in_namespace("a", || probe(parsed(RESOLVER_A), parsed(RESOLVER_B)));
     wait_until("the other host answers", || from_a().is_ok_and(|found| found.mtu.is_some()));
-    let (found, _) = tried(&lab);
+    let (found, _) = probe_path(&lab);
     assert_eq!((found.sent, found.times.len(), found.mtu), (10, 10, Some(1_500)), "{found:?}");
     // A hop on the path silently drops larger packets.
     for narrow in [1_400, 1_291] {
         lab.ip("switch", &format!("link set to-b mtu {narrow}"));
-        let (found, _) = tried(&lab);
+        let (found, _) = probe_path(&lab);
         assert_eq!((found.times.len(), found.mtu), (10, Some(narrow)), "{found:?}");
     }
     lab.ip("switch", "link set to-b down");
-    let (found, took) = tried(&lab);
+    let (found, took) = probe_path(&lab);
     assert_eq!((found.times.len(), found.mtu), (0, None), "{found:?}");
     assert!(took < Duration::from_secs(3), "a host that is dead costs {took:?}");
     // Nobody has this address here.
-    let stranger = lab.inside("a", || probe(parsed("10.208.99.1"), parsed(RESOLVER_B)));
+    let stranger = lab.in_namespace("a", || probe(parsed("10.208.99.1"), parsed(RESOLVER_B)));
     assert!(stranger.is_err(), "{stranger:?}");
     drop((a, b));
 }

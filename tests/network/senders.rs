@@ -6,29 +6,29 @@ use crate::lab::{
 };
 
 /// The service's static address on the second network.
-const FIXED: &str = "172.28.5.5";
+const STATIC_IP: &str = "172.28.5.5";
 
 /// Starts both agents, and waits until the first has applied the endpoints.
 fn agents(lab: &Lab, endpoint: &str) -> (Agent, Agent) {
     let agents = (lab.agent("a"), lab.agent("b"));
-    agents.1.want(&intent_b());
-    want(&agents, endpoint);
-    wait_until("the service answers", || lab.ask("ab", SERVICE, PORT).is_ok());
+    agents.1.apply(&intent_b());
+    set_endpoint(&agents, endpoint);
+    wait_until("the service answers", || lab.query("ab", SERVICE, PORT).is_ok());
     agents
 }
 
-fn want(agents: &(Agent, Agent), endpoint: &str) {
+fn set_endpoint(agents: &(Agent, Agent), endpoint: &str) {
     let mut intent = intent_a();
     serve(&mut intent, &[endpoint]);
-    let fixed = FIXED.parse().unwrap();
+    let fixed = STATIC_IP.parse().unwrap();
     for knows in ["10.208.0.128/26", &format!("{AB_0}/32")] {
         intent.fixed.insert((knows.parse().unwrap(), fixed), SERVICE.parse().unwrap());
     }
-    agents.0.want(&intent);
+    agents.0.apply(&intent);
 }
 
 #[test]
-fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() {
+fn dual_homed_container_uses_the_right_source_address() {
     let mut lab = Lab::new();
     lab.add_joined();
     // Strict reverse path filtering, as on Red Hat distributions.
@@ -39,13 +39,13 @@ fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() 
     for (to, who, sees) in [(A1, "a1", AB_0), (B1, "b1", AB_0), (A3, "a3", AB_1), (B2, "b2", AB_1)]
     {
         lab.check_answer(("ab", to, PORT), who, sees);
-        assert_eq!(lab.ask_udp("ab", to, PORT).unwrap().1, sees, "over UDP, {who}");
+        assert_eq!(lab.query_udp("ab", to, PORT).unwrap().1, sees, "over UDP, {who}");
     }
     for (endpoint, who) in [(B2, "b2"), (A3, "a3")] {
-        want(&agents, endpoint);
-        for to in [SERVICE, FIXED] {
+        set_endpoint(&agents, endpoint);
+        for to in [SERVICE, STATIC_IP] {
             wait_until("the endpoint answers", || {
-                lab.ask("ab", to, PORT).is_ok_and(|answer| answer.0 == who)
+                lab.query("ab", to, PORT).is_ok_and(|answer| answer.0 == who)
             });
             lab.check_answer(("ab", to, PORT), who, AB_1);
         }
@@ -55,9 +55,9 @@ fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() 
         lab.check_answer((from, to, PORT), "ab", sees);
     }
     // It reaches itself through a service on its second network.
-    want(&agents, AB_1);
+    set_endpoint(&agents, AB_1);
     wait_until("it answers itself", || {
-        lab.ask("ab", SERVICE, PORT).is_ok_and(|(who, _)| who == "ab")
+        lab.query("ab", SERVICE, PORT).is_ok_and(|(who, _)| who == "ab")
     });
     lab.check_answer(("ab", SERVICE, PORT), "ab", RESOLVER_A);
     // Networks that it is not on, and others that are not on both of its own.
@@ -68,35 +68,35 @@ fn a_container_on_two_networks_reaches_both_by_its_address_there_and_no_other() 
 }
 
 #[test]
-fn a_container_that_has_just_started_waits_until_its_host_knows_its_networks() {
+fn new_container_waits_until_its_networks_are_known() {
     let mut lab = Lab::new();
     lab.add_joined();
     let agents = (lab.agent("a"), lab.agent("b"));
-    agents.1.want(&intent_b());
+    agents.1.apply(&intent_b());
     let mut intent = intent_a();
     serve(&mut intent, &[B2]);
     let known = std::mem::take(&mut intent.containers);
-    agents.0.want(&intent);
+    agents.0.apply(&intent);
     // The network of its source address is reachable without that information.
-    wait_until("the other host is reached", || lab.ask("ab", B1, PORT).is_ok());
-    let error = lab.ask("ab", SERVICE, PORT).expect_err("nobody knows its networks");
+    wait_until("the other host is reached", || lab.query("ab", B1, PORT).is_ok());
+    let error = lab.query("ab", SERVICE, PORT).expect_err("nobody knows its networks");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "it is not refused");
     std::thread::scope(|scope| {
         let asked = scope.spawn(|| {
-            let stream = lab.inside("ab", || std::net::TcpStream::connect((SERVICE, PORT)));
+            let stream = lab.in_namespace("ab", || std::net::TcpStream::connect((SERVICE, PORT)));
             stream.map(|stream| stream.peer_addr())
         });
         wait_until("its first packet is on its way", || {
             lab.exec("ab", "ss -Htn state syn-sent").contains(SERVICE)
         });
         intent.containers = known;
-        agents.0.want(&intent);
+        agents.0.apply(&intent);
         asked.join().unwrap().expect("the same connection is made").unwrap();
     });
 }
 
 #[test]
-fn only_our_own_bridges_have_their_frames_pass_the_rules() {
+fn bridge_netfilter_applies_only_to_our_bridges() {
     let lab = Lab::new();
     lab.ip("a", "link add virbr0 type bridge");
     // Without an intent it does nothing but that.

@@ -7,105 +7,109 @@ use std::net::TcpListener;
 use muster::model::Protocol;
 
 use crate::lab::{
-    A1, A2, A3, AT_ONCE, Agent, B1, B2, CLIENT, HOST_A, HOST_B, Lab, PORT, RESOLVER_A, SERVICE,
-    ask_on, intent_a, intent_b, publish, serve, wait_until,
+    A1, A2, A3, Agent, B1, B2, CLIENT, HOST_A, HOST_B, Lab, PORT, REFUSAL_TIMEOUT, RESOLVER_A,
+    SERVICE, intent_a, intent_b, publish, query_on, serve, wait_until,
 };
 
 /// Both hosts' agents, with these endpoints behind the service on both.
 fn agents(lab: &Lab, endpoints: &[&str]) -> (Agent, Agent) {
     let agents = (lab.agent("a"), lab.agent("b"));
-    want(&agents, endpoints);
+    set_endpoints(&agents, endpoints);
     agents
 }
 
-fn want((a, b): &(Agent, Agent), endpoints: &[&str]) {
+fn set_endpoints((a, b): &(Agent, Agent), endpoints: &[&str]) {
     let (mut for_a, mut for_b) = (intent_a(), intent_b());
     serve(&mut for_a, endpoints);
     serve(&mut for_b, endpoints);
-    a.want(&for_a);
-    b.want(&for_b);
+    a.apply(&for_a);
+    b.apply(&for_b);
 }
 
 #[test]
-fn a_service_spreads_over_all_ready_endpoints_and_no_other() {
+fn service_balances_over_ready_endpoints_only() {
     let lab = Lab::new();
     let _agents = agents(&lab, &[A2, B1]);
     for (from, sees) in [("a1", A1), ("a", RESOLVER_A)] {
         let mut seen = BTreeSet::new();
         wait_until("both endpoints have answered", || {
-            if let Ok(answer) = lab.ask(from, SERVICE, PORT) {
+            if let Ok(answer) = lab.query(from, SERVICE, PORT) {
                 seen.insert(answer);
             }
             seen.len() >= 2
         });
         // Enough tries to reveal a third endpoint: the chance of missing it is (2/3)^40.
         for _ in 0..40 {
-            seen.insert(lab.ask(from, SERVICE, PORT).unwrap());
+            seen.insert(lab.query(from, SERVICE, PORT).unwrap());
         }
         let expected = ["a2", "b1"].map(|who| (who.to_owned(), sees.to_owned()));
         assert_eq!(seen, BTreeSet::from(expected), "asked from {from}");
     }
-    let answered = lab.ask_udp("a1", SERVICE, PORT).unwrap();
+    let answered = lab.query_udp("a1", SERVICE, PORT).unwrap();
     assert_eq!(answered.1, A1, "over UDP the asker is seen as well");
 }
 
 /// The service's static address, in a range that belongs to somebody else outside the cluster.
-const FIXED: &str = "172.28.5.5";
+const STATIC_IP: &str = "172.28.5.5";
 
 #[test]
-fn a_service_answers_at_the_address_of_a_file_on_its_network_alone() {
+fn static_service_address_works_only_on_its_network() {
     let lab = Lab::new();
     let agents = (lab.agent("a"), lab.agent("b"));
     let want = |endpoints: &[&str]| {
         let of_a = (&agents.0, intent_a(), "10.208.0.64/26");
         for (agent, mut intent, block) in [of_a, (&agents.1, intent_b(), "10.208.16.64/26")] {
             serve(&mut intent, endpoints);
-            let fixed = (block.parse().unwrap(), FIXED.parse().unwrap());
+            let fixed = (block.parse().unwrap(), STATIC_IP.parse().unwrap());
             intent.fixed.insert(fixed, SERVICE.parse().unwrap());
-            agent.want(&intent);
+            agent.apply(&intent);
         }
     };
     want(&[B1]);
-    wait_until("the endpoint answers", || lab.ask("a1", FIXED, PORT).is_ok());
-    lab.check_answer(("a1", FIXED, PORT), "b1", A1);
-    assert_eq!(lab.ask_udp("a1", FIXED, PORT).unwrap().1, A1, "over UDP the asker is seen as well");
-    lab.check_answer(("b1", FIXED, PORT), "b1", "10.208.16.1");
+    wait_until("the endpoint answers", || lab.query("a1", STATIC_IP, PORT).is_ok());
+    lab.check_answer(("a1", STATIC_IP, PORT), "b1", A1);
+    assert_eq!(
+        lab.query_udp("a1", STATIC_IP, PORT).unwrap().1,
+        A1,
+        "over UDP the asker is seen as well"
+    );
+    lab.check_answer(("b1", STATIC_IP, PORT), "b1", "10.208.16.1");
     want(&[A2]);
     for from in ["a1", "b1"] {
         wait_until("the other endpoint answers", || {
-            lab.ask(from, FIXED, PORT).is_ok_and(|(who, _)| who == "a2")
+            lab.query(from, STATIC_IP, PORT).is_ok_and(|(who, _)| who == "a2")
         });
     }
-    lab.check_answer(("b1", FIXED, PORT), "a2", B1);
-    lab.check_answer(("a1", FIXED, PORT), "a2", A1);
+    lab.check_answer(("b1", STATIC_IP, PORT), "a2", B1);
+    lab.check_answer(("a1", STATIC_IP, PORT), "a2", A1);
     // For the host and for containers on other networks, this is an external address.
     for from in ["a3", "a"] {
-        assert!(lab.ask(from, FIXED, PORT).is_err(), "{from} reaches {FIXED}");
+        assert!(lab.query(from, STATIC_IP, PORT).is_err(), "{from} reaches {STATIC_IP}");
     }
     // Add a default route, as real hosts have. Nothing may leak through it.
     lab.ip("a", &format!("route add default via {CLIENT}"));
     want(&[]);
-    wait_until("it no longer answers", || lab.ask("a1", FIXED, PORT).is_err());
-    lab.check_refused("a1", FIXED, PORT);
+    wait_until("it no longer answers", || lab.query("a1", STATIC_IP, PORT).is_err());
+    lab.check_refused("a1", STATIC_IP, PORT);
 }
 
 #[test]
-fn a_client_stays_with_one_endpoint_where_that_is_asked_for() {
+fn session_affinity_pins_a_client_to_one_endpoint() {
     let lab = Lab::new();
     let agents = (lab.agent("a"), lab.agent("b"));
     let want = |endpoints: &[&str]| {
         for (agent, mut intent) in [(&agents.0, intent_a()), (&agents.1, intent_b())] {
             serve(&mut intent, endpoints);
             intent.by_client = intent.services.keys().copied().collect();
-            agent.want(&intent);
+            agent.apply(&intent);
         }
     };
     want(&[A2, A3, B1]);
-    wait_until("an endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
-    let answer = lab.ask("a1", SERVICE, PORT).unwrap();
+    wait_until("an endpoint answers", || lab.query("a1", SERVICE, PORT).is_ok());
+    let answer = lab.query("a1", SERVICE, PORT).unwrap();
     // Without affinity, the chance of always getting the same one of three is (1/3)^40.
     for _ in 0..40 {
-        assert_eq!(lab.ask("a1", SERVICE, PORT).unwrap(), answer);
+        assert_eq!(lab.query("a1", SERVICE, PORT).unwrap(), answer);
     }
     // The client keeps its endpoint when others are removed, and moves when its own is.
     let (who, _) = answer.clone();
@@ -114,21 +118,21 @@ fn a_client_stays_with_one_endpoint_where_that_is_asked_for() {
     let another = all.iter().find(|(name, _)| *name != who).unwrap().1;
     want(&[theirs, another]);
     for _ in 0..40 {
-        assert_eq!(lab.ask("a1", SERVICE, PORT).unwrap(), answer);
+        assert_eq!(lab.query("a1", SERVICE, PORT).unwrap(), answer);
     }
     want(&[another]);
     wait_until("another endpoint answers", || {
-        lab.ask("a1", SERVICE, PORT).is_ok_and(|(now, _)| now != who)
+        lab.query("a1", SERVICE, PORT).is_ok_and(|(now, _)| now != who)
     });
 }
 
 #[test]
-fn a_service_with_no_endpoint_refuses_at_once() {
+fn service_with_no_endpoint_refuses_at_once() {
     let lab = Lab::new();
     let agents = agents(&lab, &[A2]);
-    wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
-    want(&agents, &[]);
-    wait_until("it no longer answers", || lab.ask("a1", SERVICE, PORT).is_err());
+    wait_until("the endpoint answers", || lab.query("a1", SERVICE, PORT).is_ok());
+    set_endpoints(&agents, &[]);
+    wait_until("it no longer answers", || lab.query("a1", SERVICE, PORT).is_err());
     for from in ["a1", "a3", "a"] {
         lab.check_refused(from, SERVICE, PORT);
     }
@@ -138,33 +142,33 @@ fn a_service_with_no_endpoint_refuses_at_once() {
     socket.send(b"who?").unwrap();
     let error = socket.recv(&mut [0; 8]).unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
-    assert!(start.elapsed() < AT_ONCE);
+    assert!(start.elapsed() < REFUSAL_TIMEOUT);
 }
 
 /// Simulates the moment in a table replacement when the kernel has neither the old nor the new one.
 #[test]
-fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_comes_again() {
+fn untranslated_packets_are_dropped_while_an_endpoint_exists() {
     const PUBLISHED: u16 = 8080;
     let lab = Lab::new();
     let (a, b) = (lab.agent("a"), lab.agent("b"));
     let mut intent = intent_a();
     serve(&mut intent, &[A2]);
-    let fixed = ("10.208.0.64/26".parse().unwrap(), FIXED.parse().unwrap());
+    let fixed = ("10.208.0.64/26".parse().unwrap(), STATIC_IP.parse().unwrap());
     intent.fixed.insert(fixed, SERVICE.parse().unwrap());
     publish(&mut intent, (None, PUBLISHED, Protocol::Tcp), &[A2]);
     publish(&mut intent, (Some(HOST_A), PUBLISHED + 1, Protocol::Tcp), &[A2]);
-    a.want(&intent);
-    b.want(&intent_b());
+    a.apply(&intent);
+    b.apply(&intent_b());
     let ways = [
         ("a1", SERVICE, PORT),
         ("a", SERVICE, PORT),
-        ("a1", FIXED, PORT),
+        ("a1", STATIC_IP, PORT),
         ("client", HOST_A, PUBLISHED),
         ("client", HOST_A, PUBLISHED + 1),
         ("a", HOST_A, PUBLISHED),
     ];
     for (from, to, port) in ways {
-        wait_until("it answers", || lab.ask(from, to, port).is_ok());
+        wait_until("it answers", || lab.query(from, to, port).is_ok());
     }
     // Add a default route, as real hosts have. Nothing may leak through it.
     lab.ip("a", &format!("route add default via {CLIENT}"));
@@ -177,24 +181,24 @@ fn what_no_rule_translates_is_dropped_while_there_is_an_endpoint_so_that_it_come
         for (from, to, port) in ways {
             let lab = &lab;
             scope.spawn(move || {
-                let error = lab.ask(from, to, port).expect_err("no rule leads anywhere");
+                let error = lab.query(from, to, port).expect_err("no rule leads anywhere");
                 assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "{from} to {to}:{port}");
             });
         }
     });
     let a = lab.agent("a");
-    a.want(&intent);
+    a.apply(&intent);
     for (from, to, port) in ways {
-        wait_until("it answers again", || lab.ask(from, to, port).is_ok());
+        wait_until("it answers again", || lab.query(from, to, port).is_ok());
     }
 }
 
 /// As after a replacement of the table, until the kernel has filled its sets.
 #[test]
-fn a_connection_is_dropped_while_it_is_unknown_who_shares_a_network() {
+fn packets_are_dropped_while_network_membership_is_unknown() {
     let lab = Lab::new();
     let (a, b) = agents(&lab, &[]);
-    wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
+    wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());
     lab.check_refused("a1", B2, PORT);
     // Stop the agents so that they do not repair the rules.
     drop((a, b));
@@ -203,24 +207,24 @@ fn a_connection_is_dropped_while_it_is_unknown_who_shares_a_network() {
             lab.exec(host, &format!("nft flush set ip muster {set}"));
         }
     }
-    let error = lab.ask("a1", B1, PORT).expect_err("no rule lets it through");
+    let error = lab.query("a1", B1, PORT).expect_err("no rule lets it through");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }
 
 #[test]
-fn a_container_reaches_itself_through_its_service() {
+fn container_reaches_itself_through_its_service() {
     let lab = Lab::new();
     let _agents = agents(&lab, &[A1]);
-    wait_until("it answers itself", || lab.ask("a1", SERVICE, PORT).is_ok());
+    wait_until("it answers itself", || lab.query("a1", SERVICE, PORT).is_ok());
     lab.check_answer(("a1", SERVICE, PORT), "a1", RESOLVER_A);
     lab.check_answer(("a2", SERVICE, PORT), "a1", A2);
 }
 
 #[test]
-fn containers_of_different_hosts_see_each_other_s_addresses() {
+fn source_addresses_are_preserved_between_hosts() {
     let lab = Lab::new();
     let _agents = agents(&lab, &[]);
-    wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
+    wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());
     lab.check_answer(("a1", B1, PORT), "b1", A1);
     lab.check_answer(("b1", A2, PORT), "a2", B1);
     // The other host accepts this one by its pool address.
@@ -231,32 +235,33 @@ fn containers_of_different_hosts_see_each_other_s_addresses() {
 fn containers_that_share_no_network_do_not_reach_each_other() {
     let lab = Lab::new();
     let agents = agents(&lab, &[B1]);
-    wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
+    wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());
     lab.check_refused("a3", B1, PORT);
     // The service address is unreachable too. The refusal is lost in NAT.
-    assert!(lab.ask("a3", SERVICE, PORT).is_err());
+    assert!(lab.query("a3", SERVICE, PORT).is_err());
     lab.check_refused("a3", A1, PORT);
     wait_until("the other host keeps its side apart as well", || {
-        lab.ask("b1", A3, PORT).is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionRefused)
+        lab.query("b1", A3, PORT).is_err_and(|e| e.kind() == std::io::ErrorKind::ConnectionRefused)
     });
     // A container that spoofs a host's address is blocked.
     lab.ip("a3", &format!("address add {RESOLVER_A}/32 dev eth0"));
     let from = (RESOLVER_A.parse::<std::net::Ipv4Addr>().unwrap(), 0);
-    let udp = lab.inside("a3", || std::net::UdpSocket::bind(from).unwrap());
-    udp.set_read_timeout(Some(AT_ONCE)).unwrap();
-    assert!(ask_on(&udp, A1, PORT).is_err());
+    let udp = lab.in_namespace("a3", || std::net::UdpSocket::bind(from).unwrap());
+    udp.set_read_timeout(Some(REFUSAL_TIMEOUT)).unwrap();
+    assert!(query_on(&udp, A1, PORT).is_err());
     drop(agents);
 }
 
 #[test]
-fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
+fn local_bridges_are_isolated_and_egress_works() {
     let lab = Lab::new();
     let _agents = agents(&lab, &[]);
-    wait_until("the other host is reached", || lab.ask("a1", B1, PORT).is_ok());
-    assert!(lab.ask("a1", A3, PORT).is_err(), "another network of the same host");
+    wait_until("the other host is reached", || lab.query("a1", B1, PORT).is_ok());
+    assert!(lab.query("a1", A3, PORT).is_err(), "another network of the same host");
     // An external server sees the host's address.
-    let outside = lab.inside("client", || std::net::TcpListener::bind("0.0.0.0:7000").unwrap());
-    let asked = lab.inside("a1", || {
+    let outside =
+        lab.in_namespace("client", || std::net::TcpListener::bind("0.0.0.0:7000").unwrap());
+    let asked = lab.in_namespace("a1", || {
         std::net::TcpStream::connect((crate::lab::CLIENT, 7000)).map(|stream| stream.peer_addr())
     });
     assert!(asked.is_ok(), "{asked:?}");
@@ -265,26 +270,26 @@ fn bridges_of_one_host_stay_apart_and_containers_have_a_way_out() {
     // Unassigned pool addresses are refused, not forwarded to a router.
     lab.ip("a", &format!("route add default via {HOST_B}"));
     let start = std::time::Instant::now();
-    assert!(lab.ask("a", "10.215.0.1", PORT).is_err());
-    assert!(start.elapsed() < AT_ONCE);
+    assert!(lab.query("a", "10.215.0.1", PORT).is_err());
+    assert!(start.elapsed() < REFUSAL_TIMEOUT);
 }
 
 #[test]
-fn standing_connections_survive_changes_and_udp_moves_to_who_is_left() {
+fn open_connections_survive_changes_and_udp_fails_over() {
     let lab = Lab::new();
     let agents = agents(&lab, &[A2]);
-    wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
+    wait_until("the endpoint answers", || lab.query("a1", SERVICE, PORT).is_ok());
     let mut connection = lab.connection("a1", SERVICE, PORT);
     let socket = lab.udp("a1");
-    assert_eq!(ask_on(&socket, SERVICE, PORT).unwrap().0, "a2");
-    want(&agents, &[A2, B1]);
+    assert_eq!(query_on(&socket, SERVICE, PORT).unwrap().0, "a2");
+    set_endpoints(&agents, &[A2, B1]);
     assert!(connection.is_alive());
-    want(&agents, &[B1]);
+    set_endpoints(&agents, &[B1]);
     wait_until("new connections go to who is left", || {
-        (0..10).all(|_| lab.ask("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
+        (0..10).all(|_| lab.query("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
     });
     wait_until("the UDP flow moves", || {
-        ask_on(&socket, SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1")
+        query_on(&socket, SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1")
     });
     assert!(connection.is_alive(), "a connection that stands is not cut");
 }
@@ -292,14 +297,15 @@ fn standing_connections_survive_changes_and_udp_moves_to_who_is_left() {
 /// The kernel tracks a reset connection for 10 s, and routes packets from the same source port the same way during that
 /// time.
 #[test]
-fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
-    const FROM: u16 = 50_123;
+fn source_port_reused_after_reset_reaches_a_remaining_endpoint() {
+    const SOURCE_PORT: u16 = 50_123;
     const OTHER_PORT: u16 = 81;
     let lab = Lab::new();
     let agents = agents(&lab, &[A2]);
-    wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
-    let connect = || lab.connect_from("a1", FROM, SERVICE, OTHER_PORT);
-    let listen = |host| lab.inside(host, || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
+    wait_until("the endpoint answers", || lab.query("a1", SERVICE, PORT).is_ok());
+    let connect = || lab.connect_from("a1", SOURCE_PORT, SERVICE, OTHER_PORT);
+    let listen =
+        |host| lab.in_namespace(host, || TcpListener::bind(("0.0.0.0", OTHER_PORT)).unwrap());
     let (goes, _stays) = (listen("a2"), listen("b1"));
     // Closing with unread data sends a reset.
     let mut connection = connect().unwrap();
@@ -309,19 +315,19 @@ fn a_connection_from_the_port_of_one_that_was_reset_goes_to_who_is_left() {
     drop(accepted);
     wait_until("it is reset", || connection.write_all(b"more").is_err());
     drop((connection, goes));
-    want(&agents, &[B1]);
+    set_endpoints(&agents, &[B1]);
     wait_until("others go to who is left", || {
-        (0..10).all(|_| lab.ask("a", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
+        (0..10).all(|_| lab.query("a", SERVICE, PORT).is_ok_and(|answer| answer.0 == "b1"))
     });
     let took = wait_until("what comes from the port goes there as well", || connect().is_ok());
-    assert!(took < 5 * AT_ONCE, "not because the kernel forgot: {took:?}");
+    assert!(took < 5 * REFUSAL_TIMEOUT, "not because the kernel forgot: {took:?}");
 }
 
 #[test]
-fn an_agent_that_stops_leaves_the_network_as_it_is() {
+fn agent_shutdown_leaves_the_network_intact() {
     let lab = Lab::new();
     let agents = agents(&lab, &[B1]);
-    wait_until("the endpoint answers", || lab.ask("a1", SERVICE, PORT).is_ok());
+    wait_until("the endpoint answers", || lab.query("a1", SERVICE, PORT).is_ok());
     let mut connection = lab.connection("a1", SERVICE, PORT);
     drop(agents);
     assert!(connection.is_alive());
@@ -329,7 +335,7 @@ fn an_agent_that_stops_leaves_the_network_as_it_is() {
     // The next agent finds everything in place and breaks no connection.
     let _agents = self::agents(&lab, &[A2]);
     wait_until("the new endpoint answers", || {
-        lab.ask("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "a2")
+        lab.query("a1", SERVICE, PORT).is_ok_and(|answer| answer.0 == "a2")
     });
     assert!(connection.is_alive());
 }

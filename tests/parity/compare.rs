@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use crate::forms::{Form, Reading};
+use crate::forms::{Invocation, OutputFormat};
 use crate::meant;
-use crate::programs::Answer;
+use crate::programs::RunResult;
 
 /// How the two answers stand to each other.
 #[derive(Debug)]
@@ -28,22 +28,24 @@ pub(crate) enum Outcome {
 }
 
 /// Judges one pair.
-pub(crate) fn compare(form: &Form, mine: &Answer, theirs: &Answer) -> Outcome {
+pub(crate) fn compare(form: &Invocation, mine: &RunResult, theirs: &RunResult) -> Outcome {
     match (mine, theirs) {
-        (_, Answer::None(why)) => Outcome::NoAnswer(why.clone()),
-        (Answer::None(why), _) => Outcome::WronglyRejected(format!("gave no answer: {why}")),
-        (Answer::Rejected(_), Answer::Rejected(_)) => Outcome::BothRejected,
-        (Answer::Accepted(_), Answer::Rejected(why)) => Outcome::WronglyAccepted(last_line(why)),
-        (Answer::Rejected(why), Answer::Accepted(_)) => {
+        (_, RunResult::None(why)) => Outcome::NoAnswer(why.clone()),
+        (RunResult::None(why), _) => Outcome::WronglyRejected(format!("gave no answer: {why}")),
+        (RunResult::Rejected(_), RunResult::Rejected(_)) => Outcome::BothRejected,
+        (RunResult::Accepted(_), RunResult::Rejected(why)) => {
+            Outcome::WronglyAccepted(last_line(why))
+        }
+        (RunResult::Rejected(why), RunResult::Accepted(_)) => {
             Outcome::WronglyRejected(why.lines().next().unwrap_or_default().to_owned())
         }
-        (Answer::Accepted(mine), Answer::Accepted(theirs)) => {
+        (RunResult::Accepted(mine), RunResult::Accepted(theirs)) => {
             let [mine, theirs] = [mine, theirs].map(|text| value(form.reading, text));
-            let mut search = Search { form, path: String::new(), meant: None };
+            let mut search = DiffWalker { form, path: String::new(), meant: None };
             match (search.difference(&mine, &theirs), search.meant) {
                 (None, None) => Outcome::Equal,
                 (None, Some(reason)) => Outcome::Meant(reason),
-                (Some(words), _) => Outcome::Different(words),
+                (Some(message), _) => Outcome::Different(message),
             }
         }
     }
@@ -55,14 +57,18 @@ fn last_line(text: &str) -> String {
     lines.last().unwrap_or_default().to_owned()
 }
 
-fn value(reading: Reading, text: &str) -> Value {
+fn value(reading: OutputFormat, text: &str) -> Value {
     let unreadable = |why: String| Value::from(format!("cannot be read: {why}: {text}"));
     match reading {
-        Reading::Json => serde_json::from_str(text).unwrap_or_else(|e| unreadable(e.to_string())),
-        Reading::Yaml if text.trim().is_empty() => Value::Object(Map::new()),
-        Reading::Yaml => serde_yaml::from_str(text).unwrap_or_else(|e| unreadable(e.to_string())),
-        Reading::Lines => sorted(text.lines().map(str::to_owned)),
-        Reading::Words => {
+        OutputFormat::Json => {
+            serde_json::from_str(text).unwrap_or_else(|e| unreadable(e.to_string()))
+        }
+        OutputFormat::Yaml if text.trim().is_empty() => Value::Object(Map::new()),
+        OutputFormat::Yaml => {
+            serde_yaml::from_str(text).unwrap_or_else(|e| unreadable(e.to_string()))
+        }
+        OutputFormat::Lines => sorted(text.lines().map(str::to_owned)),
+        OutputFormat::Words => {
             sorted(text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")))
         }
     }
@@ -75,23 +81,23 @@ fn sorted(lines: impl Iterator<Item = String>) -> Value {
 }
 
 /// A walk through two values.
-struct Search<'f> {
-    form: &'f Form,
+struct DiffWalker<'f> {
+    form: &'f Invocation,
     path: String,
     /// Why some differences were passed over.
     meant: Option<&'static str>,
 }
 
-impl Search<'_> {
+impl DiffWalker<'_> {
     /// Where two values first differ and are not meant to; the order of keys does not count.
     fn difference(&mut self, mine: &Value, theirs: &Value) -> Option<String> {
         match (mine, theirs) {
             (Value::Object(a), Value::Object(b)) => {
                 let mut keys = a.keys().chain(b.keys().filter(|key| !a.contains_key(*key)));
-                keys.find_map(|key| self.below(&format!(".{key}"), a.get(key), b.get(key)))
+                keys.find_map(|key| self.descend(&format!(".{key}"), a.get(key), b.get(key)))
             }
             (Value::Array(a), Value::Array(b)) => (0..a.len().max(b.len()))
-                .find_map(|at| self.below(&format!("[{at}]"), a.get(at), b.get(at))),
+                .find_map(|at| self.descend(&format!("[{at}]"), a.get(at), b.get(at))),
             // 1 and 1.0 are one number.
             (Value::Number(a), Value::Number(b)) if a.as_f64() == b.as_f64() => None,
             (a, b) if a == b => None,
@@ -100,7 +106,7 @@ impl Search<'_> {
     }
 
     /// The same one step further down.
-    fn below(
+    fn descend(
         &mut self,
         step: &str,
         mine: Option<&Value>,
@@ -122,12 +128,12 @@ impl Search<'_> {
                 self.meant = Some(reason);
                 None
             }
-            None => Some(shown(&self.path, mine, theirs)),
+            None => Some(render(&self.path, mine, theirs)),
         }
     }
 }
 
-fn shown(path: &str, mine: Option<&Value>, theirs: Option<&Value>) -> String {
+fn render(path: &str, mine: Option<&Value>, theirs: Option<&Value>) -> String {
     let [mine, theirs] = [mine, theirs].map(|value| {
         let text = value.map_or_else(|| "nothing".to_owned(), Value::to_string);
         text.chars().take(200).collect::<String>()

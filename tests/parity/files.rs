@@ -14,7 +14,7 @@ pub(crate) struct File {
 }
 
 /// The golden cases, in order.
-pub(crate) fn own() -> Vec<File> {
+pub(crate) fn golden_cases() -> Vec<File> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/cases");
     let folders = std::fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<File> = folders

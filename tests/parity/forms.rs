@@ -8,7 +8,7 @@ pub(crate) const SERVICE: &str = "{service}";
 
 /// How an output becomes a value.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Reading {
+pub(crate) enum OutputFormat {
     /// As JSON.
     Json,
     /// As YAML.
@@ -21,51 +21,54 @@ pub(crate) enum Reading {
 
 /// One way to ask.
 #[derive(Debug)]
-pub(crate) struct Form {
+pub(crate) struct Invocation {
     /// What follows `config`.
     pub(crate) words: &'static [&'static str],
     /// How its output is read.
-    pub(crate) reading: Reading,
+    pub(crate) reading: OutputFormat,
 }
 
 /// A form of these words.
-pub(crate) const fn form(words: &'static [&'static str], reading: Reading) -> Form {
-    Form { words, reading }
+pub(crate) const fn invocation(
+    words: &'static [&'static str],
+    reading: OutputFormat,
+) -> Invocation {
+    Invocation { words, reading }
 }
 
 /// The first one is asked of every file.
-pub(crate) const FORMS: &[Form] = &[
-    form(&["--format", "json"], Reading::Json),
-    form(&["--format", "yaml"], Reading::Yaml),
-    form(&[], Reading::Yaml),
-    form(&["--format", "json", SERVICE], Reading::Json),
-    form(&["--images", SERVICE], Reading::Lines),
-    form(&["-q"], Reading::Lines),
-    form(&["-o", OUTPUT], Reading::Yaml),
-    form(&["--services"], Reading::Lines),
-    form(&["--volumes"], Reading::Lines),
-    form(&["--networks"], Reading::Lines),
-    form(&["--models"], Reading::Lines),
-    form(&["--images"], Reading::Lines),
-    form(&["--profiles"], Reading::Lines),
-    form(&["--environment"], Reading::Lines),
-    form(&["--hash", "*"], Reading::Lines),
-    form(&["--variables"], Reading::Words),
-    form(&["--variables", "--format", "json"], Reading::Json),
-    form(&["--variables", "--format", "yaml"], Reading::Yaml),
-    form(&["--no-consistency", "--format", "json"], Reading::Json),
-    form(&["--no-env-resolution", "--format", "json"], Reading::Json),
-    form(&["--no-normalize", "--format", "json"], Reading::Json),
-    form(&["--no-path-resolution", "--format", "json"], Reading::Json),
-    form(&["--no-interpolate", "--format", "json"], Reading::Json),
-    form(&["--no-interpolate"], Reading::Yaml),
-    form(&["--no-interpolate", "--services"], Reading::Lines),
-    form(
+pub(crate) const INVOCATIONS: &[Invocation] = &[
+    invocation(&["--format", "json"], OutputFormat::Json),
+    invocation(&["--format", "yaml"], OutputFormat::Yaml),
+    invocation(&[], OutputFormat::Yaml),
+    invocation(&["--format", "json", SERVICE], OutputFormat::Json),
+    invocation(&["--images", SERVICE], OutputFormat::Lines),
+    invocation(&["-q"], OutputFormat::Lines),
+    invocation(&["-o", OUTPUT], OutputFormat::Yaml),
+    invocation(&["--services"], OutputFormat::Lines),
+    invocation(&["--volumes"], OutputFormat::Lines),
+    invocation(&["--networks"], OutputFormat::Lines),
+    invocation(&["--models"], OutputFormat::Lines),
+    invocation(&["--images"], OutputFormat::Lines),
+    invocation(&["--profiles"], OutputFormat::Lines),
+    invocation(&["--environment"], OutputFormat::Lines),
+    invocation(&["--hash", "*"], OutputFormat::Lines),
+    invocation(&["--variables"], OutputFormat::Words),
+    invocation(&["--variables", "--format", "json"], OutputFormat::Json),
+    invocation(&["--variables", "--format", "yaml"], OutputFormat::Yaml),
+    invocation(&["--no-consistency", "--format", "json"], OutputFormat::Json),
+    invocation(&["--no-env-resolution", "--format", "json"], OutputFormat::Json),
+    invocation(&["--no-normalize", "--format", "json"], OutputFormat::Json),
+    invocation(&["--no-path-resolution", "--format", "json"], OutputFormat::Json),
+    invocation(&["--no-interpolate", "--format", "json"], OutputFormat::Json),
+    invocation(&["--no-interpolate"], OutputFormat::Yaml),
+    invocation(&["--no-interpolate", "--services"], OutputFormat::Lines),
+    invocation(
         &["--no-interpolate", "--no-normalize", "--no-path-resolution", "--format", "json"],
-        Reading::Json,
+        OutputFormat::Json,
     ),
-    form(
+    invocation(
         &["--no-normalize", "--no-path-resolution", "--no-consistency", "--format", "json"],
-        Reading::Json,
+        OutputFormat::Json,
     ),
 ];

@@ -28,19 +28,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use compare::Outcome;
 use files::File;
-use forms::Form;
-use programs::{Answer, Program};
+use forms::Invocation;
+use programs::{Program, RunResult};
 use table::Table;
 
 /// Files at work at a time; each starts one process after the other.
 const WORKERS: usize = 2;
 /// Every so many files of a corpus go through all forms; every one goes through the first.
-const SAMPLE: usize = 8;
+const SAMPLE_STRIDE: usize = 8;
 /// Times that the reference is asked again when it does not agree: some of its answers depend on the
 /// order in which it walks a mapping, which is not the same in two runs.
-const AGAIN: usize = 6;
+const RETRIES_MAX: usize = 6;
 /// Least part of answers that agree.
-const AGREE_MIN: f64 = 0.995;
+const AGREEMENT_MIN: f64 = 0.995;
 
 fn main() -> ExitCode {
     let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
@@ -50,11 +50,11 @@ fn main() -> ExitCode {
     };
     let mine = Program::new(env!("CARGO_BIN_EXE_muster").into());
     let theirs = Program::new(std::fs::canonicalize(&oracle).unwrap());
-    if let Some(words) = options::outdated(&std::fs::canonicalize(&oracle).unwrap()) {
-        println!("parity: {words}");
+    if let Some(message) = options::outdated(&std::fs::canonicalize(&oracle).unwrap()) {
+        println!("parity: {message}");
         return ExitCode::FAILURE;
     }
-    let mut files = files::own();
+    let mut files = files::golden_cases();
     let only = std::env::var("ONLY").unwrap_or_default();
     files.retain(|file| file.name.contains(&only));
     let n_own = files.len();
@@ -63,23 +63,23 @@ fn main() -> ExitCode {
     files.retain(|file| file.name.contains(&only));
     let mut jobs = Vec::new();
     for (index, file) in files.iter().enumerate() {
-        let all = index < n_own || (index - n_own) % SAMPLE == 0;
-        let forms = forms::FORMS.iter().enumerate().filter(|(at, _)| *at == 0 || all);
+        let all = index < n_own || (index - n_own) % SAMPLE_STRIDE == 0;
+        let forms = forms::INVOCATIONS.iter().enumerate().filter(|(at, _)| *at == 0 || all);
         jobs.extend(forms.map(|(at, form)| (at, form, file)));
     }
     let table = run(&jobs, &mine, &theirs);
     println!("{table}");
-    if table.agreeing() < AGREE_MIN { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if table.agreement() < AGREEMENT_MIN { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-fn run(jobs: &[(usize, &Form, &File)], mine: &Program, theirs: &Program) -> Table {
+fn run(jobs: &[(usize, &Invocation, &File)], mine: &Program, theirs: &Program) -> Table {
     let next = AtomicUsize::new(0);
     let table = Mutex::new(Table::default());
     std::thread::scope(|scope| {
         for _ in 0..WORKERS {
             scope.spawn(|| {
                 while let Some((row, form, file)) = jobs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let outcome = judge(form, file, mine, theirs);
+                    let outcome = compare_file(form, file, mine, theirs);
                     table.lock().unwrap().add(*row, form, &file.name, outcome);
                 }
             });
@@ -88,14 +88,14 @@ fn run(jobs: &[(usize, &Form, &File)], mine: &Program, theirs: &Program) -> Tabl
     table.into_inner().unwrap()
 }
 
-fn judge(form: &Form, file: &File, mine: &Program, theirs: &Program) -> Outcome {
+fn compare_file(form: &Invocation, file: &File, mine: &Program, theirs: &Program) -> Outcome {
     let service = first_service(form, file, mine);
     let answer = mine.run(file, form, &service);
     let outcome = compare::compare(form, &answer, &theirs.run(file, form, &service));
     match outcome {
         Outcome::Different(_) | Outcome::WronglyAccepted(_) | Outcome::WronglyRejected(_) => {
             let more = || compare::compare(form, &answer, &theirs.run(file, form, &service));
-            let again = std::iter::repeat_with(more).take(AGAIN);
+            let again = std::iter::repeat_with(more).take(RETRIES_MAX);
             let agrees = |one: &Outcome| matches!(one, Outcome::Equal | Outcome::BothRejected);
             if again.into_iter().any(|one| agrees(&one)) { Outcome::Unsteady } else { outcome }
         }
@@ -104,11 +104,11 @@ fn judge(form: &Form, file: &File, mine: &Program, theirs: &Program) -> Outcome 
 }
 
 /// A name to choose by; one that no service has where there is none.
-fn first_service(form: &Form, file: &File, mine: &Program) -> String {
-    const NAMES: Form = forms::form(&["--services"], forms::Reading::Lines);
+fn first_service(form: &Invocation, file: &File, mine: &Program) -> String {
+    const NAMES: Invocation = forms::invocation(&["--services"], forms::OutputFormat::Lines);
     let mut names = String::new();
     if form.words.contains(&forms::SERVICE)
-        && let Answer::Accepted(text) = mine.run(file, &NAMES, "")
+        && let RunResult::Accepted(text) = mine.run(file, &NAMES, "")
     {
         names = text;
     }

@@ -1,24 +1,24 @@
 //! Differences from the reference that are meant.
 
-use crate::forms::{Form, Reading};
+use crate::forms::{Invocation, OutputFormat};
 
 /// Rows of a kind of output, key paths, and a reason, tab between them. `*` in a path is anything.
 const ROWS: &str = include_str!("meant.tsv");
 
 /// Why two values are to differ at this path, if they are.
-pub(crate) fn reason(form: &Form, path: &str) -> Option<&'static str> {
+pub(crate) fn reason(form: &Invocation, path: &str) -> Option<&'static str> {
     let kind = match form.reading {
-        Reading::Json => "json",
-        Reading::Yaml => "yaml",
-        Reading::Lines | Reading::Words => "lines",
+        OutputFormat::Json => "json",
+        OutputFormat::Yaml => "yaml",
+        OutputFormat::Lines | OutputFormat::Words => "lines",
     };
     let rows = ROWS.lines().skip(1).filter_map(|row| row.split_once('\t'));
     rows.filter(|(of, _)| *of == kind)
         .filter_map(|(_, rest)| rest.split_once('\t'))
-        .find_map(|(paths, reason)| fits(paths, path).then_some(reason))
+        .find_map(|(paths, reason)| path_matches(paths, path).then_some(reason))
 }
 
-fn fits(paths: &str, path: &str) -> bool {
+fn path_matches(paths: &str, path: &str) -> bool {
     let mut parts = paths.split('*');
     let first = parts.next().unwrap_or_default();
     let Some(mut rest) = path.strip_prefix(first) else { return false };

@@ -8,7 +8,7 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/parity/options.ts
 
 /// Returns how `options.tsv` differs from the help. With `MUSTER_BLESS=1`, updates the file instead.
 pub(crate) fn outdated(oracle: &Path) -> Option<String> {
-    let told = told(oracle);
+    let told = from_help(oracle);
     if std::env::var_os("MUSTER_BLESS").is_some() {
         std::fs::write(FILE, &told).unwrap();
     }
@@ -22,7 +22,7 @@ pub(crate) fn outdated(oracle: &Path) -> Option<String> {
         .then(|| format!("options.tsv differs; update it with MUSTER_BLESS=1:\n{}", all.join("\n")))
 }
 
-fn told(oracle: &Path) -> String {
+fn from_help(oracle: &Path) -> String {
     let root = help(oracle, None);
     let mut text = options("", &root);
     let mut commands: Vec<&str> = Vec::new();

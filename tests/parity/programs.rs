@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::files::File;
-use crate::forms::{Form, OUTPUT, SERVICE};
+use crate::forms::{Invocation, OUTPUT, SERVICE};
 
 /// The reference answers within a second; on some cycles it never does.
-const DEADLINE: Duration = Duration::from_secs(10);
+const RUN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reference takes all memory there is on some cycles.
 const MEMORY_BYTES: u64 = 1_500_000_000;
 /// As in the golden tests.
@@ -26,7 +26,7 @@ pub(crate) struct Program {
 
 /// How a run ended.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum RunResult {
     /// It took the file and printed this.
     Accepted(String),
     /// It refused the file and said this.
@@ -41,7 +41,7 @@ impl Program {
     }
 
     /// `service` is the name that stands for [`SERVICE`].
-    pub(crate) fn run(&self, file: &File, form: &Form, service: &str) -> Answer {
+    pub(crate) fn run(&self, file: &File, form: &Invocation, service: &str) -> RunResult {
         let outputs = tempfile::tempdir().unwrap();
         let output = outputs.path().join("output");
         let mut command = Command::new(&self.binary);
@@ -64,10 +64,10 @@ impl Program {
             stdout += &std::fs::read_to_string(&output).unwrap_or_default();
         }
         match code {
-            Some(0) => Answer::Accepted(stdout),
+            Some(0) => RunResult::Accepted(stdout),
             // 2 is wrong usage here, and a crash there.
-            Some(code) if code != 2 => Answer::Rejected(stderr),
-            _ => Answer::None(stderr.lines().next().unwrap_or("killed").to_owned()),
+            Some(code) if code != 2 => RunResult::Rejected(stderr),
+            _ => RunResult::None(stderr.lines().next().unwrap_or("killed").to_owned()),
         }
     }
 }
@@ -88,7 +88,7 @@ fn finish(mut child: Child) -> (Option<i32>, String, String) {
             if let Some(status) = child.try_wait().unwrap() {
                 break status;
             }
-            if begun.elapsed() > DEADLINE {
+            if begun.elapsed() > RUN_TIMEOUT {
                 child.kill().unwrap();
             }
             std::thread::park_timeout(Duration::from_millis(2));

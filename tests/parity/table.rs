@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::compare::Outcome;
-use crate::forms::Form;
+use crate::forms::Invocation;
 
 /// One row of counts.
 #[derive(Debug, Default)]
@@ -29,17 +29,17 @@ pub(crate) struct Table {
 }
 
 impl Row {
-    fn judged(&self) -> usize {
-        self.agreeing() + self.different + self.wrongly_accepted + self.wrongly_rejected
+    fn n_compared(&self) -> usize {
+        self.n_matching() + self.different + self.wrongly_accepted + self.wrongly_rejected
     }
 
-    fn agreeing(&self) -> usize {
+    fn n_matching(&self) -> usize {
         self.equal + self.both_rejected
     }
 }
 
 impl Table {
-    pub(crate) fn add(&mut self, at: usize, form: &Form, file: &str, outcome: Outcome) {
+    pub(crate) fn add(&mut self, at: usize, form: &Invocation, file: &str, outcome: Outcome) {
         let row = self.rows.entry(at).or_default();
         row.words = form.words.join(" ");
         let (count, words) = match outcome {
@@ -69,9 +69,9 @@ impl Table {
     }
 
     /// The part of all judged pairs that agree.
-    pub(crate) fn agreeing(&self) -> f64 {
+    pub(crate) fn agreement(&self) -> f64 {
         let sum = |count: fn(&Row) -> usize| self.rows.values().map(count).sum::<usize>();
-        sum(Row::agreeing) as f64 / sum(Row::judged).max(1) as f64
+        sum(Row::n_matching) as f64 / sum(Row::n_compared).max(1) as f64
     }
 }
 
@@ -94,7 +94,7 @@ impl fmt::Display for Table {
                 row.no_answer,
             ];
             counts.iter().try_for_each(|count| write!(f, "{count:>10}"))?;
-            let agree = 100.0 * row.agreeing() as f64 / row.judged().max(1) as f64;
+            let agree = 100.0 * row.n_matching() as f64 / row.n_compared().max(1) as f64;
             writeln!(f, "{agree:>8.2} %")?;
         }
         writeln!(f, "(accepted!: wrongly accepted; rejected!: wrongly rejected)")?;
@@ -103,7 +103,7 @@ impl fmt::Display for Table {
             writeln!(f, "config {form}\n  {file}\n    {words}")?;
         }
         let Self { n_meant, n_unsteady, .. } = self;
-        write!(f, "{:.2} % agree; {n_meant} differ on purpose; ", 100.0 * self.agreeing())?;
+        write!(f, "{:.2} % agree; {n_meant} differ on purpose; ", 100.0 * self.agreement())?;
         write!(f, "to {n_unsteady} the reference has several answers")
     }
 }

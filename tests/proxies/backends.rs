@@ -14,7 +14,7 @@ pub(crate) const PASSWORD: &str = "Authorization: Basic YW5uYTpvcGVuIHNlc2FtZQ==
 /// What the authentication server admits.
 pub(crate) const TOKEN: &str = "X-Token: right";
 /// Marks the response of a backend.
-const MARK: &str = "served-by ";
+const MARKER: &str = "served-by ";
 
 /// Ports on the loopback interface.
 pub(crate) struct Backends {
@@ -24,7 +24,7 @@ pub(crate) struct Backends {
 
 /// What a backend received.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Served<'r> {
+pub(crate) struct ReceivedRequest<'r> {
     service: &'r str,
     has_password: &'r str,
     path: &'r str,
@@ -39,7 +39,12 @@ impl Backends {
                 let path = target(head).split('?').next().unwrap();
                 // Caddy sends `x` for `/apix` without the prefix `/api`.
                 let path = path.strip_prefix('/').unwrap_or(path);
-                respond(stream, 200, "", &format!("{MARK}{name} {} /{path}", has(head, PASSWORD)));
+                respond(
+                    stream,
+                    200,
+                    "",
+                    &format!("{MARKER}{name} {} /{path}", has(head, PASSWORD)),
+                );
             });
             (name, address.port())
         };
@@ -53,15 +58,19 @@ impl Backends {
 
 impl Response {
     /// Returns what the backend received, if one sent this response.
-    pub(crate) fn served(&self) -> Option<Served<'_>> {
-        let mut words = self.text.split_once(MARK)?.1.splitn(3, ' ');
-        Some(Served { service: words.next()?, has_password: words.next()?, path: words.next()? })
+    pub(crate) fn served(&self) -> Option<ReceivedRequest<'_>> {
+        let mut words = self.text.split_once(MARKER)?.1.splitn(3, ' ');
+        Some(ReceivedRequest {
+            service: words.next()?,
+            has_password: words.next()?,
+            path: words.next()?,
+        })
     }
 }
 
-impl Served<'_> {
+impl ReceivedRequest<'_> {
     /// Returns true if both proxies passed on the same. Caddy forwards paths without normalizing them.
-    pub(crate) fn is_like(&self, other: &Self, request: &Request) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Self, request: &Request) -> bool {
         (self.service, self.has_password) == (other.service, other.has_password)
             && (self.path == other.path || !request.is_plain())
     }

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::process::Command;
 
 use muster::compose::{LoadOptions, load};
-use muster::ingress::control::{Answer, Control, Order};
+use muster::ingress::control::{Control, ControlCommand, ControlResponse};
 use muster::model::{HostId, KeyPair, SiteRoute, Sites, WallSeconds};
 use muster::translate::{Context, translate};
 use serde_json::{Map, Value, json};
@@ -32,10 +32,10 @@ impl Ingress {
         let process = Process::start(Command::new(MUSTER).arg("ingress-proxy").stdin(orders));
         let mut control = Control::open(&socket).unwrap();
         let ((plain, http), (secure, https)) = (listen(), listen());
-        control.ask(&Order::Listen, &[plain.as_fd(), secure.as_fd()]).unwrap();
+        control.ask(&ControlCommand::Listen, &[plain.as_fd(), secure.as_fd()]).unwrap();
         let made = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         let pair = KeyPair { chain: made.cert.pem(), key: made.signing_key.serialize_pem() };
-        control.ask(&Order::Certify(vec![pair]), &[]).unwrap();
+        control.ask(&ControlCommand::Certify(vec![pair]), &[]).unwrap();
         Self {
             listeners: Listeners { http, https: Some(https) },
             control,
@@ -78,7 +78,10 @@ impl Ingress {
                 }
             }));
         }
-        assert_eq!(self.control.ask(&Order::Serve(Sites { routes }), &[]).unwrap().0, Answer::Done);
+        assert_eq!(
+            self.control.ask(&ControlCommand::Serve(Sites { routes }), &[]).unwrap().0,
+            ControlResponse::Done
+        );
         self.check()
     }
 

@@ -78,7 +78,7 @@ enum Outcome {
 }
 
 /// `notes` is the output of `muster check`.
-fn judge(request: &Request, theirs: &Response, ours: &Response, notes: &str) -> Outcome {
+fn classify(request: &Request, theirs: &Response, ours: &Response, notes: &str) -> Outcome {
     let is_explained = match ours.status {
         403 if notes.contains("refuses some requests") => true,
         308 if !request.is_secure && notes.contains("muster serves") => notes.contains("`https://"),
@@ -90,7 +90,7 @@ fn judge(request: &Request, theirs: &Response, ours: &Response, notes: &str) -> 
     match (theirs.served(), ours.served()) {
         (None, None) => Outcome::BothRefuse,
         (None, Some(_)) => Outcome::Opened,
-        (Some(theirs), Some(ours)) if theirs.is_like(&ours, request) => Outcome::BothServe,
+        (Some(theirs), Some(ours)) if theirs.is_equivalent(&ours, request) => Outcome::BothServe,
         (Some(_), _) if is_explained => Outcome::Explained,
         (Some(_), _) => Outcome::Unexplained,
     }
@@ -113,7 +113,7 @@ fn compare<P: Peer>(name: &str, mut peer: P) {
         for _ in 0..REQUESTS_PER_SEED {
             let request = requests::generate(&mut rng, listeners.https.is_some());
             let (theirs, ours) = (request.send(listeners), request.send(ingress.listeners));
-            let outcome = judge(&request, &theirs, &ours, &notes);
+            let outcome = classify(&request, &theirs, &ours, &notes);
             assert!(
                 !matches!(outcome, Outcome::Opened | Outcome::Unexplained),
                 "seed {seed}: {outcome:?}\n{request:?}\n{name}: {theirs:?}\nmuster: {ours:?}\n{labels:#?}\n{notes}"
@@ -121,7 +121,7 @@ fn compare<P: Peer>(name: &str, mut peer: P) {
             *counts.entry(outcome).or_default() += 1;
         }
     }
-    process::say(&format!("{name}: {counts:?}"));
+    process::print_uncaptured(&format!("{name}: {counts:?}"));
     let count = |outcome| counts.get(&outcome).copied().unwrap_or_default();
     assert!(count(Outcome::BothServe) > count(Outcome::Explained), "too few requests are served");
     assert!(count(Outcome::BothRefuse) > 0, "no request is refused");

@@ -50,6 +50,6 @@ pub(crate) fn free_addresses<const N: usize>(network: u8) -> [SocketAddr; N] {
 }
 
 /// Prints a line that the test runner does not capture.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_uncaptured(line: &str) {
     _ = writeln!(std::io::stderr(), "{line}");
 }

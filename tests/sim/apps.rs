@@ -6,9 +6,9 @@ use std::time::Duration;
 use muster::docker::fake::{Answers, Behaviour, FakeExit, FakeHealth, FakeImage};
 use muster::logic::testing;
 use muster::model::{
-    AppName, Ask, Check, Checks, Condition, ContainerSpec, Dependency, Deployment, Health, HostId,
-    Intent, Mount, MountSource, NetworkSpec, Origin, RestartPolicy, Revision, ServiceName,
-    Templates, UpdatePolicy, VolumeSpec, WallSeconds,
+    AppName, Check, Checks, Condition, ContainerSpec, Dependency, Deployment, Health, HostId,
+    Intent, Mount, MountSource, NetworkSpec, Origin, ProbeAction, RestartPolicy, Revision,
+    ServiceName, Templates, UpdatePolicy, VolumeSpec, WallSeconds,
 };
 
 /// Images that every host has.
@@ -94,7 +94,7 @@ pub(crate) fn shop_of(image: &str, replicas: u32, tag: &str) -> Revision {
 /// A check that runs every second and fails after two bad responses.
 pub(crate) fn check() -> Check {
     Check {
-        ask: Ask::Tcp { port: 80 },
+        ask: ProbeAction::Tcp { port: 80 },
         interval_ms: 1_000,
         timeout_ms: 500,
         retries: 2,
@@ -104,14 +104,18 @@ pub(crate) fn check() -> Check {
 }
 
 /// Sets the probes of `web`.
-pub(crate) fn asked(mut revision: Revision, ready: Option<Check>, live: Option<Check>) -> Revision {
+pub(crate) fn with_probes(
+    mut revision: Revision,
+    ready: Option<Check>,
+    live: Option<Check>,
+) -> Revision {
     let web = revision.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
     web.checks = Checks { ready, live };
     revision
 }
 
 /// Changes how `web` is updated.
-pub(crate) fn updated_by(mut revision: Revision, update: UpdatePolicy) -> Revision {
+pub(crate) fn with_update_policy(mut revision: Revision, update: UpdatePolicy) -> Revision {
     let web = revision.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
     web.update = update;
     revision

@@ -11,11 +11,11 @@ use muster::model::{
 };
 
 use crate::apps::shop_name;
-use crate::met::Met;
+use crate::met::FaultCounts;
 use crate::world::World;
 
 /// Checks all running containers after every event, whether or not their agents are up.
-pub(crate) fn always(world: &mut World) {
+pub(crate) fn check_invariants(world: &mut World) {
     let now = world.now;
     let cut = world.apart || world.met.partitions + world.met.one_way + world.met.pauses > 0;
     let mut writers: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
@@ -28,7 +28,7 @@ pub(crate) fn always(world: &mut World) {
             let place = (container.replica.clone(), container.generation);
             first_shop_is_ready |= container.replica.service.as_str() == "migrate"
                 && matches!(container.state, ContainerState::Exited { code: 0, .. });
-            let new = never_back(&mut host.made, &container, &host.name);
+            let new = check_generation(&mut host.made, &container, &host.name);
             if new && container.replica.service.as_str() == "web" {
                 web = Some(container.replica.clone());
             }
@@ -60,7 +60,7 @@ pub(crate) fn always(world: &mut World) {
 }
 
 /// Asserts that every host with a running agent routes to at least `floor` serving replicas of `web`.
-pub(crate) fn floor(world: &World, floor: usize) {
+pub(crate) fn check_min_serving(world: &World, floor: usize) {
     let good: BTreeSet<Ipv4Addr> = world
         .running_of("web")
         .filter(|container| matches!(container.health, Health::None | Health::Healthy))
@@ -79,8 +79,8 @@ pub(crate) fn floor(world: &World, floor: usize) {
 }
 
 /// Asserts that no live host still routes to a serving container when it is stopped.
-pub(crate) fn nobody_sends_to(world: &mut World, on: usize, id: &str) {
-    let Met { partitions, one_way, pauses, flaps, crashes, deaths, .. } = world.met;
+pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
+    let FaultCounts { partitions, one_way, pauses, flaps, crashes, deaths, .. } = world.met;
     let disturbed = partitions + one_way + pauses + flaps + crashes + deaths > 0;
     if disturbed || world.wires.loss > 0 || world.wires.late > 0 {
         return;
@@ -105,7 +105,7 @@ pub(crate) fn nobody_sends_to(world: &mut World, on: usize, id: &str) {
 
 /// Asserts that a new container's generation is not older than its predecessors' on the same host. Returns true if the
 /// container is new.
-fn never_back(
+fn check_generation(
     made: &mut BTreeMap<ReplicaId, (Generation, String)>,
     container: &muster::model::Container,
     host: &str,
@@ -171,7 +171,7 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         // Each host tracks on its own how long the cluster has been stable, so a host other than the coordinator may
         // think that a rebalance is due.
         let is_coordinator = *core.coordinator(app) == host.id;
-        let next = next.filter(|next| is_coordinator || !evens_out(plan, next));
+        let next = next.filter(|next| is_coordinator || !is_rebalance(plan, next));
         assert_eq!(next, None, "planning a converged state gives a Plan on {}", host.name);
         let derived = muster::logic::endpoints::network_intent(&core.view(), core.facts().subnet);
         let published = host.network.as_ref().map(|network| &network.services);
@@ -221,12 +221,12 @@ pub(crate) fn converged(world: &World, app: &AppName) {
         assert_eq!(there, expected, "{} runs something else than planned", host.name);
     }
     if revision.intent == Intent::Run {
-        names_lead_to_services(world, app);
+        check_dns(world, app);
     }
 }
 
 /// Returns true if a plan only moves one replica to a host with fewer replicas.
-fn evens_out(before: &Plan, next: &Plan) -> bool {
+fn is_rebalance(before: &Plan, next: &Plan) -> bool {
     let stays = |a: &&Assignment| before.assignments.contains(a);
     let outgoing = next.assignments.iter().filter(|a| a.outgoing).count();
     let unchanged = next.assignments.iter().filter(stays).count();
@@ -238,7 +238,7 @@ fn evens_out(before: &Plan, next: &Plan) -> bool {
 }
 
 /// Every replica can look up every Service it shares a network with.
-fn names_lead_to_services(world: &World, app: &AppName) {
+fn check_dns(world: &World, app: &AppName) {
     for host in world.running() {
         let core = host.core.as_ref().expect("it runs");
         let plan = core.state().plan(app).expect("it has one");

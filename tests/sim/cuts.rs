@@ -36,7 +36,7 @@ fn expect_untouched(run: &Run, before: &BTreeSet<(String, String, i64)>, when: &
     assert!(lost.is_empty(), "stopped or restarted {when}: {lost:?}: {}", run.describe());
 }
 
-fn begin(run: &mut Run) -> BTreeSet<(String, String, i64)> {
+fn setup(run: &mut Run) -> BTreeSet<(String, String, i64)> {
     let replicas = 1 + run.rng.below(6) as u32;
     run.up(&with_global(replicas), "up");
     run.expect_settled("with a service on every host");
@@ -45,9 +45,9 @@ fn begin(run: &mut Run) -> BTreeSet<(String, String, i64)> {
 
 /// Partitions the cluster three times, for 5 to 30 s each.
 pub(crate) fn short(run: &mut Run) {
-    let before = begin(run);
+    let before = setup(run);
     for _ in 0..3 {
-        let (a, b) = run.two_parts();
+        let (a, b) = run.random_split();
         run.world.wires.partition(&a, &b);
         run.world.met.partitions += 1;
         let time = run.millis(5_000, 30_000);
@@ -66,8 +66,8 @@ pub(crate) fn short(run: &mut Run) {
 
 /// Pauses an agent long enough for its replicas to fail over.
 pub(crate) fn long_pause(run: &mut Run) {
-    let before = begin(run);
-    let victim = run.any();
+    let before = setup(run);
+    let victim = run.random_host();
     let time = run.millis(9_000, 60_000);
     run.world.hosts[victim].paused_until = run.world.now + time;
     run.world.met.pauses += 1;

@@ -35,9 +35,9 @@ const N_HOSTS: usize = 3;
 /// Steps per sequence.
 const N_STEPS: usize = 24;
 /// Time between two writes of a container.
-const TICK: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long an agent hangs.
-const HANG_TIME: Duration = Duration::from_secs(30);
+const HANG_DURATION: Duration = Duration::from_secs(30);
 /// Ticks between two updates of the standby copy.
 const TICKS_PER_COPY: u32 = 10;
 
@@ -152,29 +152,29 @@ impl Model {
     }
 
     /// Returns true if no host has a fault.
-    fn is_whole(&self) -> bool {
-        let works = |host| self.world.can_ask(host, host) && !self.world.hosts[host].is_disk_full;
+    fn is_healthy(&self) -> bool {
+        let works = |host| self.world.can_reach(host, host) && !self.world.hosts[host].is_disk_full;
         self.world.wires.cut.is_empty() && self.members().all(works)
     }
 
     /// Returns the time until no agent hangs.
-    fn hang_left(&self) -> Duration {
+    fn hang_remaining(&self) -> Duration {
         let ends = self.world.hosts.iter().map(|host| host.paused_until);
         ends.fold(self.world.now, Moment::max).since(self.world.now)
     }
 
     /// Advances time while containers write and agents reconcile volumes.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let until = self.world.now + time;
         while self.world.now < until {
-            self.world.run_for(TICK.min(until.since(self.world.now)));
+            self.world.run_for(TICK_INTERVAL.min(until.since(self.world.now)));
             self.n_ticks += 1;
             for host in self.members() {
                 self.write(host);
-                self.world.tend_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
+                self.world.reconcile_volumes(host, self.n_ticks.is_multiple_of(TICKS_PER_COPY));
             }
             self.continue_restore();
-            if !self.is_whole() {
+            if !self.is_healthy() {
                 self.settled_since = self.world.now;
             }
             self.trace();
@@ -244,7 +244,7 @@ impl Model {
     }
 
     /// Ends partitions, frees disks and restarts agents, and restores the power if asked to.
-    fn mend(&mut self, with_power: bool) {
+    fn clear_faults(&mut self, with_power: bool) {
         self.world.wires.cut.clear();
         for host in self.members() {
             self.set_disk_full(host, false);
@@ -278,14 +278,15 @@ impl Model {
             }
             Action::KillAgent(host) => self.world.kill_agent(host),
             Action::HangAgent(host) => {
-                self.world.hosts[host].paused_until = self.world.now + HANG_TIME;
+                self.world.hosts[host].paused_until = self.world.now + HANG_DURATION;
                 self.world.met.pauses += 1;
             }
             Action::FillDisk(host) => self.set_disk_full(host, true),
-            Action::Mend => self.mend(true),
+            Action::Mend => self.clear_faults(true),
             _ => {
                 let mut hosts = (at..at + N_HOSTS).map(|host| host % N_HOSTS);
-                return self.command(hosts.find(|host| self.world.can_ask(*host, *host))?, action);
+                return self
+                    .command(hosts.find(|host| self.world.can_reach(*host, *host))?, action);
             }
         }
         Some(())
@@ -297,8 +298,8 @@ impl Model {
             Action::Down(app) => self.down(at, app, Intent::Remove),
             Action::DownWithVolumes(app) => {
                 // A partitioned container would keep writing data that the user has discarded.
-                self.mend(false);
-                self.pass(self.hang_left() + Duration::from_secs(15));
+                self.clear_faults(false);
+                self.advance(self.hang_remaining() + Duration::from_secs(15));
                 self.down(at, app, Intent::RemoveWithVolumes)
             }
             Action::Stop(app) => self.hold(at, app, Held::Stopped),
@@ -344,19 +345,19 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
         n_writes: 0,
         traced: is_traced.then(Default::default),
     };
-    model.pass(Duration::from_secs(5));
+    model.advance(Duration::from_secs(5));
     model.up(0, App::Shop, 0).expect("nothing is in the way");
-    model.pass(Duration::from_secs(15));
+    model.advance(Duration::from_secs(15));
     let mut accepted = Vec::new();
     for (at, action, millis) in steps.iter().copied() {
         if is_traced {
             println!("{:>7} step {action:?}", model.world.now.0);
         }
         accepted.extend(model.act(at, action).map(|()| action));
-        model.pass(Duration::from_millis(millis));
+        model.advance(Duration::from_millis(millis));
     }
-    model.mend(true);
-    model.pass(model.hang_left() + Duration::from_secs(20));
+    model.clear_faults(true);
+    model.advance(model.hang_remaining() + Duration::from_secs(20));
     let at = model.members().next().expect("two are left");
     for host in model.members() {
         model.set_availability(at, host, Availability::Active);
@@ -369,7 +370,7 @@ fn run(seed: u64, steps: &[Step], is_traced: bool) -> Vec<Action> {
             model.act(0, Action::DownWithVolumes(App::Shop));
         }
         let (is_up, before) = (model.act(0, Action::Up(App::Shop, 0)).is_some(), model.n_writes);
-        model.pass(Duration::from_secs(15));
+        model.advance(Duration::from_secs(15));
         is_up && model.n_writes > before
     });
     assert!(runs_again, "the app does not run although all faults are over");

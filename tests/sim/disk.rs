@@ -27,7 +27,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Creates a disk with these peers stored.
-    pub(crate) fn of(peers: &[(HostId, SocketAddr)]) -> Self {
+    pub(crate) fn with_peers(peers: &[(HostId, SocketAddr)]) -> Self {
         let mut disk = Self::default();
         let (mut journal, _) =
             Journal::open(disk.files.clone(), Encryption::default()).expect("it is empty");
@@ -61,7 +61,7 @@ impl Disk {
     }
 
     /// Retries failed writes. Returns true on success.
-    pub(crate) fn write_again(&mut self) -> bool {
+    pub(crate) fn retry_writes(&mut self) -> bool {
         self.journal.as_mut().is_some_and(|journal| journal.write(Batch::default(), true).is_ok())
     }
 

@@ -7,18 +7,18 @@ use muster::model::{ContainerState, Intent, SealedRevision};
 
 use crate::apps::{removed, shop, shop_name};
 use crate::checks::{serving, settled};
-use crate::run::{LONG, Run};
-use crate::world::Told;
+use crate::run::{Run, SETTLE_TIMEOUT};
+use crate::world::SubmitOutcome;
 
 /// Repeatedly cuts the power during disk writes while apps change.
 pub(crate) fn power_cuts(run: &mut Run) {
     for round in 0..6 {
-        let victim = run.any();
+        let victim = run.random_host();
         let calls = 1 + run.rng.below(12);
         run.world.hosts[victim].disk.files.power_for(calls);
         // Some of these go to the victim, and are not acknowledged.
         for change in 0..3 {
-            let at = run.any();
+            let at = run.random_host();
             let revision = shop(2 + run.rng.below(4) as u32, &format!("{round}.{change}"));
             run.world.submit(at, revision, "up");
             let wait = run.millis(0, 400);
@@ -38,21 +38,21 @@ pub(crate) fn power_cuts(run: &mut Run) {
 }
 
 /// Minimum size in bytes at which a truncated file still contains a change.
-const SOMETHING_LEFT: usize = 1024;
+const TRUNCATED_SIZE_MIN: usize = 1024;
 
 /// Truncates a disk's data or flips bits in it while its host is off.
 pub(crate) fn damaged_disks(run: &mut Run) {
     for round in 0..2 {
-        let victim = run.any();
+        let victim = run.random_host();
         run.up(&shop(3, &format!("{round}")), "up");
         let wait = run.millis(0, 2_000);
         run.world.run_for(wait);
         run.world.power_off(victim);
         let (cut, draw) = (run.rng.below(2) == 0, run.rng.next_u64());
-        run.world.hosts[victim].disk.files.damage(|newest| {
+        run.world.hosts[victim].disk.files.corrupt(|newest| {
             // A file truncated before its first change has no usable content, and the agent refuses to start from it.
             // The journal tests cover that case.
-            let least = if cut { newest.len().min(SOMETHING_LEFT) } else { 0 };
+            let least = if cut { newest.len().min(TRUNCATED_SIZE_MIN) } else { 0 };
             let at = least + (draw % (newest.len() - least).max(1) as u64) as usize;
             if cut {
                 newest.truncate(at);
@@ -70,7 +70,7 @@ pub(crate) fn damaged_disks(run: &mut Run) {
 
 /// All disks are full or read-only. Changes are rejected, but containers keep running and are still restarted. The
 /// cluster recovers once the disks are writable again.
-pub(crate) fn refusing_disks(run: &mut Run) {
+pub(crate) fn unwritable_disks(run: &mut Run) {
     let full = run.rng.below(2) == 0;
     for host in &run.world.hosts {
         if full {
@@ -80,17 +80,17 @@ pub(crate) fn refusing_disks(run: &mut Run) {
         }
     }
     let before = winner(run);
-    for at in 0..run.n() {
+    for at in 0..run.n_hosts() {
         let taken = run.world.submit(at, shop(5, "refused"), "up");
         assert!(!taken, "a change was taken that no disk can keep");
         run.world.run_for(Duration::from_secs(2));
         assert_eq!(winner(run), before, "a change that was refused is there all the same");
     }
-    let victim = run.any();
+    let victim = run.random_host();
     kill_all(run, victim);
     // Hosts do not gossip their decisions now, so their state may differ.
     let app = Run::app();
-    let done = run.world.wait_for(LONG, |world| settled(world, &app)).is_some();
+    let done = run.world.wait_for(SETTLE_TIMEOUT, |world| settled(world, &app)).is_some();
     assert!(done, "not settled with disks that refuse everything: {}", run.describe());
     for host in &run.world.hosts {
         host.disk.files.set_room(None);
@@ -103,9 +103,9 @@ pub(crate) fn refusing_disks(run: &mut Run) {
 /// Disk syncs fail intermittently, followed by a power cut.
 pub(crate) fn failing_syncs(run: &mut Run) {
     for round in 0..8 {
-        let victim = run.any();
+        let victim = run.random_host();
         run.world.hosts[victim].disk.files.fail_next_sync();
-        let at = run.any();
+        let at = run.random_host();
         run.world.submit(at, shop(2 + round % 4, &format!("{round}")), "up");
         let wait = run.millis(0, 3_000);
         run.world.run_for(wait);
@@ -122,8 +122,8 @@ pub(crate) fn failing_syncs(run: &mut Run) {
 
 /// A link goes down for 2 s every 10 s.
 pub(crate) fn flapping_link(run: &mut Run) {
-    let victim = run.any();
-    let rest: Vec<usize> = (0..run.n()).filter(|host| *host != victim).collect();
+    let victim = run.random_host();
+    let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != victim).collect();
     let before = run.web();
     for _ in 0..6 {
         run.world.wires.partition(&[victim], &rest);
@@ -139,13 +139,13 @@ pub(crate) fn flapping_link(run: &mut Run) {
 /// All hosts lose power, and all but one return in random order.
 pub(crate) fn cold_start(run: &mut Run) {
     let data = run.world.host_with("db");
-    let others: Vec<usize> = (0..run.n()).filter(|host| *host != data).collect();
+    let others: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != data).collect();
     let missing = others[run.rng.below(others.len() as u64) as usize];
-    for host in 0..run.n() {
+    for host in 0..run.n_hosts() {
         run.world.power_off(host);
     }
     run.world.run_for(Duration::from_secs(60));
-    let mut order: Vec<usize> = (0..run.n()).filter(|host| *host != missing).collect();
+    let mut order: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != missing).collect();
     run.rng.shuffle(&mut order);
     for host in order {
         let wait = run.millis(0, 8_000);
@@ -167,9 +167,9 @@ pub(crate) fn cold_start(run: &mut Run) {
 }
 
 /// Two users change the app concurrently from the same revision. One of them gets a conflict.
-pub(crate) fn two_ups_at_once(run: &mut Run) {
+pub(crate) fn concurrent_ups(run: &mut Run) {
     for round in 0..3 {
-        let (one, other) = (run.any(), run.any());
+        let (one, other) = (run.random_host(), run.random_host());
         let seen = winner(run);
         let first = shop(4, &format!("first {round}"));
         let second = shop(5, &format!("second {round}"));
@@ -177,7 +177,7 @@ pub(crate) fn two_ups_at_once(run: &mut Run) {
             run.world.submit_after(one, first, &seen),
             run.world.submit_after(other, second, &seen),
         ];
-        assert_eq!(told, [Told::Taken, Told::Conflict], "in round {round}");
+        assert_eq!(told, [SubmitOutcome::Taken, SubmitOutcome::Conflict], "in round {round}");
         run.expect_settled("after two changes at once");
         let core = run.world.running().next().and_then(|host| host.core.as_ref()).expect("it runs");
         assert!(core.state().conflicts(&shop_name()).is_empty());
@@ -188,20 +188,20 @@ pub(crate) fn two_ups_at_once(run: &mut Run) {
 /// Kills the coordinator's agent at each step of an update, and its successor continues. The desired number of replicas
 /// is always up, with at most two extra containers: one starting and one stopping.
 pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
-    const WANTED: usize = 3;
+    const REPLICAS: usize = 3;
     let first = run.rng.below(6) as usize;
     for step in first..first + 2 {
-        run.up(&shop(WANTED as u32, &format!("step {step}")), "up");
+        run.up(&shop(REPLICAS as u32, &format!("step {step}")), "up");
         let mut seen = plan_number(run);
         let mut killed = None;
         for _ in 0..1200 {
             run.world.run_for(Duration::from_millis(50));
             let up = run.world.running_of("web").count();
-            assert!(up >= WANTED, "{up} copies run at step {step}: {}", run.describe());
+            assert!(up >= REPLICAS, "{up} copies run at step {step}: {}", run.describe());
             // A killed agent's containers keep running, regardless of the plan.
             let coordinator = killed.map(|(coordinator, _)| coordinator);
-            let made = run.world.made_of("web", coordinator);
-            assert!(made <= WANTED + 2, "{made} copies at step {step}: {}", run.describe());
+            let made = run.world.count_containers("web", coordinator);
+            assert!(made <= REPLICAS + 2, "{made} copies at step {step}: {}", run.describe());
             let number = plan_number(run);
             if killed.is_none() && number > seen + step as u64 {
                 let coordinator = run.world.coordinator_of(&shop_name());
@@ -225,9 +225,9 @@ pub(crate) fn coordinator_dies_at_each_step(run: &mut Run) {
 ///
 /// No state ever expires by age, so the six months are simulated as a jump of all wall clocks plus ten minutes of
 /// monotonic time.
-pub(crate) fn deleted_while_away(run: &mut Run) {
+pub(crate) fn deleted_while_offline(run: &mut Run) {
     const HALF_A_YEAR: i64 = 182 * 24 * 3600;
-    let away = run.any();
+    let away = run.random_host();
     let by_agent = run.rng.below(2) == 0;
     if by_agent {
         // Its containers keep running throughout.
@@ -236,7 +236,7 @@ pub(crate) fn deleted_while_away(run: &mut Run) {
         run.world.power_off(away);
     }
     run.world.run_for(Duration::from_secs(15));
-    if run.n() > 1 {
+    if run.n_hosts() > 1 {
         let intent = if run.rng.below(2) == 0 { Intent::Remove } else { Intent::RemoveWithVolumes };
         run.up(&removed(intent), "down");
     }
@@ -264,11 +264,11 @@ pub(crate) fn clocks_jump(run: &mut Run) {
     const TO_1970: i64 = -1_800_000_000;
     let before = run.web();
     for jump in [HOUR, -HOUR, TEN_YEARS, TO_1970] {
-        let victim = run.any();
+        let victim = run.random_host();
         run.world.hosts[victim].wall_error = jump;
         run.world.run_for(Duration::from_secs(12));
         assert_eq!(run.web(), before, "a clock that jumped by {jump} s moved replicas");
-        assert!(run.world.called_dead().is_empty(), "a clock killed a host");
+        assert!(run.world.declared_dead().is_empty(), "a clock killed a host");
         run.world.kill_agent(victim);
         run.world.run_for(Duration::from_secs(1));
         run.world.start_agent(victim);
@@ -281,26 +281,26 @@ pub(crate) fn clocks_jump(run: &mut Run) {
 }
 
 /// An engine hangs or disappears for a while. Its host stays alive, and the others keep working.
-pub(crate) fn engine_away(run: &mut Run) {
-    let victim = run.any();
+pub(crate) fn engine_unavailable(run: &mut Run) {
+    let victim = run.random_host();
     let now = run.world.now;
     run.world.hosts[victim].engine.tick(now);
     run.world.hosts[victim].engine.set_up(false);
-    run.world.look(victim);
+    run.world.observe(victim);
     run.world.met.engines_down += 1;
     run.expect_all_alive(20, "as one has no Docker");
-    if run.n() > 1 {
+    if run.n_hosts() > 1 {
         run.up(&shop(5, "2"), "up");
         run.world.run_for(Duration::from_secs(20));
     }
     run.world.hosts[victim].engine.set_up(true);
-    run.world.look(victim);
+    run.world.observe(victim);
     run.expect_settled("after an engine came back");
 }
 
 /// Stops an engine, which ends all containers on its host.
 pub(crate) fn engine_stops(run: &mut Run) {
-    let victim = run.any();
+    let victim = run.random_host();
     let n_there = {
         let there = run.world.hosts[victim].engine.truth(run.world.now).into_iter();
         there.filter(|one| one.replica.service.as_str() == "web").count() as u32
@@ -317,7 +317,7 @@ pub(crate) fn engine_stops(run: &mut Run) {
     });
     assert!(elsewhere.is_some(), "it does not run elsewhere: {}", run.describe());
     run.world.hosts[victim].engine.set_up(true);
-    run.world.look(victim);
+    run.world.observe(victim);
     run.expect_settled("after a stopped engine came back");
 }
 
@@ -337,7 +337,7 @@ pub(crate) fn reorder(run: &mut Run) {
         run.up(&shop(replicas, &format!("{replicas}")), "up");
         run.expect_settled("with messages that are overtaken");
     }
-    assert!(run.world.called_dead().is_empty());
+    assert!(run.world.declared_dead().is_empty());
 }
 
 fn winner(run: &Run) -> SealedRevision {
@@ -364,5 +364,5 @@ pub(crate) fn kill_all(run: &mut Run, victim: usize) {
         run.world.hosts[victim].engine.kill(&container.id);
         run.world.met.killed += 1;
     }
-    run.world.look(victim);
+    run.world.observe(victim);
 }

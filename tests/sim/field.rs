@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster::logic::membership::{Membership, Outgoing, Timing};
-use muster::logic::{MemberNews, Probe, Rng};
+use muster::logic::{MemberUpdate, Probe, Rng};
 use muster::model::{HostId, Liveness, Moment};
 
-use crate::world::{KNOCK_LIMIT, address, host_id};
+use crate::world::{TCP_PROBE_TIMEOUT, address, host_id};
 
 /// Interval between full membership syncs, as in the core.
-const SYNC_EVERY: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay until a lost stream packet is retransmitted.
-const RETRANSMIT: Duration = Duration::from_millis(50);
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(50);
 /// Delay until the kernel retransmits a lost TCP probe.
-const SYN_AGAIN: Duration = Duration::from_secs(1);
+const SYN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Packet loss model. Rates are per million packets.
 #[derive(Debug, Clone, Copy)]
@@ -34,14 +34,14 @@ pub(crate) enum Loss {
     },
 }
 
-enum What {
+enum SimEvent {
     Wake(usize),
     Probe { from: usize, to: usize, probe: Probe },
-    Members { from: usize, to: usize, summary: u64, news: Vec<MemberNews>, answer: bool },
+    Members { from: usize, to: usize, summary: u64, news: Vec<MemberUpdate>, answer: bool },
     Knocked { by: usize, of: usize, answered: bool },
 }
 
-struct Seat {
+struct SimMember {
     /// None while the host has no power.
     machine: Option<Membership>,
     wakes_at: Moment,
@@ -51,16 +51,16 @@ struct Seat {
 }
 
 /// The hosts and the network between them.
-pub(crate) struct Field {
+pub(crate) struct MembershipSim {
     pub(crate) now: Moment,
-    seats: Vec<Seat>,
+    seats: Vec<SimMember>,
     ids: Vec<HostId>,
     index: BTreeMap<HostId, usize>,
     loss: Loss,
     /// For each direction: when its current state ends, and whether that state is bad.
     weather: BTreeMap<(usize, usize), (Moment, bool)>,
     rng: Rng,
-    queue: BTreeMap<(Moment, u64), What>,
+    queue: BTreeMap<(Moment, u64), SimEvent>,
     next_item: u64,
     /// Datagrams sent.
     pub(crate) datagrams: u64,
@@ -68,12 +68,12 @@ pub(crate) struct Field {
     pub(crate) false_deaths: u64,
 }
 
-impl Field {
+impl MembershipSim {
     /// Creates live hosts that know each other. No packets have been lost yet.
     pub(crate) fn new(n: usize, loss: Loss, seed: u64) -> Self {
         let ids: Vec<HostId> = (0..n).map(host_id).collect();
         let index = ids.iter().enumerate().map(|(index, id)| (id.clone(), index)).collect();
-        let seat = |_| Seat {
+        let seat = |_| SimMember {
             machine: None,
             wakes_at: Moment(u64::MAX),
             next_sync: Moment(0),
@@ -110,7 +110,7 @@ impl Field {
         for (other, id) in self.ids.iter().enumerate() {
             machine.introduce(self.now, id.clone(), address(other));
         }
-        let spread = self.rng.below(SYNC_EVERY.as_millis() as u64);
+        let spread = self.rng.below(SYNC_INTERVAL.as_millis() as u64);
         let seat = &mut self.seats[index];
         seat.changes = machine.changes();
         seat.machine = Some(machine);
@@ -124,17 +124,17 @@ impl Field {
         self.seats[index].wakes_at = Moment(u64::MAX);
     }
 
-    pub(crate) fn n(&self) -> usize {
+    pub(crate) fn n_hosts(&self) -> usize {
         self.seats.len()
     }
 
     /// Returns a number below `bound` from the simulation's own RNG.
-    pub(crate) fn draw(&mut self, bound: usize) -> usize {
+    pub(crate) fn random_below(&mut self, bound: usize) -> usize {
         self.rng.below(bound as u64) as usize
     }
 
     /// Returns a host's liveness as seen by each powered host.
-    pub(crate) fn seen(&self, of: usize) -> impl Iterator<Item = Liveness> {
+    pub(crate) fn liveness_of(&self, of: usize) -> impl Iterator<Item = Liveness> {
         let others = self.seats.iter().enumerate().filter(move |(index, _)| *index != of);
         let machines = others.filter_map(|(_, seat)| seat.machine.as_ref());
         machines.map(move |machine| machine.liveness(&self.ids[of]))
@@ -177,16 +177,16 @@ impl Field {
         self.now = until;
     }
 
-    fn put(&mut self, after: Duration, what: What) {
+    fn schedule(&mut self, after: Duration, what: SimEvent) {
         self.next_item += 1;
         self.queue.insert((self.now + after, self.next_item), what);
     }
 
-    fn step(&mut self, what: What) {
+    fn step(&mut self, what: SimEvent) {
         let now = self.now;
         let mut out = Vec::new();
         let index = match what {
-            What::Wake(index) => {
+            SimEvent::Wake(index) => {
                 if self.seats[index].wakes_at != now {
                     return;
                 }
@@ -195,14 +195,14 @@ impl Field {
                 machine.handle_timer(now, &mut out);
                 index
             }
-            What::Probe { from, to, probe } => {
+            SimEvent::Probe { from, to, probe } => {
                 let id = &self.ids[from];
                 let Some(machine) = &mut self.seats[to].machine else { return };
                 machine.hear_from(now, id, address(from));
                 machine.handle_probe(now, id, address(from), &probe, &mut out);
                 to
             }
-            What::Members { from, to, summary, news, answer } => {
+            SimEvent::Members { from, to, summary, news, answer } => {
                 let id = &self.ids[from];
                 let Some(machine) = &mut self.seats[to].machine else { return };
                 machine.hear_from(now, id, address(from));
@@ -211,11 +211,11 @@ impl Field {
                 let (differs, untold) = (machine.summary() != summary, news.is_empty());
                 if differs && (untold || answer) {
                     let news = machine.news();
-                    self.tell_members(to, from, news, untold);
+                    self.send_members(to, from, news, untold);
                 }
                 to
             }
-            What::Knocked { by, of, answered } => {
+            SimEvent::Knocked { by, of, answered } => {
                 let id = &self.ids[of];
                 let Some(machine) = &mut self.seats[by].machine else { return };
                 machine.handle_knock(now, id, answered);
@@ -235,24 +235,24 @@ impl Field {
         let Some(machine) = seat.machine.as_ref().filter(|_| seat.next_sync <= self.now) else {
             return;
         };
-        seat.next_sync = self.now + SYNC_EVERY;
+        seat.next_sync = self.now + SYNC_INTERVAL;
         let alive = machine.members().iter().filter(|(_, m)| m.liveness == Liveness::Alive);
         let alive: Vec<&HostId> = alive.map(|(id, _)| id).collect();
         if !alive.is_empty() {
             let peer = self.index[alive[self.rng.below(alive.len() as u64) as usize]];
-            self.tell_members(index, peer, Vec::new(), true);
+            self.send_members(index, peer, Vec::new(), true);
         }
     }
 
-    fn tell_members(&mut self, from: usize, to: usize, news: Vec<MemberNews>, answer: bool) {
+    fn send_members(&mut self, from: usize, to: usize, news: Vec<MemberUpdate>, answer: bool) {
         let Some(summary) = self.seats[from].machine.as_ref().map(Membership::summary) else {
             return;
         };
         let mut delay = self.delay();
         while self.loses(from, to) {
-            delay += RETRANSMIT;
+            delay += RETRANSMIT_DELAY;
         }
-        self.put(delay, What::Members { from, to, summary, news, answer });
+        self.schedule(delay, SimEvent::Members { from, to, summary, news, answer });
     }
 
     fn send(&mut self, from: usize, outgoing: Outgoing) {
@@ -262,19 +262,19 @@ impl Field {
                 let to = self.index[&to];
                 if !self.loses(from, to) {
                     let delay = self.delay();
-                    self.put(delay, What::Probe { from, to, probe });
+                    self.schedule(delay, SimEvent::Probe { from, to, probe });
                 }
             }
             Outgoing::Knock { to, .. } => {
                 let of = self.index[&to];
                 let mut after = Duration::ZERO;
                 let mut answered = false;
-                while self.seats[of].machine.is_some() && after < KNOCK_LIMIT && !answered {
+                while self.seats[of].machine.is_some() && after < TCP_PROBE_TIMEOUT && !answered {
                     answered = !self.loses(from, of) && !self.loses(of, from);
-                    after += if answered { self.delay() } else { SYN_AGAIN };
+                    after += if answered { self.delay() } else { SYN_RETRY_DELAY };
                 }
-                let after = if answered { after } else { KNOCK_LIMIT };
-                self.put(after, What::Knocked { by: from, of, answered });
+                let after = if answered { after } else { TCP_PROBE_TIMEOUT };
+                self.schedule(after, SimEvent::Knocked { by: from, of, answered });
             }
         }
     }
@@ -330,7 +330,7 @@ impl Field {
         if seat.wakes_at != next {
             seat.wakes_at = next;
             let wait = next.since(self.now);
-            self.put(wait, What::Wake(index));
+            self.schedule(wait, SimEvent::Wake(index));
         }
     }
 }

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use muster::model::Liveness;
 
-use crate::field::{Field, Loss};
-use crate::healing::{self, Healed};
+use crate::field::{Loss, MembershipSim};
+use crate::healing::{self, HealStats};
 use crate::leaving;
 use crate::planning::{self, Size};
 use crate::scaling;
 use crate::weight;
 
 /// Minimum number of seeds that enables the measurements that take minutes.
-const MANY: u64 = 1_000;
+const FULL_RUN_SEEDS: u64 = 1_000;
 /// Timeout for all hosts to detect a death.
-const LIMIT: Duration = Duration::from_secs(60);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time from a power cut until it is detected by the first host, and by all hosts.
 #[derive(Debug, Default)]
@@ -45,29 +45,38 @@ impl Detection {
 
 /// Kills one host after another and brings each back before the next.
 fn detect(n: usize, loss: Loss, kills: usize, seed: u64) -> Detection {
-    let mut field = Field::new(n, loss, seed);
+    let mut field = MembershipSim::new(n, loss, seed);
     let mut found = Detection::default();
     for _ in 0..kills {
         // Somewhere between two rounds.
-        let wait = field.draw(1_000) as u64;
+        let wait = field.random_below(1_000) as u64;
         field.run_for(Duration::from_millis(wait));
-        let victim = field.draw(field.n());
+        let victim = field.random_below(field.n_hosts());
         field.power_off(victim);
         let died = field.now;
         let dead = |liveness| liveness == Liveness::Dead;
-        assert!(field.run_until(LIMIT, |field| field.seen(victim).any(dead)), "nobody noticed");
+        assert!(
+            field.run_until(DETECTION_TIMEOUT, |field| field.liveness_of(victim).any(dead)),
+            "nobody noticed"
+        );
         found.first.push(field.now.since(died));
-        assert!(field.run_until(LIMIT, |field| field.seen(victim).all(dead)), "not all noticed");
+        assert!(
+            field.run_until(DETECTION_TIMEOUT, |field| field.liveness_of(victim).all(dead)),
+            "not all noticed"
+        );
         found.all.push(field.now.since(died));
         field.start(victim);
-        assert!(field.run_until(LIMIT, Field::all_agree), "it did not come back");
+        assert!(
+            field.run_until(DETECTION_TIMEOUT, MembershipSim::all_agree),
+            "it did not come back"
+        );
     }
     found
 }
 
 /// Results of a run in which no host dies.
 #[derive(Debug)]
-struct Quiet {
+struct IdleStats {
     /// Number of times a live host was declared dead.
     false_deaths: u64,
     /// Datagrams per second per host.
@@ -75,10 +84,10 @@ struct Quiet {
 }
 
 /// Runs healthy hosts for `host_hours` in total, on two threads.
-fn quiet(n: usize, loss: Loss, host_hours: f64, seed: u64) -> Quiet {
+fn measure_idle(n: usize, loss: Loss, host_hours: f64, seed: u64) -> IdleStats {
     let time = Duration::from_secs_f64(host_hours * 3600.0 / n as f64 / 2.0);
     let half = move |seed| {
-        let mut field = Field::new(n, loss, seed);
+        let mut field = MembershipSim::new(n, loss, seed);
         field.run_for(time);
         (field.false_deaths, field.datagrams)
     };
@@ -86,7 +95,7 @@ fn quiet(n: usize, loss: Loss, host_hours: f64, seed: u64) -> Quiet {
     let (deaths, datagrams) = half(seed);
     let other = other.join().expect("it panicked with a message of its own");
     let datagrams = (datagrams + other.1) as f64 / (2.0 * time.as_secs_f64()) / n as f64;
-    Quiet { false_deaths: deaths + other.0, datagrams }
+    IdleStats { false_deaths: deaths + other.0, datagrams }
 }
 
 /// Figures that are printed, and saved to `target/figures.tsv` along with those of `make bench`.
@@ -120,13 +129,13 @@ impl Figures {
 
     /// Replaces the previous run's figures in the file. Panics if a goal was missed.
     pub(crate) fn finish(&self) {
-        const HEAD: &str = "source\tfigure\tours\tgoal\tpeer or model\tverdict";
+        const HEADER: &str = "source\tfigure\tours\tgoal\tpeer or model\tverdict";
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/figures.tsv");
         let before = std::fs::read_to_string(&path).unwrap_or_default();
         let is_other =
-            |line: &&str| *line != HEAD && !line.starts_with(&format!("{}\t", self.source));
+            |line: &&str| *line != HEADER && !line.starts_with(&format!("{}\t", self.source));
         let others = before.lines().filter(is_other);
-        let mut lines = vec![HEAD];
+        let mut lines = vec![HEADER];
         lines.extend(others);
         lines.extend(self.records.iter().map(String::as_str));
         std::fs::write(path, lines.join("\n") + "\n").expect("the target directory is ours");
@@ -138,7 +147,7 @@ impl Figures {
 pub(crate) fn print_all(seeds: u64, seed: u64) {
     let mut figures = Figures::of("sim");
     deaths(&mut figures, seeds, seed);
-    living(&mut figures, seeds, seed);
+    false_positives(&mut figures, seeds, seed);
     memory(&mut figures, seeds);
     plans(&mut figures, seeds);
     partitions(&mut figures, seeds, seed);
@@ -152,7 +161,7 @@ const LOSSY: Loss = Loss::Even(100_000);
 fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
     let sizes = [(5, 300.min(seeds * 4), 4.0, "6.8"), (50, 300.min(seeds), 6.0, "11.8")];
     // This is slow: 1,000 hosts each send a list of 1,000 members every second.
-    let large = (1_000, if seeds >= MANY { 4 } else { 0 }, 9.0, "14.4");
+    let large = (1_000, if seeds >= FULL_RUN_SEEDS { 4 } else { 0 }, 9.0, "14.4");
     for (n, kills, goal, model) in sizes.into_iter().chain([large]) {
         if kills == 0 {
             not_measured(&format!("a death among {n} hosts"));
@@ -165,10 +174,10 @@ fn deaths(figures: &mut Figures, seeds: u64, seed: u64) {
     }
 }
 
-fn living(figures: &mut Figures, seeds: u64, seed: u64) {
+fn false_positives(figures: &mut Figures, seeds: u64, seed: u64) {
     // Keep `make test` fast.
     let hours = seeds as f64 * if seeds < 30 { 0.3 } else { 1.0 };
-    let quiet_at = |loss, hours| (quiet(50, loss, hours, seed), hours);
+    let quiet_at = |loss, hours| (measure_idle(50, loss, hours, seed), hours);
     let (even, hours) = quiet_at(LOSSY, hours);
     let name = format!("called dead in vain, 10 % loss, {hours:.1} host-hours");
     figures.add(&name, even.false_deaths as f64 / hours, 0.0, "/h", "0.063");
@@ -188,12 +197,12 @@ fn living(figures: &mut Figures, seeds: u64, seed: u64) {
 /// Adds the baseline memory of an agent without a cluster, as measured by `make bench`.
 fn memory(figures: &mut Figures, seeds: u64) {
     for (hosts, services, goal) in [(50, 500, 40.0), (1_000, 10_000, 150.0)] {
-        if hosts == 1_000 && seeds < MANY {
+        if hosts == 1_000 && seeds < FULL_RUN_SEEDS {
             not_measured(&format!("memory at {hosts} hosts"));
             continue;
         }
         let name = format!("memory of an agent, {hosts} hosts, {services} services");
-        figures.add(&name, AGENT + weight::memory(hosts, services), goal, "MB", "-");
+        figures.add(&name, AGENT_BASELINE_MB + weight::memory(hosts, services), goal, "MB", "-");
     }
 }
 
@@ -201,7 +210,7 @@ fn memory(figures: &mut Figures, seeds: u64) {
 fn plans(figures: &mut Figures, seeds: u64) {
     const LARGEST: u32 = 10_000;
     // The timings are meaningless in an unoptimised build.
-    if seeds < OPTIMISED {
+    if seeds < OPTIMISED_SEEDS_MIN {
         return not_measured("what a Plan for 10000 replicas on 1000 hosts costs");
     }
     println!("{:<42} {:>9} {:>9} {:>9} {:>7}", "a Plan", "first", "as it is", "deaths", "memory");
@@ -226,20 +235,22 @@ fn plans(figures: &mut Figures, seeds: u64) {
 }
 
 /// This many seeds imply a run by `make sim`, which uses an optimised build.
-const OPTIMISED: u64 = 100;
+const OPTIMISED_SEEDS_MIN: u64 = 100;
 
 /// Resident MB of an agent with almost no state, from `make bench FIGURES=memory`.
-pub(crate) const AGENT: f64 = 31.7;
+pub(crate) const AGENT_BASELINE_MB: f64 = 31.7;
 
 fn partitions(figures: &mut Figures, seeds: u64, seed: u64) {
     // A cluster of 1,000 full cores needs more than 20 GB.
     not_measured("heal of a partition at 1000 hosts");
-    for (n, times, goal) in [(50, 100.min(seeds / 100), 5.0), (200, seeds / MANY / 2, 15.0)] {
+    for (n, times, goal) in
+        [(50, 100.min(seeds / 100), 5.0), (200, seeds / FULL_RUN_SEEDS / 2, 15.0)]
+    {
         if times == 0 {
             not_measured(&format!("heal of a partition and traffic at {n} hosts"));
             continue;
         }
-        let Healed { took, packets, bytes } = healing::heal(n, times as usize, seed);
+        let HealStats { took, packets, bytes } = healing::heal(n, times as usize, seed);
         let name = format!("from a partition's end to equal state, {n} hosts, p99 of {times}");
         figures.add(&name, Detection::p99(&took), goal, "s", "15 to 30");
         if n == 50 {
@@ -257,7 +268,7 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
         return not_measured("an endpoint that is no longer ready, at 50 hosts");
     }
     for (loss, name) in [(0, "no loss"), (100, "10 % loss")] {
-        let left = leaving::leave(50, times as usize, loss, seed);
+        let left = leaving::measure_removal(50, times as usize, loss, seed);
         let name =
             format!("an endpoint not ready to not handed out, 50 hosts, {name}, p99 of {times}");
         figures.add(&format!("{name}, its host"), Detection::p99(&left.own), 0.25, "s", "-");
@@ -270,7 +281,7 @@ fn endpoints(figures: &mut Figures, seeds: u64, seed: u64) {
 fn scaling(figures: &mut Figures, seeds: u64, seed: u64) {
     let all = [(2, 6), (1, 5), (4, 8), (6, 12), (3, 7), (5, 10), (1, 4), (2, 5), (8, 16), (10, 20)];
     let n = (seeds as usize).clamp(2, all.len());
-    let scaled = scaling::follow(3, &all[..n], seed);
+    let scaled = scaling::track_load(3, &all[..n], seed);
     let name = format!("a step of load up to 5-fold, to the target it asks for, worst of {n}");
     let worst = |times: &[Duration]| times.iter().max().map_or(0.0, Duration::as_secs_f64);
     figures.add(&name, worst(&scaled.reached), 30.0, "s", "30 to 45");

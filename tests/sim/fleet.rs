@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster::logic::core::Event;
-use muster::logic::host_autoscaler::{Ask, Reply, Verb};
+use muster::logic::host_autoscaler::{ProviderRequest, Reply, Verb};
 use muster::model::{HostId, PROVIDER_LABEL, Provider, Resources, Revision};
 
 use crate::apps::shop;
 use crate::run::Run;
-use crate::world::{Item, World};
+use crate::world::{SimEvent, World};
 
 const PROGRAM: &str = "/etc/muster/provider";
 /// Response time of the provider program.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_DELAY: Duration = Duration::from_secs(2);
 /// How long a machine takes until its agent joins.
-const BOOT: Duration = Duration::from_secs(20);
+const BOOT_DELAY: Duration = Duration::from_secs(20);
 
 /// How the provider responds to requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Mood {
+pub(crate) enum ProviderMode {
     /// Fulfils the request.
     #[default]
     Works,
@@ -45,7 +45,7 @@ struct Machine {
 pub(crate) struct Cloud {
     /// The provider program, once it is installed on all hosts.
     pub(crate) program: Option<String>,
-    mood: Mood,
+    mood: ProviderMode,
     machines: BTreeMap<u64, Machine>,
     /// The caller and request of each call.
     asked: Vec<(usize, Verb, Option<u64>)>,
@@ -59,20 +59,20 @@ impl Cloud {
 
 impl World {
     /// Runs the program on a host.
-    pub(crate) fn provide(&mut self, host: usize, ask: Ask) {
+    pub(crate) fn call_provider(&mut self, host: usize, ask: ProviderRequest) {
         self.cloud.asked.push((host, ask.verb, ask.machine));
         let reply = match (self.cloud.mood, ask.verb, ask.machine) {
-            (Mood::Refuses, ..) => {
+            (ProviderMode::Refuses, ..) => {
                 Reply::Refused { reason: "no machines left".to_owned(), retry_after: None }
             }
-            (Mood::Babbles, ..) => Reply::Unclear("it said NaN".to_owned()),
-            (Mood::Works, Verb::Add, Some(machine)) => {
+            (ProviderMode::Babbles, ..) => Reply::Unclear("it said NaN".to_owned()),
+            (ProviderMode::Works, Verb::Add, Some(machine)) => {
                 let known = self.cloud.machines.entry(machine);
                 known.or_insert(Machine { issuer: host, host: None }).issuer = host;
-                self.put(BOOT, Item::Boot { machine });
+                self.schedule(BOOT_DELAY, SimEvent::Boot { machine });
                 Reply::Accepted(BTreeSet::new())
             }
-            (Mood::Works | Mood::Lies, Verb::Remove, Some(machine)) => {
+            (ProviderMode::Works | ProviderMode::Lies, Verb::Remove, Some(machine)) => {
                 let gone = self.cloud.machines.remove(&machine).and_then(|gone| gone.host);
                 if let Some(host) = gone {
                     self.power_off(host);
@@ -81,15 +81,15 @@ impl World {
                 }
                 Reply::Accepted(BTreeSet::new())
             }
-            (Mood::Works | Mood::Lies, Verb::Add | Verb::Remove, _) => {
+            (ProviderMode::Works | ProviderMode::Lies, Verb::Add | Verb::Remove, _) => {
                 Reply::Accepted(BTreeSet::new())
             }
-            (Mood::Works | Mood::Lies, Verb::List, _) => {
+            (ProviderMode::Works | ProviderMode::Lies, Verb::List, _) => {
                 Reply::Accepted(self.cloud.machines.keys().copied().collect())
             }
         };
         let life = self.hosts[host].life;
-        self.put(ANSWER, Item::Provided { host, life, ask: Box::new(ask), reply });
+        self.schedule(RESPONSE_DELAY, SimEvent::Provided { host, life, ask: Box::new(ask), reply });
     }
 
     /// Boots a machine, which joins once its token's issuer is up.
@@ -100,7 +100,7 @@ impl World {
         }
         if self.hosts[known.issuer].core.is_none() {
             // The script on the machine tries again.
-            return self.put(Duration::from_secs(1), Item::Boot { machine });
+            return self.schedule(Duration::from_secs(1), SimEvent::Boot { machine });
         }
         if let Some(known) = self.cloud.machines.get_mut(&machine) {
             known.host = Some(self.hosts.len());
@@ -113,7 +113,7 @@ impl World {
 }
 
 /// The shop whose `web` reserves half a host for each replica.
-fn hungry(replicas: u32) -> Revision {
+fn heavy_shop(replicas: u32) -> Revision {
     let mut revision = shop(replicas, "1");
     let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
     web.container.resources = Resources { cpu_reserved_millis: 2000, ..Resources::default() };
@@ -121,22 +121,22 @@ fn hungry(replicas: u32) -> Revision {
 }
 
 /// Returns how many replicas fit on this many hosts.
-fn room(hosts: usize) -> u32 {
+fn capacity(hosts: usize) -> u32 {
     2 * hosts as u32
 }
 
 /// Configures the provider on all hosts, once replicas with reservations are running.
-fn begin(run: &mut Run, change: impl FnOnce(&mut Provider)) {
-    run.up(&hungry(2), "up");
+fn setup(run: &mut Run, change: impl FnOnce(&mut Provider)) {
+    run.up(&heavy_shop(2), "up");
     run.expect_settled("with reservations");
     run.world.cloud.program = Some(PROGRAM.to_owned());
-    for host in 0..run.n() {
+    for host in 0..run.n_hosts() {
         run.world.event(host, Event::Provides(Some(PROGRAM.to_owned())));
     }
     let mut provider = Provider {
         number: 1,
         command: Some(PROGRAM.to_owned()),
-        hosts_max: run.n() as u32 + 4,
+        hosts_max: run.n_hosts() as u32 + 4,
         pending_ms: 20_000,
         empty_ms: 120_000,
         pause_ms: 20_000,
@@ -144,7 +144,7 @@ fn begin(run: &mut Run, change: impl FnOnce(&mut Provider)) {
         ..Provider::default()
     };
     change(&mut provider);
-    let at = run.any();
+    let at = run.random_host();
     run.world.event(at, Event::Provider(provider));
 }
 
@@ -160,14 +160,14 @@ fn wait_for(run: &mut Run, what: &str, limit: Duration, done: impl FnMut(&World)
     assert!(found, "{what}: {:?} {}", run.world.cloud, run.describe());
 }
 
-const LONG: Duration = Duration::from_secs(900);
+const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Replicas do not fit. The host that requests a machine dies at a random time before it joins.
-pub(crate) fn grows(run: &mut Run) {
-    begin(run, |_| {});
-    let before = run.n();
-    run.up(&hungry(room(before) + 1), "up");
-    wait_for(run, "a machine is asked for", LONG, |world| world.cloud.asked(Verb::Add) > 0);
+pub(crate) fn scale_up(run: &mut Run) {
+    setup(run, |_| {});
+    let before = run.n_hosts();
+    run.up(&heavy_shop(capacity(before) + 1), "up");
+    wait_for(run, "a machine is asked for", LONG_TIMEOUT, |world| world.cloud.asked(Verb::Add) > 0);
     let (decider, ..) = run.world.cloud.asked[0];
     let wait = run.millis(0, 25_000);
     run.world.run_for(wait);
@@ -181,11 +181,13 @@ pub(crate) fn grows(run: &mut Run) {
     assert_eq!(run.world.met.machines, 1, "one was enough: {:?}", run.world.cloud);
     let numbers = run.world.cloud.asked.iter().filter(|(_, verb, _)| *verb == Verb::Add);
     assert!(numbers.clone().all(|(.., number)| *number == Some(1)), "{:?}", run.world.cloud);
-    run.world.run_for(LONG);
+    run.world.run_for(LONG_TIMEOUT);
     assert_eq!(run.world.met.machines, 1, "{:?}", run.world.cloud);
 
-    run.up(&hungry(2), "scale");
-    wait_for(run, "the machine is given back", LONG, |world| world.cloud.machines.is_empty());
+    run.up(&heavy_shop(2), "scale");
+    wait_for(run, "the machine is given back", LONG_TIMEOUT, |world| {
+        world.cloud.machines.is_empty()
+    });
     run.expect_settled("with the old hosts");
     let gone: Vec<HostId> = run.world.hosts[before..].iter().map(|host| host.id.clone()).collect();
     for host in run.world.running() {
@@ -196,14 +198,14 @@ pub(crate) fn grows(run: &mut Run) {
 }
 
 /// The replica count oscillates around the capacity, faster than hosts are removed.
-pub(crate) fn swings(run: &mut Run) {
-    begin(run, |provider| provider.empty_ms = 600_000);
-    let (before, period) = (run.n(), 240.0);
-    let middle = f64::from(room(before));
+pub(crate) fn oscillating_load(run: &mut Run) {
+    setup(run, |provider| provider.empty_ms = 600_000);
+    let (before, period) = (run.n_hosts(), 240.0);
+    let middle = f64::from(capacity(before));
     for step in 0..96_u32 {
         let turn = f64::from(step) * 25.0 / period * std::f64::consts::TAU;
         let replicas = (middle + 3.0 * turn.sin()).round() as u32;
-        run.up(&hungry(replicas), "scale");
+        run.up(&heavy_shop(replicas), "scale");
         run.world.run_for(Duration::from_secs(25));
     }
     let machines = run.world.met.machines;
@@ -212,11 +214,11 @@ pub(crate) fn swings(run: &mut Run) {
 }
 
 /// The provider stays in each failure mode for a long time, and then recovers.
-pub(crate) fn fails(run: &mut Run) {
-    begin(run, |_| {});
-    let before = run.n();
-    run.up(&hungry(room(before) + 1), "up");
-    for mood in [Mood::Refuses, Mood::Lies, Mood::Babbles] {
+pub(crate) fn provider_fails(run: &mut Run) {
+    setup(run, |_| {});
+    let before = run.n_hosts();
+    run.up(&heavy_shop(capacity(before) + 1), "up");
+    for mood in [ProviderMode::Refuses, ProviderMode::Lies, ProviderMode::Babbles] {
         run.world.cloud.mood = mood;
         run.world.cloud.asked.clear();
         run.world.run_for(Duration::from_secs(5400));
@@ -225,7 +227,7 @@ pub(crate) fn fails(run: &mut Run) {
         assert!(!problem(run).is_empty(), "{mood:?}: nobody says why");
     }
     assert_eq!(run.world.met.machines, 0);
-    run.world.cloud.mood = Mood::Works;
+    run.world.cloud.mood = ProviderMode::Works;
     wait_for(run, "it joins at last", Duration::from_secs(7200), |world| world.met.machines > 0);
     run.expect_settled("with a host more");
     assert_eq!(problem(run), "");
@@ -234,18 +236,18 @@ pub(crate) fn fails(run: &mut Run) {
 
 /// Both sides of a partition run out of capacity.
 pub(crate) fn partition(run: &mut Run) {
-    begin(run, |_| {});
-    let before = run.n();
-    run.up(&hungry(room(before) + 1), "up");
+    setup(run, |_| {});
+    let before = run.n_hosts();
+    run.up(&heavy_shop(capacity(before) + 1), "up");
     let wait = run.millis(0, 50_000);
     run.world.run_for(wait);
-    let (a, b) = run.two_parts();
+    let (a, b) = run.random_split();
     run.world.wires.partition(&a, &b);
     run.world.met.partitions += 1;
     let wait = run.millis(5_000, 60_000);
     run.world.run_for(wait);
     run.world.wires.cut.clear();
-    run.world.run_for(LONG);
+    run.world.run_for(LONG_TIMEOUT);
     run.expect_settled("after the heal");
     let running = run.world.running().count();
     let made = run.world.met.machines as usize;

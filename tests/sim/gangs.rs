@@ -9,11 +9,11 @@ use muster::model::{
 };
 
 use crate::apps::{deployment, shop, shop_name};
-use crate::run::{LONG, Run};
+use crate::run::{Run, SETTLE_TIMEOUT};
 use crate::world::World;
 
 /// Interval between checks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn train() -> ServiceName {
     ServiceName::from("train")
@@ -35,7 +35,7 @@ fn stage(world: &World) -> Option<GangStage> {
 }
 
 /// Each plan has all members of one attempt, or none. Attempts never overlap unless there is a partition.
-fn look(world: &mut World, size: usize) {
+fn check_gang(world: &mut World, size: usize) {
     for core in world.running().filter_map(|host| host.core.as_ref()) {
         let Some(plan) = core.state().plan(&shop_name()) else { continue };
         let is_open = plan.gangs.get(&train()).is_some_and(|gang| gang.stage == GangStage::Running);
@@ -60,16 +60,18 @@ fn look(world: &mut World, size: usize) {
 }
 
 fn wait(run: &mut Run, size: usize, wanted: GangStage, when: &str) {
-    let found = run.world.wait_for_by(LOOK, LONG * 2, |world| stage(world) == Some(wanted));
+    let found = run
+        .world
+        .wait_for_by(POLL_INTERVAL, SETTLE_TIMEOUT * 2, |world| stage(world) == Some(wanted));
     assert!(found.is_some(), "not {wanted:?} {when}: {}", run.describe());
-    look(&mut run.world, size);
+    check_gang(&mut run.world, size);
 }
 
 fn watch(run: &mut Run, size: usize, time: Duration) {
     let until = run.world.now + time;
     while run.world.now < until {
-        run.world.run_for(LOOK);
-        look(&mut run.world, size);
+        run.world.run_for(POLL_INTERVAL);
+        check_gang(&mut run.world, size);
     }
 }
 
@@ -81,7 +83,7 @@ pub(crate) fn hosts_die(run: &mut Run) {
     for _ in 0..3 {
         let time = run.millis(0, 4_000);
         watch(run, size, time);
-        let victim = run.any();
+        let victim = run.random_host();
         run.world.power_off(victim);
         watch(run, size, Duration::from_secs(15));
         run.world.power_on(victim);

@@ -6,15 +6,15 @@ use std::time::Duration;
 use muster::agent::requests::{container, networks, volumes};
 use muster::docker::EngineError;
 use muster::logic::core::Event;
-use muster::logic::health::{Answer, Probe};
+use muster::logic::health::{Probe, ProbeResult};
 use muster::logic::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use muster::logic::vertical::fits;
-use muster::model::{AppName, ContainerState, Farewell, Hook, HostFacts, Phase};
+use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks};
 
-use crate::world::{Item, SimHost, World};
+use crate::world::{SimEvent, SimHost, World};
 
 /// The remaining step of a slow operation.
-pub(crate) enum Then {
+pub(crate) enum Continuation {
     /// The operation finished with this result.
     Finish(Result<(), Failure>),
     /// The image has arrived.
@@ -28,16 +28,20 @@ pub(crate) enum Then {
 }
 
 /// Polling interval for an engine that emits no events.
-const RESYNC: Duration = Duration::from_secs(5);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to create a container from a local image.
-const MAKE: Duration = Duration::from_millis(350);
+const CREATE_DELAY: Duration = Duration::from_millis(350);
 
 fn words(error: EngineError) -> Failure {
     Failure { no_room: error.is_for_want_of_room(), ..Failure::from(error.to_string()) }
 }
 
 /// Runs the post-start hooks until one fails.
-fn greet(host: &mut SimHost, container: String, hooks: &[Hook]) -> (Duration, Then) {
+fn run_post_start(
+    host: &mut SimHost,
+    container: String,
+    hooks: &[Hook],
+) -> (Duration, Continuation) {
     let mut takes = Duration::ZERO;
     for hook in hooks {
         match host.engine.exec(&container, &hook.command) {
@@ -45,18 +49,18 @@ fn greet(host: &mut SimHost, container: String, hooks: &[Hook]) -> (Duration, Th
                 takes += end.takes;
                 if end.code != 0 {
                     let reason = format!("post_start exited with code {}", end.code);
-                    return (takes, Then::Stop(container, Failure::from(reason)));
+                    return (takes, Continuation::Stop(container, Failure::from(reason)));
                 }
             }
             // The container exited on its own, which its state will show.
-            Err(_) => return (takes, Then::Finish(Ok(()))),
+            Err(_) => return (takes, Continuation::Finish(Ok(()))),
         }
     }
-    (takes, Then::Finish(Ok(())))
+    (takes, Continuation::Finish(Ok(())))
 }
 
 /// Runs the pre-stop hooks, which are instantaneous here.
-fn take_leave(host: &mut SimHost, container: &str, farewell: Option<&Farewell>) {
+fn run_pre_stop(host: &mut SimHost, container: &str, farewell: Option<&PreStopHooks>) {
     for hook in farewell.into_iter().flat_map(|farewell| &farewell.hooks) {
         // The container is stopped even if a hook fails.
         let _ = host.engine.exec(container, &hook.command);
@@ -68,7 +72,7 @@ impl World {
         let now = self.now;
         self.dirty = true;
         if let Operation::Remove { container, .. } = &operation {
-            crate::checks::nobody_sends_to(self, index, container);
+            crate::checks::check_drained(self, index, container);
         }
         let host = &mut self.hosts[index];
         host.engine.tick(now);
@@ -76,46 +80,46 @@ impl World {
             Operation::Run(run) => {
                 let there = host.engine.image(&run.container.image);
                 match there {
-                    Ok(Some(_)) => (MAKE, Then::Run(run)),
+                    Ok(Some(_)) => (CREATE_DELAY, Continuation::Run(run)),
                     Ok(None) => {
                         self.met.pulls += 1;
                         self.event(index, Event::Progress(id, Phase::Pulling, None));
                         let pull = Duration::from_millis(1_000 + self.rng.below(5_000));
-                        (pull, Then::Run(run))
+                        (pull, Continuation::Run(run))
                     }
-                    Err(error) => (Duration::ZERO, Then::Finish(Err(words(error)))),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
                 }
             }
             Operation::Start { container, secrets: _ } => {
                 let result = host.engine.start(&container).map_err(words);
-                (Duration::from_millis(60), Then::Finish(result))
+                (Duration::from_millis(60), Continuation::Finish(result))
             }
-            Operation::Greet { container, hooks } => greet(host, container, &hooks),
+            Operation::Greet { container, hooks } => run_post_start(host, container, &hooks),
             Operation::Restart { container, farewell, timeout } => {
-                take_leave(host, &container, farewell.as_ref());
+                run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, timeout) {
-                    Ok(end) => (end.since(now), Then::Start(container)),
-                    Err(error) => (Duration::ZERO, Then::Finish(Err(words(error)))),
+                    Ok(end) => (end.since(now), Continuation::Start(container)),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
                 }
             }
             Operation::Stop { container, farewell, timeout } => {
-                take_leave(host, &container, farewell.as_ref());
+                run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, timeout) {
-                    Ok(end) => (end.since(now), Then::Finish(Ok(()))),
-                    Err(error) => (Duration::ZERO, Then::Finish(Err(words(error)))),
+                    Ok(end) => (end.since(now), Continuation::Finish(Ok(()))),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
                 }
             }
             Operation::Pause { container, paused } => {
                 let result = host.engine.pause(&container, paused).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::Signal { container, signal } => {
                 let result = host.engine.signal(&container, &signal).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::Rename { container, name } => {
                 let result = host.engine.rename(&container, &name).map_err(words);
-                (Duration::from_millis(5), Then::Finish(result))
+                (Duration::from_millis(5), Continuation::Finish(result))
             }
             Operation::Resize { container, to } => {
                 let usage = host.engine.usage(&container).map_err(words);
@@ -124,50 +128,53 @@ impl World {
                     (_, _) => Ok(()),
                 });
                 let result = fits.and_then(|()| host.engine.resize(&container, &to).map_err(words));
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::Reload { container, files } => {
                 let result = host.engine.reload(&container, &files).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::Remove { container, farewell } => {
-                take_leave(host, &container, farewell.as_ref());
+                run_pre_stop(host, &container, farewell.as_ref());
                 match host.engine.stop_within(&container, None) {
-                    Ok(end) => (end.since(now), Then::Remove(container)),
-                    Err(error) => (Duration::ZERO, Then::Finish(Err(words(error)))),
+                    Ok(end) => (end.since(now), Continuation::Remove(container)),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
                 }
             }
             Operation::RemoveNetwork { name } => {
                 let result = host.engine.remove_network(&name).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::RemoveVolume { name } => {
                 let result = self.delete_volume(index, &name).map(drop).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
             Operation::SetVolumeAside { name, .. } => {
                 let result = self.set_aside(index, &name).map_err(words);
-                (Duration::from_millis(20), Then::Finish(result))
+                (Duration::from_millis(20), Continuation::Finish(result))
             }
         };
         let life = self.hosts[index].life;
         let after = after.max(Duration::from_millis(1));
-        self.put(after, Item::Continue { host: index, life, id, then });
+        self.schedule(after, SimEvent::Continue { host: index, life, id, then });
     }
 
-    pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Then) {
+    pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Continuation) {
         self.dirty = true;
         let now = self.now;
         let fetched = match &then {
-            Then::Run(run) => self.fetch_data(index, run),
-            Then::Finish(_) | Then::Remove(_) | Then::Start(_) | Then::Stop(..) => Ok(()),
+            Continuation::Run(run) => self.fetch_data(index, run),
+            Continuation::Finish(_)
+            | Continuation::Remove(_)
+            | Continuation::Start(_)
+            | Continuation::Stop(..) => Ok(()),
         };
-        let then = if fetched.is_ok() { then } else { Then::Finish(fetched) };
+        let then = if fetched.is_ok() { then } else { Continuation::Finish(fetched) };
         let engine = &mut self.hosts[index].engine;
         engine.tick(now);
         let result = match then {
-            Then::Finish(result) => result,
-            Then::Run(run) => {
+            Continuation::Finish(result) => result,
+            Continuation::Run(run) => {
                 let image = engine.image(&run.container.image);
                 let fetched = match image {
                     Ok(Some(_)) => Ok(()),
@@ -180,44 +187,45 @@ impl World {
                     .and_then(|()| engine.run(&container(&run, "sim")).map(|_| ()))
                     .map_err(words)
             }
-            Then::Remove(container) => engine.remove(&container).map_err(words),
-            Then::Start(container) => engine.start(&container).map_err(words),
-            Then::Stop(container, failure) => {
+            Continuation::Remove(container) => engine.remove(&container).map_err(words),
+            Continuation::Start(container) => engine.start(&container).map_err(words),
+            Continuation::Stop(container, failure) => {
                 // If the engine does not respond now, a later poll picks up its state.
                 let _ = engine.stop(&container, Duration::ZERO);
                 Err(failure)
             }
         };
-        self.look(index);
+        self.observe(index);
         self.event(index, Event::Finished(id, result));
     }
 
     /// Runs a probe against a container.
-    pub(crate) fn ask(&mut self, index: usize, probe: Probe) {
+    pub(crate) fn run_probe(&mut self, index: usize, probe: Probe) {
         let host = &mut self.hosts[index];
         host.engine.tick(self.now);
         let answer = host.engine.answer(&probe.container, probe.timeout);
         let (after, answer) = match answer {
-            Ok((after, true)) => (after, Answer::Good),
-            Ok((after, false)) => (after, Answer::Bad("no answer".to_owned())),
-            Err(_) => (Duration::from_millis(1), Answer::Unknown),
+            Ok((after, true)) => (after, ProbeResult::Good),
+            Ok((after, false)) => (after, ProbeResult::Bad("no answer".to_owned())),
+            Err(_) => (Duration::from_millis(1), ProbeResult::Unknown),
         };
         self.met.probes += 1;
         let life = host.life;
-        self.put(after, Item::Answered { host: index, life, id: probe.id, answer });
+        self.schedule(after, SimEvent::Answered { host: index, life, id: probe.id, answer });
     }
 
     /// Reports the engine's state to the host's core.
-    pub(crate) fn look(&mut self, index: usize) {
+    pub(crate) fn observe(&mut self, index: usize) {
         let now = self.now;
         self.dirty = true;
         let host = &mut self.hosts[index];
         host.engine.tick(now);
         let soonest = host.engine.next_change().map(|moment| moment.since(now));
-        let wait = soonest.unwrap_or(RESYNC).clamp(Duration::from_millis(1), RESYNC);
+        let wait =
+            soonest.unwrap_or(RESYNC_INTERVAL).clamp(Duration::from_millis(1), RESYNC_INTERVAL);
         let life = host.life;
         host.look_at = now + wait;
-        self.put(wait, Item::Look { host: index, life, at: now + wait });
+        self.schedule(wait, SimEvent::Look { host: index, life, at: now + wait });
         let host = &self.hosts[index];
         let engine = &host.engine;
         let (Ok(containers), Ok(networks), Ok(volumes)) =

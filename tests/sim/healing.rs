@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use crate::apps::shop;
 use crate::checks::agree;
-use crate::run::{LONG, Run};
+use crate::run::{Run, SETTLE_TIMEOUT};
 use crate::weight;
 
 /// Timeout for all hosts to converge.
-const LIMIT: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What [`heal`] measured.
 #[derive(Debug)]
-pub(crate) struct Healed {
+pub(crate) struct HealStats {
     /// Time from the end of each partition until all hosts had the same state and considered each other alive.
     pub(crate) took: Vec<Duration>,
     /// Packets per second per host while idle, at 10 % loss.
@@ -23,8 +23,8 @@ pub(crate) struct Healed {
 
 /// Splits `n` hosts in half until each side declares the other dead, changes both sides, and heals the partition.
 /// Repeats this `times` times.
-pub(crate) fn heal(n: usize, times: usize, seed: u64) -> Healed {
-    let mut run = Run::begin(seed, n);
+pub(crate) fn heal(n: usize, times: usize, seed: u64) -> HealStats {
+    let mut run = Run::start(seed, n);
     let (packets, bytes) = weight::traffic(&mut run);
     let mut took = Vec::new();
     for _ in 0..times {
@@ -39,12 +39,12 @@ pub(crate) fn heal(n: usize, times: usize, seed: u64) -> Healed {
         let wait = run.millis(5_000, 10_000);
         run.world.run_for(wait);
         run.world.wires.cut.clear();
-        let healed = run.world.wait_for(LIMIT, agree);
+        let healed = run.world.wait_for(CONVERGENCE_TIMEOUT, agree);
         took.push(healed.unwrap_or_else(|| panic!("no agreement: {}", run.describe())));
         run.up(&shop(3, "1"), "up");
         run.expect_settled("after the partition healed");
     }
-    Healed { took, packets, bytes }
+    HealStats { took, packets, bytes }
 }
 
 /// Repeatedly partitions and heals a cluster with a stateful replica, at random times and during updates. After every
@@ -60,7 +60,7 @@ pub(crate) fn ten_partitions(run: &mut Run) {
 
 fn partitions_in_a_row(run: &mut Run, times: usize) {
     for round in 0..times {
-        let (a, b) = run.two_parts();
+        let (a, b) = run.random_split();
         if run.rng.below(4) == 0 {
             for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (*x, *y))) {
                 run.world.wires.cut.insert((x, y));
@@ -75,7 +75,7 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
         let wait = run.millis(wait.0, wait.1);
         run.world.run_for(wait);
         if run.rng.below(4) == 0 {
-            let nth = run.any();
+            let nth = run.random_host();
             let at = *a.iter().chain(&b).nth(nth).expect("each host is in one part");
             let replicas = 1 + run.rng.below(5) as u32;
             // It does not matter whether the submit is accepted.
@@ -87,7 +87,7 @@ fn partitions_in_a_row(run: &mut Run, times: usize) {
         let wait = run.millis(0, 4_000);
         run.world.run_for(wait);
     }
-    let agreed = run.world.wait_for(LONG, agree).is_some();
+    let agreed = run.world.wait_for(SETTLE_TIMEOUT, agree).is_some();
     assert!(agreed, "no agreement after {times} partitions: {}", run.describe());
     run.up(&shop(3, "1"), "up");
     run.expect_settled("after many partitions");

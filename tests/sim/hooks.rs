@@ -31,7 +31,7 @@ fn with_hooks(replicas: u32, tag: &str) -> Revision {
 }
 
 /// How often a command was run in each container, on all hosts.
-fn told(run: &Run, word: &str) -> BTreeMap<(usize, String), usize> {
+fn exec_counts(run: &Run, word: &str) -> BTreeMap<(usize, String), usize> {
     let mut told = BTreeMap::new();
     for (index, host) in run.world.hosts.iter().enumerate() {
         for (_, id, command) in host.engine.executed() {
@@ -49,15 +49,15 @@ pub(crate) fn calm(run: &mut Run) {
     run.up(&with_hooks(3, "1"), "up");
     run.expect_settled("with hooks");
     assert_eq!(n_steps(run), 1 + 3, "one for all, and one for each");
-    assert_eq!(told(run, "hello").len(), 3);
+    assert_eq!(exec_counts(run, "hello").len(), 3);
     run.up(&with_hooks(5, "1"), "scale");
     run.expect_settled("after scaling");
     assert_eq!(n_steps(run), 1 + 5, "what is for all is not run again for more replicas");
     run.up(&with_hooks(5, "2"), "up");
     run.expect_settled("after an update");
     assert_eq!(n_steps(run), 1 + 5 + 1 + 5, "a changed spec runs all of them again");
-    assert_eq!(told(run, "bye").len(), 5, "each old copy was told");
-    let hello = told(run, "hello");
+    assert_eq!(exec_counts(run, "bye").len(), 5, "each old copy was told");
+    let hello = exec_counts(run, "hello");
     assert_eq!(hello.len(), 10);
     assert!(hello.values().all(|n| *n == 1), "{hello:?}");
     // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
@@ -67,10 +67,10 @@ pub(crate) fn calm(run: &mut Run) {
     let id = web.next().expect("it has one").id;
     run.world.hosts[victim].engine.kill(&id);
     run.world.met.killed += 1;
-    run.world.look(victim);
+    run.world.observe(victim);
     run.expect_settled("after one was killed");
-    assert_eq!(told(run, "bye").len(), 5);
-    assert_eq!(told(run, "hello")[&(victim, id)], 2);
+    assert_eq!(exec_counts(run, "bye").len(), 5);
+    assert_eq!(exec_counts(run, "hello")[&(victim, id)], 2);
     for (host, left) in
         run.world.hosts.iter().map(|host| (&host.name, host.engine.truth(run.world.now)))
     {
@@ -86,7 +86,7 @@ pub(crate) fn agents_die(run: &mut Run) {
             run.crash_an_agent(2_000);
         }
         run.expect_settled("after agents died");
-        let hello = told(run, "hello");
+        let hello = exec_counts(run, "hello");
         for (index, host) in run.world.hosts.iter().enumerate() {
             for one in host.engine.truth(run.world.now) {
                 assert!(one.step.is_none(), "a step was left behind: {one:?}");
@@ -97,12 +97,12 @@ pub(crate) fn agents_die(run: &mut Run) {
         }
     }
     // A restarted agent does not repeat the post-start hooks of running containers.
-    let before = told(run, "hello");
-    for host in 0..run.n() {
+    let before = exec_counts(run, "hello");
+    for host in 0..run.n_hosts() {
         run.world.kill_agent(host);
         run.world.run_for(Duration::from_millis(300));
         run.world.start_agent(host);
     }
     run.expect_settled("after all agents came back");
-    assert_eq!(told(run, "hello"), before);
+    assert_eq!(exec_counts(run, "hello"), before);
 }

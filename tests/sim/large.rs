@@ -10,9 +10,9 @@ use crate::checks::agree;
 use crate::run::Run;
 
 /// Size of a 1 MB config in base64.
-const CONFIG: usize = 1_400_000;
+const CONFIG_SIZE: usize = 1_400_000;
 /// Number of configs that exceed the message size together.
-const CONFIGS: usize = MESSAGE_MAX / CONFIG + 1;
+const N_CONFIGS: usize = MESSAGE_MAX / CONFIG_SIZE + 1;
 
 /// Large configs. Each `edition` has different ones.
 pub(crate) fn configs(edition: usize, n: usize) -> Vec<FileSpec> {
@@ -20,7 +20,7 @@ pub(crate) fn configs(edition: usize, n: usize) -> Vec<FileSpec> {
         let line = format!("{edition}+{n}/");
         FileSpec {
             target: format!("/etc/config-{n}"),
-            content: line.repeat(CONFIG / line.len()),
+            content: line.repeat(CONFIG_SIZE / line.len()),
             uid: 0,
             gid: 0,
             mode: 0o444,
@@ -42,31 +42,31 @@ fn with_configs(tag: &str, edition: usize, n: usize) -> Revision {
 
 /// An app with large configs reaches every host. An update of the image does not send the configs again.
 pub(crate) fn large_configs(run: &mut Run) {
-    run.up(&with_configs("1", 0, CONFIGS), "up");
+    run.up(&with_configs("1", 0, N_CONFIGS), "up");
     run.expect_settled("with large configs");
     let sent = run.world.wires.bytes;
-    run.up(&with_configs("2", 0, CONFIGS), "up");
+    run.up(&with_configs("2", 0, N_CONFIGS), "up");
     run.expect_settled("with the same configs in another revision");
     let again = run.world.wires.bytes - sent;
-    assert!(again < CONFIG as u64, "{again} bytes were sent for a new tag");
+    assert!(again < CONFIG_SIZE as u64, "{again} bytes were sent for a new tag");
 }
 
 /// A host that missed many changes catches up, even if the transfer is interrupted.
-pub(crate) fn large_and_late(run: &mut Run) {
+pub(crate) fn large_catch_up(run: &mut Run) {
     run.up(&with_configs("1", 0, 1), "up");
     run.expect_settled("before a host leaves");
-    let late = run.rng.below(run.n() as u64) as usize;
+    let late = run.rng.below(run.n_hosts() as u64) as usize;
     run.world.power_off(late);
     run.world.run_for(Duration::from_secs(20));
-    let running = (0..run.n()).find(|index| *index != late).expect("there are others");
+    let running = (0..run.n_hosts()).find(|index| *index != late).expect("there are others");
     for edition in 1..=3 {
-        let revision = with_configs("2", edition, CONFIGS / 3);
+        let revision = with_configs("2", edition, N_CONFIGS / 3);
         assert!(run.world.submit(running, revision, "up"), "its home answers");
         run.world.run_for(Duration::from_secs(2));
     }
     let before = run.world.wires.bytes;
     run.world.power_on(late);
-    let others: Vec<usize> = (0..run.n()).filter(|index| *index != late).collect();
+    let others: Vec<usize> = (0..run.n_hosts()).filter(|index| *index != late).collect();
     for _ in 0..3 {
         run.world.run_for(Duration::from_millis(700));
         run.world.wires.partition(&[late], &others);
@@ -75,7 +75,7 @@ pub(crate) fn large_and_late(run: &mut Run) {
     }
     assert!(run.world.wait_for(Duration::from_secs(60), agree).is_some(), "it lacks something");
     let sent = run.world.wires.bytes - before;
-    let needed = 3 * (CONFIGS / 3 * CONFIG) as u64;
+    let needed = 3 * (N_CONFIGS / 3 * CONFIG_SIZE) as u64;
     assert!(sent < needed * 3 / 2, "{sent} bytes were sent for {needed}");
     run.expect_settled("after a host got what it had missed");
 }

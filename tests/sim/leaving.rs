@@ -10,13 +10,13 @@ use crate::run::Run;
 use crate::world::World;
 
 /// Longest wait for all hosts.
-const LIMIT: Duration = Duration::from_secs(30);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for the hosts' rules, which limits the resolution of the figures.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Measurements, one per removed endpoint.
 #[derive(Debug, Default)]
-pub(crate) struct Left {
+pub(crate) struct RemovalTimes {
     /// Time until the endpoint's own host stopped routing to it.
     pub(crate) own: Vec<Duration>,
     /// Time until all hosts stopped routing to it.
@@ -25,15 +25,15 @@ pub(crate) struct Left {
 
 /// Kills a `web` replica or fails the health check of `db` on one of `n` hosts. Repeats this `times` times, while the
 /// network drops `loss` messages per thousand.
-pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
-    let mut run = Run::begin(seed, n);
-    let mut left = Left::default();
+pub(crate) fn measure_removal(n: usize, times: usize, loss: u64, seed: u64) -> RemovalTimes {
+    let mut run = Run::start(seed, n);
+    let mut left = RemovalTimes::default();
     for round in 0..times {
         run.world.wires.loss = loss;
         let wait = run.millis(500, 1_500);
         run.world.run_for(wait);
         let service = ["web", "db"][round % 2];
-        let (host, container, address) = ready(&run.world, service, round);
+        let (host, container, address) = ready_replica(&run.world, service, round);
         let engine = &mut run.world.hosts[host].engine;
         engine.tick(run.world.now);
         match service {
@@ -41,13 +41,13 @@ pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
             _ => engine.sicken(&container),
         }
         // Docker emits an event.
-        run.world.look(host);
+        run.world.observe(host);
         let began = run.world.now;
         let mut own = None;
         // A host is done once it has dropped the endpoint, because the endpoint soon returns.
         let mut holds: Vec<usize> = (0..n).collect();
         loop {
-            holds.retain(|holder| hands_out(&run.world, *holder, address));
+            holds.retain(|holder| routes_to(&run.world, *holder, address));
             let took = run.world.now.since(began);
             if !holds.contains(&host) {
                 own.get_or_insert(took);
@@ -57,8 +57,8 @@ pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
                 left.all.push(took);
                 break;
             }
-            assert!(took < LIMIT, "{address} is still handed out: {}", run.describe());
-            run.world.run_for(LOOK);
+            assert!(took < REMOVAL_TIMEOUT, "{address} is still handed out: {}", run.describe());
+            run.world.run_for(POLL_INTERVAL);
         }
         run.world.wires.loss = 0;
         run.expect_settled("after a replica was restarted");
@@ -67,7 +67,7 @@ pub(crate) fn leave(n: usize, times: usize, loss: u64, seed: u64) -> Left {
 }
 
 /// Returns the host, container and address of a running replica, rotating by round.
-fn ready(world: &World, service: &str, round: usize) -> (usize, String, Ipv4Addr) {
+fn ready_replica(world: &World, service: &str, round: usize) -> (usize, String, Ipv4Addr) {
     let hosts = world.hosts.iter().enumerate();
     let containers = hosts.flat_map(|(index, host)| {
         let all = host.engine.truth(world.now).into_iter();
@@ -86,7 +86,7 @@ fn ready(world: &World, service: &str, round: usize) -> (usize, String, Ipv4Addr
     found.swap_remove(at)
 }
 
-fn hands_out(world: &World, host: usize, address: Ipv4Addr) -> bool {
+fn routes_to(world: &World, host: usize, address: Ipv4Addr) -> bool {
     let intent = world.hosts[host].network.as_ref();
     intent.is_some_and(|intent| intent.services.values().any(|ready| ready.contains(&address)))
 }

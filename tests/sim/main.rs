@@ -58,47 +58,47 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use met::Met;
+use met::FaultCounts;
 use run::{Scenario, run};
 
 /// Seeds per scenario in `make test`. Set `MUSTER_SIM_SEEDS` for more.
 const SEEDS: u64 = 3;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 /// Divisor of `MUSTER_SIM_SEEDS` for scenarios in which the seed selects the faults.
-const EACH: u64 = 1;
+const ALL_SEEDS: u64 = 1;
 /// Divisor for scenarios in which the seed only affects the timing of a fault.
-const EIGHTH: u64 = 8;
+const ONE_IN_8: u64 = 8;
 /// Divisor for very slow scenarios. Running 1,000 seeds of every scenario would take hours.
-const FIFTIETH: u64 = 50;
+const ONE_IN_50: u64 = 50;
 
-fn runs(name: &'static str, scenario: Scenario, hosts: &[usize]) -> Met {
-    runs_of(EIGHTH, SEEDS, name, scenario, hosts)
+fn run_seeds(name: &'static str, scenario: Scenario, hosts: &[usize]) -> FaultCounts {
+    run_sampled(ONE_IN_8, SEEDS, name, scenario, hosts)
 }
 
 /// Run exactly these seeds if only a few were requested.
-fn share(asked: u64, one_in: u64) -> u64 {
+fn seed_count(asked: u64, one_in: u64) -> u64 {
     if asked < 100 { asked } else { asked / one_in }
 }
 
 /// Runs a scenario with `seeds` seeds in `make test`, or else with one per `one_in` requested seeds.
-fn runs_of(
+fn run_sampled(
     one_in: u64,
     seeds: u64,
     name: &'static str,
     scenario: Scenario,
     hosts: &[usize],
-) -> Met {
-    let first = number("MUSTER_SIM_SEED").unwrap_or(1);
-    let seeds = number("MUSTER_SIM_SEEDS").map_or(seeds, |asked| share(asked, one_in));
-    let asked = number("MUSTER_SIM_HOSTS").map(|hosts| vec![hosts as usize]);
+) -> FaultCounts {
+    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
+    let seeds = env_number("MUSTER_SIM_SEEDS").map_or(seeds, |asked| seed_count(asked, one_in));
+    let asked = env_number("MUSTER_SIM_HOSTS").map(|hosts| vec![hosts as usize]);
     let hosts = asked.as_deref().unwrap_or(hosts);
     let next = AtomicU64::new(first);
     let some = || {
-        let mut met = Met::default();
+        let mut met = FaultCounts::default();
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + seeds {
@@ -109,7 +109,10 @@ fn runs_of(
     };
     // Use two threads so that the last scenario does not leave a core idle.
     let met = thread::scope(|scope| {
-        let other = scope.spawn(some);
+        // The hint for replaying a failure takes the test's name from the thread.
+        let test = thread::current().name().unwrap_or_default().to_owned();
+        let other =
+            thread::Builder::new().name(test).spawn_scoped(scope, some).expect("a thread starts");
         let mut met = some();
         let other = other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         met.add(&other);
@@ -120,208 +123,208 @@ fn runs_of(
 }
 
 /// Returns true if there are enough seeds to expect every fault to occur.
-fn many() -> bool {
-    number("MUSTER_SIM_SEEDS").is_none_or(|seeds| seeds >= SEEDS)
+fn has_enough_seeds() -> bool {
+    env_number("MUSTER_SIM_SEEDS").is_none_or(|seeds| seeds >= SEEDS)
 }
 
 #[test]
 fn calm_cluster_runs_scales_updates_and_removes() {
-    let met = runs("calm", scenario::calm, &[1, 2, 3, 5]);
+    let met = run_seeds("calm", scenario::calm, &[1, 2, 3, 5]);
     met.require(&[("submits", met.submits), ("pulls", met.pulls)]);
 }
 
 #[test]
-fn an_app_of_any_size_reaches_every_host_and_what_it_shares_is_sent_once() {
-    runs_of(FIFTIETH, 1, "large_configs", large::large_configs, &[2, 3, 5]);
+fn large_configs_reach_every_host_and_are_sent_once() {
+    run_sampled(ONE_IN_50, 1, "large_configs", large::large_configs, &[2, 3, 5]);
 }
 
 #[test]
-fn what_a_user_stops_stays_stopped_until_it_is_started() {
-    runs("requests_stopped", requests::stopped, &[2, 3, 5]);
+fn stopped_services_stay_stopped_until_started() {
+    run_seeds("requests_stopped", requests::stopped, &[2, 3, 5]);
 }
 
 #[test]
 fn containers_restart_once_and_one_after_another() {
-    runs("requests_restarted", requests::restarted, &[1, 2, 3]);
+    run_seeds("requests_restarted", requests::restarted, &[1, 2, 3]);
 }
 
 #[test]
-fn a_host_that_was_away_gets_all_it_missed_and_nothing_of_it_twice() {
-    runs_of(FIFTIETH, 1, "large_and_late", large::large_and_late, &[3, 5]);
+fn offline_host_catches_up_without_duplicate_transfers() {
+    run_sampled(ONE_IN_50, 1, "large_and_late", large::large_catch_up, &[3, 5]);
 }
 
 #[test]
-fn a_secret_changed_on_both_sides_of_a_partition_is_one_afterwards() {
-    let met = runs("stored_two_writers", stored::two_writers, &[2, 3, 5]);
+fn conflicting_secret_updates_converge_after_a_partition() {
+    let met = run_seeds("stored_two_writers", stored::two_writers, &[2, 3, 5]);
     met.require(&[("partitions", met.partitions)]);
 }
 
 #[test]
-fn a_removed_secret_does_not_come_back_with_a_host() {
-    let met = runs("stored_removed_meanwhile", stored::removed_meanwhile, &[2, 3, 5]);
+fn removed_secret_does_not_come_back_with_a_host() {
+    let met = run_seeds("stored_removed_meanwhile", stored::removed_while_offline, &[2, 3, 5]);
     met.require(&[("hosts back", met.returns)]);
 }
 
 #[test]
-fn a_secret_outlives_the_host_that_stored_it() {
-    runs("stored_removed_host", stored::removed_host, &[2, 3, 5]);
+fn secret_outlives_the_host_that_stored_it() {
+    run_seeds("stored_removed_host", stored::removed_host, &[2, 3, 5]);
 }
 
 #[test]
-fn a_copy_takes_over_from_a_dead_host_and_keeps_the_volume() {
-    let met = runs("standby_deaths", standby::deaths, &[3, 5]);
+fn standby_takes_over_from_a_dead_host_and_keeps_the_volume() {
+    let met = run_seeds("standby_deaths", standby::deaths, &[3, 5]);
     met.require(&[("deaths", met.deaths)]);
 }
 
 #[test]
-fn a_host_that_is_cut_off_stops_writing_before_a_copy_takes_over() {
-    let met = runs("standby_cuts", standby::cuts, &[3, 4, 5]);
+fn isolated_host_stops_writing_before_its_standby_takes_over() {
+    let met = run_seeds("standby_cuts", standby::cuts, &[3, 4, 5]);
     met.require(&[("cuts", met.partitions + met.one_way)]);
 }
 
 #[test]
-fn no_two_hosts_write_to_a_volume_with_copies_whatever_fails() {
-    runs_of(EACH, SEEDS, "standby_chaos", standby::chaos, &[3, 4, 5]);
+fn volume_with_standbys_never_has_two_writers() {
+    run_sampled(ALL_SEEDS, SEEDS, "standby_chaos", standby::chaos, &[3, 4, 5]);
 }
 
 #[test]
-fn no_order_of_commands_and_faults_loses_a_confirmed_write() {
-    let first = number("MUSTER_SIM_SEED").unwrap_or(1);
-    data::explore(first..first + number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS));
+fn no_sequence_of_commands_and_faults_loses_a_confirmed_write() {
+    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
+    data::explore(first..first + env_number("MUSTER_SIM_SEEDS").unwrap_or(data::SEEDS));
 }
 
 #[test]
-fn orders_of_commands_that_once_lost_data_lose_none() {
+fn data_loss_regressions_stay_fixed() {
     data::replay_regressions();
 }
 
 #[test]
-fn with_two_hosts_a_copy_takes_over_on_request() {
-    runs("standby_promoted", standby::promoted, &[2]);
+fn standby_is_promoted_manually_with_two_hosts() {
+    run_seeds("standby_promoted", standby::promoted, &[2]);
 }
 
 #[test]
-fn a_single_writer_on_a_file_server_only_fails_over_once_it_has_stopped() {
-    runs("shares_failures", shares::failures, &[3, 4, 5]);
+fn single_writer_on_a_file_server_only_fails_over_once_it_has_stopped() {
+    run_seeds("shares_failures", shares::failures, &[3, 4, 5]);
 }
 
 #[test]
 #[should_panic(expected = "the share is written on")]
-fn a_second_writer_on_a_file_server_is_noticed() {
-    shares::unfenced(&mut run::Run::begin(1, 3));
+fn second_writer_on_a_file_server_is_detected() {
+    shares::unfenced(&mut run::Run::start(1, 3));
 }
 
 #[test]
 fn with_two_hosts_a_single_writer_fails_over_on_request() {
-    runs("shares_two_hosts", shares::two_hosts, &[2]);
+    run_seeds("shares_two_hosts", shares::two_hosts, &[2]);
 }
 
 #[test]
-fn no_two_containers_write_to_a_file_server_whatever_fails() {
-    runs_of(EACH, SEEDS, "shares_chaos", shares::chaos, &[2, 3, 4, 5]);
+fn file_server_never_has_two_writers() {
+    run_sampled(ALL_SEEDS, SEEDS, "shares_chaos", shares::chaos, &[2, 3, 4, 5]);
 }
 
 #[test]
-fn an_app_that_was_taken_down_is_forgotten_and_does_not_come_back() {
-    let met = runs("months", months::months, &[1, 2, 3, 5]);
+fn removed_app_is_purged_and_never_resurrected() {
+    let met = run_seeds("months", months::months, &[1, 2, 3, 5]);
     met.require(&[("hosts back", met.returns)]);
 }
 
 #[test]
-fn row_06_07_deaths_bring_replicas_elsewhere() {
-    let met = runs_of(EACH, SEEDS, "deaths", scenario::deaths, &[2, 3, 5]);
-    if many() {
+fn row_06_07_host_deaths_reschedule_replicas() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "deaths", scenario::deaths, &[2, 3, 5]);
+    if has_enough_seeds() {
         met.require(&[("deaths", met.deaths), ("moved replicas", met.moved)]);
     }
 }
 
 #[test]
-fn row_07_a_host_that_returns_gets_its_share_and_then_nothing_moves() {
-    let met = runs("row_07", balance::returns, &[2, 3, 5]);
+fn row_07_cluster_rebalances_once_when_a_host_returns() {
+    let met = run_seeds("row_07", balance::host_returns, &[2, 3, 5]);
     met.require(&[("deaths", met.deaths), ("moved replicas", met.moved)]);
 }
 
 #[test]
-fn row_07_replicas_that_are_all_on_one_host_are_spread_soon() {
-    let met = runs("row_07_exposed", balance::exposed, &[2]);
+fn row_07_replicas_on_a_single_host_are_spread_quickly() {
+    let met = run_seeds("row_07_exposed", balance::all_on_one_host, &[2]);
     met.require(&[("deaths", met.deaths)]);
 }
 
 #[test]
-fn row_07_a_copy_that_does_not_come_up_where_it_moves_is_given_up() {
-    let met = runs("row_07_setbacks", balance::bad_host, &[2, 3, 5]);
+fn row_07_move_is_abandoned_if_the_replica_fails_to_start() {
+    let met = run_seeds("row_07_setbacks", balance::bad_host, &[2, 3, 5]);
     met.require(&[("setbacks", met.setbacks)]);
 }
 
 #[test]
-fn row_09_12_43_partitions_heal_to_one_state() {
-    let met = runs_of(EACH, SEEDS, "partitions", scenario::partitions, &[2, 3, 5]);
-    if many() {
+fn row_09_12_43_partitions_heal_and_converge() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "partitions", scenario::partitions, &[2, 3, 5]);
+    if has_enough_seeds() {
         met.require(&[("partitions", met.partitions), ("conflicts", met.conflicts)]);
     }
 }
 
 #[test]
-fn row_08_a_cut_of_up_to_half_a_minute_stops_nothing_that_ran_through_it() {
-    let met = runs("row_08_a_cut", cuts::short, &[2, 3, 5]);
+fn row_08_short_partition_stops_no_running_container() {
+    let met = run_seeds("row_08_a_cut", cuts::short, &[2, 3, 5]);
     met.require(&[("partitions", met.partitions)]);
 }
 
 #[test]
-fn row_02_a_long_pause_of_an_agent_stops_nothing_that_ran_through_it() {
-    let met = runs("row_02_a_long_pause", cuts::long_pause, &[2, 3, 5]);
+fn row_02_long_pause_stops_no_running_container() {
+    let met = run_seeds("row_02_a_long_pause", cuts::long_pause, &[2, 3, 5]);
     met.require(&[("pauses", met.pauses)]);
 }
 
 #[test]
 fn row_09_data_has_one_writer_through_any_number_of_partitions() {
     // Only `make test` has to be fast.
-    let scenario: Scenario = match number("MUSTER_SIM_SEEDS") {
+    let scenario: Scenario = match env_number("MUSTER_SIM_SEEDS") {
         Some(_) => healing::fifty_partitions,
         None => healing::ten_partitions,
     };
-    let met = runs_of(FIFTIETH, SEEDS, "row_09_data", scenario, &[3, 5]);
+    let met = run_sampled(ONE_IN_50, SEEDS, "row_09_data", scenario, &[3, 5]);
     met.require(&[("partitions", met.partitions)]);
     println!("data: {} partitions, one writer at most", met.partitions);
 }
 
 #[test]
-fn row_13_loss_and_delay_kill_nobody() {
-    let met = runs("loss", scenario::loss, &[3, 5]);
+fn row_13_loss_and_delay_mark_no_host_dead() {
+    let met = run_seeds("loss", scenario::loss, &[3, 5]);
     met.require(&[("lost messages", met.lost), ("doubled messages", met.duplicated)]);
 }
 
 #[test]
-fn row_14_slow_lines_kill_nobody() {
-    let met = runs_of(FIFTIETH, SEEDS, "row_14", scenario::latency, &[2, 3, 5]);
+fn row_14_high_latency_marks_no_host_dead() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "row_14", scenario::latency, &[2, 3, 5]);
     met.require(&[("minutes on a slow line", met.slow)]);
 }
 
 #[test]
-fn row_10_11_one_way_cuts_kill_nobody() {
-    let met = runs("one_way", scenario::one_way, &[3, 5]);
+fn row_10_11_one_way_cuts_mark_no_host_dead() {
+    let met = run_seeds("one_way", scenario::one_way, &[3, 5]);
     met.require(&[("one-way cuts", met.one_way)]);
 }
 
 #[test]
-fn row_02_pauses_that_are_short_move_nothing() {
-    let met = runs("pauses", scenario::pauses, &[2, 3, 5]);
+fn row_02_short_pauses_move_nothing() {
+    let met = run_seeds("pauses", scenario::pauses, &[2, 3, 5]);
     met.require(&[("pauses", met.pauses)]);
 }
 
 #[test]
-fn row_01_crashes_of_agents_stop_no_container() {
-    let met = runs_of(EACH, SEEDS, "crashes", scenario::crashes, &[2, 3]);
+fn row_01_agent_crashes_stop_no_container() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "crashes", scenario::crashes, &[2, 3]);
     met.require(&[("crashes", met.crashes)]);
-    if many() {
+    if has_enough_seeds() {
         met.require(&[("lost records", met.records_lost)]);
     }
 }
 
 #[test]
-fn row_05_containers_fail_and_come_back() {
-    let met = runs_of(EACH, SEEDS, "containers_fail", scenario::containers_fail, &[1, 3]);
-    if many() {
+fn row_05_containers_fail_and_recover() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "containers_fail", scenario::containers_fail, &[1, 3]);
+    if has_enough_seeds() {
         met.require(&[
             ("killed containers", met.killed),
             ("sick containers", met.sickened),
@@ -331,9 +334,9 @@ fn row_05_containers_fail_and_come_back() {
 }
 
 #[test]
-fn companions_stay_with_their_leaders_whatever_fails() {
-    let met = runs("pods", pods::pods, &[1, 3]);
-    if many() {
+fn pods_stay_together_under_faults() {
+    let met = run_seeds("pods", pods::pods, &[1, 3]);
+    if has_enough_seeds() {
         met.require(&[
             ("killed containers", met.killed),
             ("crashes", met.crashes),
@@ -343,272 +346,274 @@ fn companions_stay_with_their_leaders_whatever_fails() {
 }
 
 #[test]
-fn each_replica_stays_with_its_own_volume_whatever_fails() {
-    let met = runs("members", members::members, &[3, 5]);
-    if many() {
+fn replicas_stay_with_their_volumes_under_faults() {
+    let met = run_seeds("members", members::members, &[3, 5]);
+    if has_enough_seeds() {
         met.require(&[("partitions", met.partitions), ("deaths", met.deaths)]);
     }
 }
 
 #[test]
-fn bad_revisions_take_nothing_away() {
-    let met = runs("bad_revisions", scenario::bad_revisions, &[1, 3]);
+fn bad_revisions_cause_no_downtime() {
+    let met = run_seeds("bad_revisions", scenario::bad_revisions, &[1, 3]);
     met.require(&[("bad revisions", met.bad_revisions)]);
 }
 
 #[test]
-fn row_28_29_30_31_a_bad_version_is_undone_and_takes_nothing_away() {
-    let met = runs("row_28_29_30_31", rollouts::bad_versions, &[1, 3]);
+fn row_28_29_30_31_bad_versions_roll_back_without_downtime() {
+    let met = run_seeds("row_28_29_30_31", rollouts::bad_versions, &[1, 3]);
     met.require(&[("bad revisions", met.bad_revisions), ("undone", met.undone)]);
 }
 
 #[test]
-fn row_29_what_ends_a_moment_after_its_first_start_is_never_taken_for_good() {
-    let met = runs("row_29_what_ends", rollouts::bad_first, &[1, 3]);
+fn row_29_first_deploy_that_crashes_early_never_counts_as_stable() {
+    let met = run_seeds("row_29_what_ends", rollouts::bad_first_deploy, &[1, 3]);
     met.require(&[("bad revisions", met.bad_revisions)]);
 }
 
 #[test]
-fn row_29_an_update_that_crashes_after_up_has_returned_is_undone() {
-    let met = runs("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
+fn row_29_update_that_crashes_after_up_returns_is_rolled_back() {
+    let met = run_seeds("row_29_an_update_that_crashes", rollouts::watched, &[1, 3]);
     met.require(&[("undone", met.undone)]);
 }
 
 #[test]
-fn row_45_an_update_that_is_undone_survives_its_coordinator_at_each_step() {
-    let met = runs("row_45_an_update_that", rollouts::coordinator_dies_while_undoing, &[3, 5]);
+fn row_45_rollback_survives_coordinator_crash_at_each_step() {
+    let met =
+        run_seeds("row_45_an_update_that", rollouts::coordinator_dies_during_rollback, &[3, 5]);
     met.require(&[("undone", met.undone)]);
-    if many() {
+    if has_enough_seeds() {
         met.require(&[("killed coordinators", met.coordinators_killed)]);
     }
 }
 
 #[test]
-fn row_29_31_both_sides_of_a_partition_undo_a_bad_version() {
-    let met = runs("row_29_31", rollouts::bad_version_in_a_partition, &[2, 3, 5]);
+fn row_29_31_both_sides_of_a_partition_roll_back_a_bad_version() {
+    let met = run_seeds("row_29_31", rollouts::bad_version_in_a_partition, &[2, 3, 5]);
     met.require(&[("partitions", met.partitions), ("undone", met.undone)]);
 }
 
 #[test]
-fn a_canary_waits_until_somebody_decides() {
-    runs("a_canary", rollouts::canary, &[3, 5]);
+fn canary_waits_for_a_decision() {
+    run_seeds("a_canary", rollouts::canary, &[3, 5]);
 }
 
 #[test]
-fn row_31_an_update_that_fails_is_paused_where_people_want_that() {
-    let met = runs("row_31_an_update", rollouts::paused, &[1, 3]);
+fn row_31_failed_update_is_paused_if_configured() {
+    let met = run_seeds("row_31_an_update", rollouts::paused, &[1, 3]);
     met.require(&[("bad revisions", met.bad_revisions)]);
 }
 
 #[test]
-fn row_31_replicas_that_do_not_answer_are_left_out_or_started_again() {
-    let met = runs("row_31_probes", probes::ready_and_live, &[1, 2, 3]);
+fn row_31_failed_probes_exclude_or_restart_replicas() {
+    let met = run_seeds("row_31_probes", probes::ready_and_live, &[1, 2, 3]);
     met.require(&[("questions", met.probes), ("crashes", met.crashes)]);
 }
 
 #[test]
-fn row_31_a_version_that_never_answers_is_undone() {
-    let met = runs("row_31_never_ready", rollouts::never_ready, &[1, 3]);
+fn row_31_never_ready_version_is_rolled_back() {
+    let met = run_seeds("row_31_never_ready", rollouts::never_ready, &[1, 3]);
     met.require(&[("bad revisions", met.bad_revisions), ("undone", met.undone)]);
 }
 
 #[test]
-fn a_changed_secret_reaches_replicas_that_go_on() {
-    let met = runs("reload", reload::rotated, &[1, 3]);
+fn rotated_secret_reaches_running_replicas() {
+    let met = run_seeds("reload", reload::rotated, &[1, 3]);
     met.require(&[("crashes", met.crashes), ("deaths", met.deaths)]);
 }
 
 #[test]
-fn services_go_after_those_that_depend_on_them() {
-    let met = runs("order_down", order::down, &[1, 2, 3]);
+fn down_stops_dependents_first() {
+    let met = run_seeds("order_down", order::down, &[1, 2, 3]);
     met.require(&[("crashes", met.crashes)]);
 }
 
 #[test]
-fn services_are_replaced_after_those_they_follow() {
-    let met = runs("order_follow", order::follow, &[1, 2, 3]);
+fn dependents_follow_a_replaced_dependency() {
+    let met = run_seeds("order_follow", order::cascading_update, &[1, 2, 3]);
     met.require(&[("crashes", met.crashes), ("killed containers", met.killed)]);
 }
 
 #[test]
-fn hooks_run_as_often_as_they_should() {
-    let met = runs("hooks_calm", hooks::calm, &[1, 2, 3]);
+fn hooks_run_the_expected_number_of_times() {
+    let met = run_seeds("hooks_calm", hooks::calm, &[1, 2, 3]);
     met.require(&[("killed containers", met.killed)]);
 }
 
 #[test]
-fn hooks_go_on_when_agents_die() {
-    let met = runs("hooks_agents_die", hooks::agents_die, &[1, 3]);
+fn hooks_resume_when_agents_die() {
+    let met = run_seeds("hooks_agents_die", hooks::agents_die, &[1, 3]);
     met.require(&[("crashes", met.crashes)]);
 }
 
 #[test]
-fn row_32_a_container_is_stopped_when_nobody_sends_to_it_any_more() {
-    let met = runs("row_32", rollouts::stops, &[1, 3, 5]);
+fn row_32_container_stops_only_after_traffic_is_drained() {
+    let met = run_seeds("row_32", rollouts::stops, &[1, 3, 5]);
     met.require(&[("containers seen off", met.seen_off)]);
 }
 
 #[test]
-fn a_job_that_is_due_runs_once_also_when_its_coordinator_dies() {
-    let met = runs("a_job_that_is_due", jobs::coordinators_die_when_jobs_are_due, &[2, 3, 5]);
+fn scheduled_job_runs_once_even_if_its_coordinator_dies() {
+    let met = run_seeds("a_job_that_is_due", jobs::coordinators_die_when_jobs_are_due, &[2, 3, 5]);
     met.require(&[("fires", met.fires), ("killed coordinators", met.coordinators_killed)]);
 }
 
 #[test]
-fn row_19_clocks_that_leap_make_no_storm_of_jobs() {
-    let met = runs("row_19_clocks_that_leap", jobs::clocks_leap_while_jobs_are_due, &[1, 2, 3]);
+fn row_19_clock_jumps_cause_no_job_storm() {
+    let met =
+        run_seeds("row_19_clocks_that_leap", jobs::clocks_jump_while_jobs_are_due, &[1, 2, 3]);
     met.require(&[("fires", met.fires), ("clock jumps", met.clock_jumps)]);
 }
 
 #[test]
-fn a_gang_runs_whole_or_not_at_all_when_hosts_die() {
-    let met = runs("a_gang_runs_whole", gangs::hosts_die, &[2, 3, 5]);
+fn gang_is_all_or_nothing_when_hosts_die() {
+    let met = run_seeds("a_gang_runs_whole", gangs::hosts_die, &[2, 3, 5]);
     met.require(&[("gangs", met.gangs), ("deaths", met.deaths)]);
 }
 
 #[test]
-fn a_gang_begins_again_as_often_as_it_may_when_members_fail() {
-    let met = runs("a_gang_begins_again", gangs::members_fail, &[1, 3]);
+fn gang_restarts_up_to_its_limit_when_members_fail() {
+    let met = run_seeds("a_gang_begins_again", gangs::members_fail, &[1, 3]);
     met.require(&[("gangs", met.gangs)]);
 }
 
 #[test]
-fn what_is_asked_for_runs_once() {
-    let met = runs("what_is_asked_for", jobs::what_is_asked_for_runs_once, &[1, 3, 5]);
+fn manual_runs_execute_once() {
+    let met = run_seeds("what_is_asked_for", jobs::manual_runs, &[1, 3, 5]);
     met.require(&[("fires", met.fires)]);
 }
 
 #[test]
-fn drain_moves_replicas_without_a_gap() {
-    let met = runs("drain", scenario::drain, &[2, 3, 5]);
-    if many() {
+fn drain_moves_replicas_without_downtime() {
+    let met = run_seeds("drain", scenario::drain, &[2, 3, 5]);
+    if has_enough_seeds() {
         met.require(&[("moved replicas", met.moved)]);
     }
 }
 
 #[test]
-fn row_49_mass_failure_makes_no_storm() {
-    let met = runs("mass_failure", scenario::mass_failure, &[3, 5]);
+fn row_49_mass_failure_causes_no_rescheduling_storm() {
+    let met = run_seeds("mass_failure", scenario::mass_failure, &[3, 5]);
     met.require(&[("brakes", met.braked)]);
 }
 
 #[test]
-fn row_03_04_an_engine_that_hangs_kills_no_host() {
-    let met = runs("engine_away", faults::engine_away, &[1, 2, 3]);
+fn row_03_04_hung_engine_marks_no_host_dead() {
+    let met = run_seeds("engine_away", faults::engine_unavailable, &[1, 2, 3]);
     met.require(&[("engines down", met.engines_down)]);
 }
 
 #[test]
-fn row_03_replicas_that_end_with_an_engine_run_elsewhere() {
-    let met = runs("engine_stops", faults::engine_stops, &[2, 3, 5]);
+fn row_03_replicas_are_rescheduled_when_their_engine_stops() {
+    let met = run_seeds("engine_stops", faults::engine_stops, &[2, 3, 5]);
     met.require(&[("engines down", met.engines_down)]);
 }
 
 #[test]
-fn row_08_a_link_that_flaps_moves_nothing() {
-    let met = runs("flapping_link", faults::flapping_link, &[2, 3, 5]);
+fn row_08_flapping_link_moves_nothing() {
+    let met = run_seeds("flapping_link", faults::flapping_link, &[2, 3, 5]);
     met.require(&[("flaps", met.flaps)]);
 }
 
 #[test]
-fn row_15_messages_that_come_twice_do_nothing_twice() {
-    let met = runs("duplicates", faults::duplicates, &[2, 3, 5]);
+fn row_15_message_duplicates_have_no_effect() {
+    let met = run_seeds("duplicates", faults::duplicates, &[2, 3, 5]);
     met.require(&[("doubled messages", met.duplicated)]);
 }
 
 #[test]
-fn row_16_messages_that_are_overtaken_take_nothing_back() {
-    let met = runs("reorder", faults::reorder, &[2, 3, 5]);
+fn row_16_reordered_messages_revert_nothing() {
+    let met = run_seeds("reorder", faults::reorder, &[2, 3, 5]);
     met.require(&[("overtaken messages", met.overtaken)]);
 }
 
 #[test]
-fn row_19_clocks_that_jump_decide_nothing() {
-    let met = runs("clocks_jump", faults::clocks_jump, &[1, 2, 3]);
+fn row_19_clock_jumps_affect_no_decisions() {
+    let met = run_seeds("clocks_jump", faults::clocks_jump, &[1, 2, 3]);
     met.require(&[("clock jumps", met.clock_jumps)]);
 }
 
 #[test]
-fn row_20_22_disks_that_refuse_lose_nothing() {
-    let met = runs("refusing_disks", faults::refusing_disks, &[1, 2, 3]);
+fn row_20_22_unwritable_disks_lose_nothing() {
+    let met = run_seeds("refusing_disks", faults::unwritable_disks, &[1, 2, 3]);
     met.require(&[("refused writes", met.refused_writes)]);
 }
 
 #[test]
-fn row_20_22_what_a_disk_refuses_nobody_else_hears_of() {
-    let met = runs("row_20_22_what", unwritten::disks_refuse_for_a_while, &[2, 3, 5]);
+fn row_20_22_unwritten_decisions_are_not_gossiped() {
+    let met = run_seeds("row_20_22_what", unwritten::transient_write_failures, &[2, 3, 5]);
     met.require(&[("refused writes", met.refused_writes)]);
 }
 
 #[test]
-fn row_51_what_makes_agents_panic_stops_nothing_else() {
-    let met = runs("row_51", poison::bad_facts_reach_all, &[2, 3, 5]);
+fn row_51_poison_records_are_quarantined() {
+    let met = run_seeds("row_51", poison::poison_reaches_all_hosts, &[2, 3, 5]);
     met.require(&[("crashes", met.crashes)]);
 }
 
 #[test]
 fn row_23_disks_that_fail_to_sync_lose_nothing() {
-    let met = runs("failing_syncs", faults::failing_syncs, &[2, 3]);
-    if many() {
+    let met = run_seeds("failing_syncs", faults::failing_syncs, &[2, 3]);
+    if has_enough_seeds() {
         met.require(&[("refused writes", met.refused_writes)]);
     }
 }
 
 #[test]
-fn row_25_damaged_disks_are_mended_by_the_others() {
-    let met = runs("damaged_disks", faults::damaged_disks, &[2, 3]);
+fn row_25_damaged_disks_are_repaired_from_peers() {
+    let met = run_seeds("damaged_disks", faults::damaged_disks, &[2, 3]);
     met.require(&[("damaged disks", met.damages)]);
-    if many() {
+    if has_enough_seeds() {
         met.require(&[("damages that were noticed", met.damaged)]);
     }
 }
 
 #[test]
 fn row_26_power_cuts_during_writes_lose_nothing() {
-    let met = runs_of(EACH, SEEDS, "power_cuts", faults::power_cuts, &[1, 2, 3]);
-    if many() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "power_cuts", faults::power_cuts, &[1, 2, 3]);
+    if has_enough_seeds() {
         met.require(&[("power cuts during a write", met.torn_writes)]);
     }
 }
 
 #[test]
-fn row_26_a_store_keeps_what_it_acknowledged_at_whatever_call_the_power_goes() {
+fn row_26_store_keeps_acknowledged_writes_after_any_power_cut() {
     const CUTS: u64 = 100;
-    let first = number("MUSTER_SIM_SEED").unwrap_or(1);
-    let seeds = number("MUSTER_SIM_SEEDS").map_or(SEEDS, |asked| share(asked, EIGHTH));
+    let first = env_number("MUSTER_SIM_SEED").unwrap_or(1);
+    let seeds = env_number("MUSTER_SIM_SEEDS").map_or(SEEDS, |asked| seed_count(asked, ONE_IN_8));
     (first..first + seeds).for_each(|seed| disk::cut_power(seed, CUTS));
     println!("store: {} power cuts, nothing acknowledged was lost", seeds * CUTS);
 }
 
 #[test]
-fn row_27_all_hosts_but_one_start_cold_and_are_healthy() {
-    let met = runs("cold_start", faults::cold_start, &[2, 3, 5]);
+fn row_27_cold_start_recovers_with_one_host_missing() {
+    let met = run_seeds("cold_start", faults::cold_start, &[2, 3, 5]);
     met.require(&[("deaths", met.deaths)]);
 }
 
 #[test]
-fn row_42_of_two_ups_at_once_one_is_told() {
-    let met = runs("two_ups_at_once", faults::two_ups_at_once, &[1, 2, 3]);
+fn row_42_one_of_two_concurrent_ups_gets_a_conflict() {
+    let met = run_seeds("two_ups_at_once", faults::concurrent_ups, &[1, 2, 3]);
     met.require(&[("submits", met.submits)]);
 }
 
 #[test]
-fn row_45_an_update_survives_its_coordinator_at_each_step() {
-    let met = runs("home_dies_at_each_step", faults::coordinator_dies_at_each_step, &[3, 5]);
-    if many() {
+fn row_45_update_survives_coordinator_crash_at_each_step() {
+    let met = run_seeds("home_dies_at_each_step", faults::coordinator_dies_at_each_step, &[3, 5]);
+    if has_enough_seeds() {
         met.require(&[("killed coordinators", met.coordinators_killed)]);
     }
 }
 
 #[test]
-fn row_53_replicas_follow_the_load_whatever_becomes_of_coordinators_and_numbers() {
-    let met = runs_of(FIFTIETH, SEEDS, "row_53", scaling::coordinators_die, &[2, 3]);
+fn row_53_autoscaling_survives_coordinator_and_metric_loss() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "row_53", scaling::coordinators_die, &[2, 3]);
     met.require(&[("killed coordinators", met.coordinators_killed)]);
 }
 
 #[test]
-fn row_53_replicas_are_given_what_they_need_without_a_stop() {
-    let met = runs_of(FIFTIETH, SEEDS, "row_53_sizes", sizes::follow, &[1, 3, 5]);
+fn row_53_replicas_are_resized_without_a_restart() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "row_53_sizes", sizes::lifecycle, &[1, 3, 5]);
     met.require(&[
         ("killed coordinators", met.coordinators_killed),
         ("refusals", met.refused_sizes),
@@ -616,56 +621,56 @@ fn row_53_replicas_are_given_what_they_need_without_a_stop() {
 }
 
 #[test]
-fn a_host_is_added_once_whoever_dies_and_is_given_back_when_it_is_empty() {
-    let met = runs_of(FIFTIETH, SEEDS, "fleet_grows", fleet::grows, &[3, 5]);
+fn host_is_added_once_despite_crashes_and_removed_when_empty() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_grows", fleet::scale_up, &[3, 5]);
     met.require(&[("machines", met.machines), ("killed deciders", met.coordinators_killed)]);
 }
 
 #[test]
-fn hosts_do_not_come_and_go_with_a_load_that_swings() {
-    let met = runs_of(FIFTIETH, SEEDS, "fleet_swings", fleet::swings, &[2, 3]);
+fn oscillating_load_causes_no_host_churn() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_swings", fleet::oscillating_load, &[2, 3]);
     met.require(&[("machines", met.machines)]);
 }
 
 #[test]
-fn a_provider_that_fails_is_asked_ever_more_seldom() {
-    let met = runs_of(FIFTIETH, SEEDS, "fleet_fails", fleet::fails, &[2, 3]);
+fn failing_provider_is_retried_with_backoff() {
+    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_fails", fleet::provider_fails, &[2, 3]);
     met.require(&[("machines", met.machines)]);
 }
 
 #[test]
-fn hosts_that_join_at_the_same_moment_have_addresses_of_their_own() {
-    runs("hosts_that_join", subnets::admitted_at_once, &[2, 3, 5]);
+fn concurrent_joins_get_distinct_subnets() {
+    run_seeds("hosts_that_join", subnets::concurrent_joins, &[2, 3, 5]);
 }
 
 #[test]
-fn of_two_hosts_with_the_same_addresses_one_moves() {
-    let met = runs("of_two_hosts", subnets::admitted_apart, &[2, 3, 5]);
+fn subnet_conflict_renumbers_one_host() {
+    let met = run_seeds("of_two_hosts", subnets::partitioned_joins, &[2, 3, 5]);
     met.require(&[("partitions", met.partitions), ("renumbered hosts", met.renumbered)]);
 }
 
 #[test]
 fn two_sides_of_a_partition_add_one_host() {
-    let met = runs_of(FIFTIETH, SEEDS, "fleet_partition", fleet::partition, &[2, 3]);
+    let met = run_sampled(ONE_IN_50, SEEDS, "fleet_partition", fleet::partition, &[2, 3]);
     met.require(&[("machines", met.machines), ("partitions", met.partitions)]);
 }
 
 #[test]
-fn row_48_a_host_that_missed_a_down_brings_nothing_back() {
-    let met = runs("deleted_while_away", faults::deleted_while_away, &[2, 3]);
+fn row_48_host_that_missed_a_down_does_not_resurrect_the_app() {
+    let met = run_seeds("deleted_while_away", faults::deleted_while_offline, &[2, 3]);
     met.require(&[("late returns", met.returns)]);
 }
 
 #[test]
-fn row_47_a_removed_host_gives_up_its_containers_when_it_returns() {
-    let met = runs("row_47", scenario::removal, &[3, 5]);
+fn row_47_removed_host_gives_up_its_containers_when_it_returns() {
+    let met = run_seeds("row_47", scenario::removal, &[3, 5]);
     met.require(&[("removals", met.removals), ("moved replicas", met.moved)]);
 }
 
 #[test]
-fn chaos_ends_in_one_state() {
-    let met = runs_of(EACH, SEEDS, "chaos", scenario::chaos, &[3, 5]);
-    if many() {
+fn chaos_converges() {
+    let met = run_sampled(ALL_SEEDS, SEEDS, "chaos", scenario::chaos, &[3, 5]);
+    if has_enough_seeds() {
         met.require(&[
             ("deaths", met.deaths),
             ("partitions", met.partitions),
@@ -677,7 +682,7 @@ fn chaos_ends_in_one_state() {
 
 #[test]
 fn fifty_hosts_lose_one_and_converge() {
-    let seed = number("MUSTER_SIM_SEED").unwrap_or(1);
+    let seed = env_number("MUSTER_SIM_SEED").unwrap_or(1);
     let met = run("fifty_hosts", scenario::one_death, seed, 50);
     println!("fifty_hosts: {met}");
     met.require(&[("deaths", met.deaths)]);
@@ -685,15 +690,15 @@ fn fifty_hosts_lose_one_and_converge() {
 
 /// Sample sizes scale with the number of seeds. The goals are defined for 1,000 seeds.
 #[test]
-fn deaths_are_noticed_soon_and_nobody_is_called_dead_in_vain() {
-    let seeds = number("MUSTER_SIM_SEEDS").unwrap_or(SEEDS);
-    let seed = number("MUSTER_SIM_SEED").unwrap_or(1);
+fn deaths_are_detected_quickly_without_false_positives() {
+    let seeds = env_number("MUSTER_SIM_SEEDS").unwrap_or(SEEDS);
+    let seed = env_number("MUSTER_SIM_SEED").unwrap_or(1);
     figures::print_all(seeds, seed);
 }
 
 /// Returns the number of hosts in the largest clusters.
-fn large() -> usize {
-    number("MUSTER_SIM_HOSTS").unwrap_or(1_000) as usize
+fn large_cluster_size() -> usize {
+    env_number("MUSTER_SIM_HOSTS").unwrap_or(1_000) as usize
 }
 
 #[test]
@@ -711,25 +716,25 @@ fn scale_configs() {
 #[test]
 #[ignore = "takes minutes: `make scale` runs it"]
 fn scale_replicas() {
-    scale::print_replicas(large());
+    scale::print_replicas(large_cluster_size());
 }
 
 #[test]
 #[ignore = "takes minutes: `make scale` runs it"]
 fn scale_churn() {
-    scale::print_churn(large());
+    scale::print_churn(large_cluster_size());
 }
 
 #[test]
-fn a_new_host_has_all_state_soon_and_idle_hosts_send_little() {
-    let scale::Large { idle, joined } = scale::large(34, 1, 34);
+fn new_host_syncs_quickly_and_idle_traffic_is_low() {
+    let scale::ScaleStats { idle, joined } = scale::large(34, 1, 34);
     println!("34 hosts: {idle:?}, a new one has all state after {joined:?}");
     assert!(idle.bytes < 5_000.0 && joined <= Duration::from_secs(5));
 }
 
 #[test]
-fn row_50_hosts_come_and_go_and_all_stay_equal() {
-    let scale::Churn { traffic, equal, grown: _ } = scale::churn(34, 2);
+fn row_50_state_converges_under_host_churn() {
+    let scale::ChurnStats { traffic, equal, grown: _ } = scale::churn(34, 2);
     println!("34 hosts, 5 % a minute come and go: {traffic:?}, equal after {equal:?}");
     assert!(traffic.packets < 50.0 && equal <= Duration::from_secs(10));
 }
@@ -738,7 +743,7 @@ fn row_50_hosts_come_and_go_and_all_stay_equal() {
 fn updates_leave_nothing_behind() {
     let held = year::year(2, 2, 3, 12);
     assert_eq!(held[1], held[2], "a host has more and more: {held:?}");
-    let months = year::weighed(3, 3, 3);
+    let months = year::monthly_usage(3, 3, 3);
     println!("3 hosts, 3 apps: {months:?}");
     let [_, before, after] = months[..] else { panic!("three months") };
     assert!(after.memory < before.memory + 1.0, "the memory grows: {months:?}");
@@ -749,14 +754,14 @@ fn updates_leave_nothing_behind() {
 #[test]
 #[ignore = "weighs this process: only for one that does nothing else"]
 fn weigh_a_year() {
-    year::weigh();
+    year::measure_year();
 }
 
 /// The process that [`weight::memory`] starts.
 #[test]
 #[ignore = "weighs this process: only for one that does nothing else"]
 fn weigh_a_core() {
-    weight::weigh();
+    weight::measure_core();
 }
 
 /// Measures planning cost by cluster size, for `make bench`.
@@ -789,7 +794,7 @@ fn plan_of_one_size() {
 #[test]
 #[ignore = "a measurement, not a check"]
 fn measure_events() {
-    let hosts = number("MUSTER_SIM_HOSTS").unwrap_or(50) as usize;
-    let replicas = number("MUSTER_SIM_REPLICAS").unwrap_or(100) as u32;
+    let hosts = env_number("MUSTER_SIM_HOSTS").unwrap_or(50) as usize;
+    let replicas = env_number("MUSTER_SIM_REPLICAS").unwrap_or(100) as u32;
     run::measure(hosts, replicas);
 }

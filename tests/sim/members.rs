@@ -6,23 +6,23 @@ use muster::model::ContainerState;
 
 use crate::apps::shop_with_members;
 use crate::run::Run;
-use crate::scenario::{harm, mend};
+use crate::scenario::{clear_faults, inject_fault};
 
 /// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants in `checks`
 /// ensure that no volume has two writers.
 pub(crate) fn members(run: &mut Run) {
     run.up(&shop_with_members("1"), "up");
     run.expect_settled("with members");
-    let first = places(run);
+    let first = volume_hosts(run);
     assert_eq!(first.len(), 3, "{first:?}");
     for round in 0..4 {
-        harm(run);
+        inject_fault(run);
         if run.rng.below(2) == 0 {
-            let (one, other) = run.two_parts();
+            let (one, other) = run.random_split();
             run.world.wires.partition(&one, &other);
             run.world.met.partitions += 1;
         } else {
-            let victim = run.any();
+            let victim = run.random_host();
             run.world.power_off(victim);
         }
         if run.rng.below(2) == 0 {
@@ -30,14 +30,14 @@ pub(crate) fn members(run: &mut Run) {
         }
         let wait = run.millis(1_000, 30_000);
         run.world.run_for(wait);
-        mend(run);
+        clear_faults(run);
         run.expect_settled("after a fault");
-        assert_eq!(places(run), first, "{}", run.describe());
+        assert_eq!(volume_hosts(run), first, "{}", run.describe());
     }
 }
 
 /// Returns the host on which each volume is in use.
-fn places(run: &Run) -> BTreeMap<String, String> {
+fn volume_hosts(run: &Run) -> BTreeMap<String, String> {
     let mut places = BTreeMap::new();
     for host in &run.world.hosts {
         let containers = host.engine.truth(run.world.now).into_iter();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Counters of one run, or of many.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Met {
+pub(crate) struct FaultCounts {
     pub(crate) submits: u64,
     pub(crate) deaths: u64,
     pub(crate) moved: u64,
@@ -64,9 +64,9 @@ pub(crate) struct Met {
     pub(crate) heal: Duration,
 }
 
-impl Met {
-    pub(crate) fn add(&mut self, other: &Met) {
-        let Met {
+impl FaultCounts {
+    pub(crate) fn add(&mut self, other: &FaultCounts) {
+        let FaultCounts {
             submits,
             deaths,
             moved,
@@ -163,7 +163,7 @@ impl Met {
     }
 }
 
-impl fmt::Display for Met {
+impl fmt::Display for FaultCounts {
     /// Prints only the faults that occurred.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = [

@@ -9,18 +9,18 @@ use crate::run::Run;
 
 const DAY: i64 = 24 * 3600;
 /// Longer than the interval between checks for old history.
-const A_LOOK: Duration = Duration::from_secs(70);
+const CLEANUP_DELAY: Duration = Duration::from_secs(70);
 
 /// Moves the clocks of all hosts forward.
-fn pass(run: &mut Run, days: i64) {
+fn advance_days(run: &mut Run, days: i64) {
     for host in &mut run.world.hosts {
         host.wall_error += days * DAY;
     }
-    run.world.run_for(A_LOOK);
+    run.world.run_for(CLEANUP_DELAY);
 }
 
 /// Returns how many revisions of the shop each running agent stores.
-fn known(run: &Run) -> Vec<usize> {
+fn revision_counts(run: &Run) -> Vec<usize> {
     let cores = run.world.running().filter_map(|host| host.core.as_ref());
     cores.map(|core| core.state().revisions(&shop_name()).count()).collect()
 }
@@ -30,20 +30,28 @@ fn known(run: &Run) -> Vec<usize> {
 pub(crate) fn months(run: &mut Run) {
     run.up(&shop(3, "2"), "up");
     run.expect_settled("after an update");
-    run.world.run_for(A_LOOK);
-    let away = (run.n() > 1).then(|| run.any());
+    run.world.run_for(CLEANUP_DELAY);
+    let away = (run.n_hosts() > 1).then(|| run.random_host());
     if let Some(away) = away {
         run.world.power_off(away);
         run.world.run_for(Duration::from_secs(20));
     }
     run.up(&removed(Intent::Remove), "down");
-    run.world.run_for(A_LOOK);
-    assert!(known(run).iter().all(|n| *n > 1), "`rollback` needs its history: {:?}", known(run));
+    run.world.run_for(CLEANUP_DELAY);
+    assert!(
+        revision_counts(run).iter().all(|n| *n > 1),
+        "`rollback` needs its history: {:?}",
+        revision_counts(run)
+    );
     // A month plus the maximum clock skew.
-    pass(run, 33);
-    assert!(known(run).iter().all(|n| *n == 1), "after a month: {:?}", known(run));
-    pass(run, 150);
-    let agents: Vec<usize> = (0..run.n()).filter(|index| Some(*index) != away).collect();
+    advance_days(run, 33);
+    assert!(
+        revision_counts(run).iter().all(|n| *n == 1),
+        "after a month: {:?}",
+        revision_counts(run)
+    );
+    advance_days(run, 150);
+    let agents: Vec<usize> = (0..run.n_hosts()).filter(|index| Some(*index) != away).collect();
     for index in agents {
         run.world.kill_agent(index);
         run.world.start_agent(index);
@@ -52,7 +60,11 @@ pub(crate) fn months(run: &mut Run) {
         run.world.power_on(away);
     }
     run.world.run_for(Duration::from_secs(30));
-    assert!(known(run).iter().all(|n| *n == 1), "after half a year: {:?}", known(run));
+    assert!(
+        revision_counts(run).iter().all(|n| *n == 1),
+        "after half a year: {:?}",
+        revision_counts(run)
+    );
     for host in run.world.running() {
         let core = host.core.as_ref().expect("it runs");
         let winner = core.state().winner(&shop_name());

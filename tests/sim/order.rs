@@ -9,7 +9,7 @@ use crate::run::Run;
 use crate::world::World;
 
 fn n_of(world: &World, service: &str) -> usize {
-    world.made_of(service, None)
+    world.count_containers(service, None)
 }
 
 fn db_runs(world: &World) -> bool {
@@ -23,7 +23,7 @@ pub(crate) fn down(run: &mut Run) {
         run.up(&shop(4, "1"), "up");
         run.expect_settled("before it goes");
         run.up(&removed(Intent::Remove), "down");
-        let (victim, at) = (run.any(), run.rng.below(60));
+        let (victim, at) = (run.random_host(), run.rng.below(60));
         for step in 0..3_000 {
             run.world.run_for(Duration::from_millis(10));
             if dies && step == at {
@@ -46,7 +46,7 @@ pub(crate) fn down(run: &mut Run) {
 }
 
 /// The shop in which replacing `db` also replaces `web`.
-fn following(replicas: u32, db: &str) -> Revision {
+fn cascading_shop(replicas: u32, db: &str) -> Revision {
     let mut revision = shop(replicas, "1");
     let of = |name: &str| ServiceName::from(name);
     let web = revision.deployments.get_mut(&of("web")).expect("it has one");
@@ -57,20 +57,20 @@ fn following(replicas: u32, db: &str) -> Revision {
 }
 
 /// `web` is replaced exactly once after `db`, without downtime, even if an agent dies.
-pub(crate) fn follow(run: &mut Run) {
+pub(crate) fn cascading_update(run: &mut Run) {
     let generations =
         |run: &Run| -> Vec<u64> { run.web().iter().map(|a| a.generation.0).collect() };
-    run.up(&following(4, "1"), "up");
+    run.up(&cascading_shop(4, "1"), "up");
     run.expect_settled("before the update");
     let before = generations(run);
     run.world.floor = Some(4);
-    run.up(&following(4, "2"), "up");
+    run.up(&cascading_shop(4, "2"), "up");
     run.expect_settled("after the update");
     run.world.floor = None;
     let after = generations(run);
     let once = before.iter().zip(&after).all(|(before, after)| after == &(before + 1));
     assert!(once, "from {before:?} to {after:?}: {}", run.describe());
-    run.up(&following(4, "3"), "up");
+    run.up(&cascading_shop(4, "3"), "up");
     for _ in 0..3 {
         run.crash_an_agent(4_000);
     }
@@ -83,7 +83,7 @@ pub(crate) fn follow(run: &mut Run) {
     let db = all.into_iter().find(|one| one.replica.service.as_str() == "db").expect("it runs");
     run.world.hosts[host].engine.kill(&db.id);
     run.world.met.killed += 1;
-    run.world.look(host);
+    run.world.observe(host);
     run.expect_settled("after `db` was killed");
     assert_eq!(generations(run), last);
 }

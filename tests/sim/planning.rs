@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use muster::logic::core::{Core, Event, Now, Start};
 use muster::logic::plan::plan;
-use muster::logic::{Delta, MemberNews, Message, Probe, ProbeKind};
+use muster::logic::{Delta, MemberUpdate, Message, Probe, ProbeKind};
 use muster::model::{
     AppName, HostId, Liveness, Moment, RecordKey, Replicas, Revision, SealedRevision, ServiceName,
     WallSeconds,
 };
 
 use crate::apps::shop;
-use crate::weight::{asked, in_own_process, learn, of_process, record, statuses};
+use crate::weight::{in_subprocess, learn, proc_status, record, statuses, subprocess_args};
 use crate::world::{SimHost, address, host_id, pool};
 
 /// Dimensions of a cluster with one app.
@@ -57,7 +57,7 @@ pub(crate) const SIZES: [Size; 7] = [
 /// Measures the cost in a subprocess.
 pub(crate) fn cost(size: Size) -> Cost {
     let Size { hosts, replicas, services } = size;
-    let answer = in_own_process("plan_of_one_size", &format!("{hosts} {replicas} {services}"));
+    let answer = in_subprocess("plan_of_one_size", &format!("{hosts} {replicas} {services}"));
     let numbers: Vec<f64> = answer[0].split(' ').map(|number| number.parse().unwrap()).collect();
     let [first, again, deaths, memory] = numbers[..] else { panic!("{answer:?}") };
     Cost { first, again, deaths, memory }
@@ -65,7 +65,7 @@ pub(crate) fn cost(size: Size) -> Cost {
 
 /// The child of [`cost`].
 pub(crate) fn measure_one() {
-    let numbers = asked();
+    let numbers = subprocess_args();
     let (n_hosts, replicas, services) = (numbers[0], numbers[1] as u32, numbers[2] as u32);
     let mut core = hosts(n_hosts);
     let revision = SealedRevision::new(app(replicas, services));
@@ -89,26 +89,26 @@ pub(crate) fn measure_one() {
     let moved = moved.expect("what they had goes elsewhere");
     assert!(moved.assignments.iter().all(|assignment| !dead.contains(&assignment.host)));
     let (first, again, deaths) = (first.as_secs_f64(), again.as_secs_f64(), deaths.as_secs_f64());
-    println!("answer {first} {again} {deaths} {}", peak() as f64 / 1e6);
+    println!("answer {first} {again} {deaths} {}", peak_memory() as f64 / 1e6);
 }
 
 /// Measures this thread's CPU time, so that other load on the machine does not affect the result.
 pub(crate) fn timed<T>(run: impl FnOnce() -> T) -> (Duration, T) {
-    let began = on_processor();
+    let began = cpu_time();
     let result = run();
-    (on_processor() - began, result)
+    (cpu_time() - began, result)
 }
 
 /// Returns this thread's CPU time (`proc(5)`, `schedstat`).
-fn on_processor() -> Duration {
+fn cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux has it");
     let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok());
     Duration::from_nanos(nanos.expect("it begins with nanoseconds"))
 }
 
 /// Returns the peak memory of this process in bytes.
-pub(crate) fn peak() -> u64 {
-    of_process("VmHWM:")
+pub(crate) fn peak_memory() -> u64 {
+    proc_status("VmHWM:")
 }
 
 fn now(moment: u64) -> Now {
@@ -133,7 +133,7 @@ fn hosts(n: usize) -> Core {
     let facts = ours.body.read().unwrap();
     core.handle(now(2), Event::Facts(facts), &mut Vec::new());
     core.handle(now(2), Event::Observed(Default::default()), &mut Vec::new());
-    let alive = |n| MemberNews {
+    let alive = |n| MemberUpdate {
         host: host_id(n),
         address: address(n),
         incarnation: 1,

@@ -4,38 +4,38 @@ use muster::model::ReplicaId;
 
 use crate::apps::shop_with_companion;
 use crate::run::Run;
-use crate::scenario::{harm, mend};
+use crate::scenario::{clear_faults, inject_fault};
 
 /// Containers, agents and hosts fail while a pod runs and is updated. A container that joins a network ends up on the
 /// same host as the network's owner, and starts after it.
 pub(crate) fn pods(run: &mut Run) {
     run.up(&shop_with_companion(3, "1"), "up");
     run.expect_settled("with companions");
-    together(run);
+    check_colocated(run);
     for round in 0..4 {
         if run.rng.below(2) == 0 {
             run.up(&shop_with_companion(3, &format!("{round}")), "up");
         }
         for _ in 0..3 {
-            harm(run);
+            inject_fault(run);
             let wait = run.millis(100, 4_000);
             run.world.run_for(wait);
         }
-        let victim = run.any();
-        if run.n() > 1 && run.rng.below(2) == 0 {
+        let victim = run.random_host();
+        if run.n_hosts() > 1 && run.rng.below(2) == 0 {
             run.world.power_off(victim);
         } else {
             run.world.kill_agent(victim);
         }
         let wait = run.millis(100, 12_000);
         run.world.run_for(wait);
-        mend(run);
+        clear_faults(run);
         run.expect_settled("after a pod failed");
-        together(run);
+        check_colocated(run);
     }
 }
 
-fn together(run: &Run) {
+fn check_colocated(run: &Run) {
     let now = run.world.now;
     let mut found = 0;
     for host in &run.world.hosts {

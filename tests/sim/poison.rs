@@ -9,11 +9,11 @@ use muster::logic::quarantine::Suspect;
 use muster::model::{AppName, Fact, HostWanted, Intent, Revision, ServiceName};
 
 use crate::apps::{removed, shop, shop_name};
-use crate::run::{LONG, Run};
-use crate::world::{Item, World};
+use crate::run::{Run, SETTLE_TIMEOUT};
+use crate::world::{SimEvent, World};
 
 /// Time for an agent to restart in-process.
-const RESTART: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Name of the label and the service that make cores panic.
 const POISON: &str = "poison";
 
@@ -39,10 +39,10 @@ fn buggy(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
 
 impl World {
     /// Handles a panic in a host's core.
-    pub(crate) fn panicked(&mut self, index: usize, found: BTreeSet<Suspect>) {
+    pub(crate) fn handle_panic(&mut self, index: usize, found: BTreeSet<Suspect>) {
         self.kill_agent(index);
         self.hosts[index].quarantine = found;
-        self.put(RESTART, Item::Restart { host: index });
+        self.schedule(RESTART_DELAY, SimEvent::Restart { host: index });
     }
 
     fn quarantine(&self, index: usize) -> BTreeSet<Suspect> {
@@ -68,7 +68,7 @@ fn label(run: &mut Run, number: u64, name: &str) {
 }
 
 /// Every host gets a label that makes it panic; then one of them plans an app that does.
-pub(crate) fn bad_facts_reach_all(run: &mut Run) {
+pub(crate) fn poison_reaches_all_hosts(run: &mut Run) {
     run.world.bug = Some(buggy);
     let before: Vec<_> = run.world.running_of("web").map(|container| container.id).collect();
     label(run, 1, POISON);
@@ -76,7 +76,7 @@ pub(crate) fn bad_facts_reach_all(run: &mut Run) {
     let all_ignore = |world: &World| {
         (0..world.hosts.len()).all(|host| world.quarantine(host).iter().any(record))
     };
-    let done = run.world.wait_for(LONG, all_ignore).is_some();
+    let done = run.world.wait_for(SETTLE_TIMEOUT, all_ignore).is_some();
     assert!(done, "not every host ignores the label: {}", run.describe());
     run.expect_settled("beside a label that nobody can read");
     let after: Vec<_> = run.world.running_of("web").map(|container| container.id).collect();
@@ -87,7 +87,7 @@ pub(crate) fn bad_facts_reach_all(run: &mut Run) {
         let is_it = |one: &Suspect| matches!(one, Suspect::Planning(app, _) if *app == poisoned());
         (0..world.hosts.len()).any(|host| world.quarantine(host).iter().any(is_it))
     };
-    let done = run.world.wait_for(LONG, is_frozen).is_some();
+    let done = run.world.wait_for(SETTLE_TIMEOUT, is_frozen).is_some();
     assert!(done, "nobody stopped to plan the App: {}", run.describe());
     // Other apps can be changed, and hosts pass on what they ignore.
     run.up(&shop(4, "2"), "up");
@@ -112,6 +112,6 @@ pub(crate) fn bad_facts_reach_all(run: &mut Run) {
                     && labelled.is_some_and(|host| host.labels().contains_key("fine"))
             })
     };
-    let done = run.world.wait_for(LONG, is_cured).is_some();
+    let done = run.world.wait_for(SETTLE_TIMEOUT, is_cured).is_some();
     assert!(done, "the good ones are not read: {}", run.describe());
 }

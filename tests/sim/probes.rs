@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster::agent::views;
 use muster::model::{Check, Phase, ReplicaStatus, WallSeconds};
 
-use crate::apps::{asked, check, shop, shop_name, shop_of};
+use crate::apps::{check, shop, shop_name, shop_of, with_probes};
 use crate::checks::serving;
 use crate::run::Run;
 
@@ -29,14 +29,14 @@ fn status(run: &Run, (host, id): &(usize, String)) -> ReplicaStatus {
 }
 
 fn all_serve(run: &Run, count: u32) -> bool {
-    (0..run.n()).all(|host| serving(&run.world, host, &shop_name()) == count)
+    (0..run.n_hosts()).all(|host| serving(&run.world, host, &shop_name()) == count)
 }
 
 /// An unready replica gets no traffic but keeps running. One that fails its liveness probe restarts.
 pub(crate) fn ready_and_live(run: &mut Run) {
     // It answers only after two seconds.
     let check = || Check { start_period_ms: 5_000, ..check() };
-    run.up(&asked(shop_of("late:1", 3, "1"), Some(check()), None), "up");
+    run.up(&with_probes(shop_of("late:1", 3, "1"), Some(check()), None), "up");
     run.expect_settled("with a ready check");
     let is_late = run.world.running_of("web").all(|one| one.image == "late:1");
     assert!(is_late, "it was undone: {}", run.describe());
@@ -62,7 +62,7 @@ pub(crate) fn ready_and_live(run: &mut Run) {
     assert!(back.is_some(), "one good answer brings it back: {}", run.describe());
 
     // A restarted agent assumes the previous state until a probe contradicts it.
-    for host in 0..run.n() {
+    for host in 0..run.n_hosts() {
         run.world.kill_agent(host);
         run.world.run_for(Duration::from_millis(200));
         run.world.start_agent(host);
@@ -70,14 +70,14 @@ pub(crate) fn ready_and_live(run: &mut Run) {
         let viewers = |n: usize| (0..n).filter(move |viewer| *viewer != host || n == 1);
         for _ in 0..400 {
             run.world.run_for(Duration::from_millis(20));
-            let below = viewers(run.n()).find(|v| serving(&run.world, *v, &shop_name()) < 3);
+            let below = viewers(run.n_hosts()).find(|v| serving(&run.world, *v, &shop_name()) < 3);
             assert_eq!(below, None, "after an agent was started again: {}", run.describe());
         }
     }
 
     // The check is not part of the container, so changing it replaces nothing.
     let before = run.web();
-    run.up(&asked(shop_of("late:1", 3, "1"), None, Some(check())), "up");
+    run.up(&with_probes(shop_of("late:1", 3, "1"), None, Some(check())), "up");
     run.expect_settled("with a live check");
     let same = run.web().iter().zip(&before).all(|(now, then)| now.generation == then.generation);
     assert!(same, "a change of a check replaced a container: {}", run.describe());

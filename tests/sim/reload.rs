@@ -8,10 +8,10 @@ use crate::apps::shop;
 use crate::run::Run;
 
 /// Replicas of `web`.
-const WANTED: u32 = 4;
+const REPLICAS: u32 = 4;
 
 fn shop_with(secret: &str) -> Revision {
-    let mut shop = shop(WANTED, "1");
+    let mut shop = shop(REPLICAS, "1");
     let web = shop.deployments.get_mut(&ServiceName::from("web")).expect("the shop has one");
     web.reload = Some("SIGHUP".to_owned());
     web.container.files = vec![FileSpec {
@@ -45,7 +45,7 @@ fn expect_secret(run: &Run, secret: &str, when: &str) {
             found += 1;
         }
     }
-    assert_eq!(found, WANTED, "{when}: {}", run.describe());
+    assert_eq!(found, REPLICAS, "{when}: {}", run.describe());
 }
 
 fn n_signals(run: &Run) -> usize {
@@ -58,12 +58,12 @@ pub(crate) fn rotated(run: &mut Run) {
     run.expect_settled("before the first rotation");
     let before = copies(run);
 
-    run.world.floor = Some(WANTED as usize);
+    run.world.floor = Some(REPLICAS as usize);
     run.up(&shop_with("second"), "up");
     run.expect_settled("after a rotation");
     expect_secret(run, "second", "after a rotation");
     assert_eq!(copies(run), before, "no replica is replaced: {}", run.describe());
-    assert_eq!(n_signals(run), WANTED as usize, "each is told once");
+    assert_eq!(n_signals(run), REPLICAS as usize, "each is told once");
     run.world.floor = None;
 
     run.up(&shop_with("third"), "up");
@@ -71,12 +71,12 @@ pub(crate) fn rotated(run: &mut Run) {
     run.expect_settled("after an agent died");
     expect_secret(run, "third", "after an agent died");
     assert_eq!(copies(run), before, "no replica is replaced: {}", run.describe());
-    assert_eq!(n_signals(run), 2 * WANTED as usize, "each is told once more");
+    assert_eq!(n_signals(run), 2 * REPLICAS as usize, "each is told once more");
 
     run.up(&shop_with("fourth"), "up");
     let wait = run.millis(0, 12_000);
     run.world.run_for(wait);
-    let victim = run.any();
+    let victim = run.random_host();
     run.world.power_off(victim);
     let wait = run.millis(0, 2_000);
     run.world.run_for(wait);

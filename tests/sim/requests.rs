@@ -11,11 +11,11 @@ use crate::apps::shop;
 use crate::run::Run;
 
 /// Replicas of `web`.
-const WANTED: u32 = 3;
+const REPLICAS: u32 = 3;
 
 /// Returns the shop with a change to every service except `migrate`, which has finished.
 fn shop_with(change: impl Fn(&mut Deployment)) -> Revision {
-    let mut shop = shop(WANTED, "1");
+    let mut shop = shop(REPLICAS, "1");
     let services = shop.deployments.iter_mut();
     services.filter(|(name, _)| name.as_str() != "migrate").for_each(|(_, one)| change(one));
     shop
@@ -57,13 +57,13 @@ fn n_running(run: &Run) -> usize {
 
 /// Services stay stopped while agents and hosts fail and recover, and run again after `start`.
 pub(crate) fn stopped(run: &mut Run) {
-    let all = WANTED as usize + 1;
+    let all = REPLICAS as usize + 1;
     run.up(&held(Held::Stopped), "stop");
     run.expect_settled("after a stop");
     assert_eq!(n_running(run), 0, "{}", run.describe());
 
     run.crash_an_agent(1_000);
-    let victim = run.any();
+    let victim = run.random_host();
     run.world.power_off(victim);
     let wait = run.millis(0, 20_000);
     run.world.run_for(wait);
@@ -71,7 +71,7 @@ pub(crate) fn stopped(run: &mut Run) {
     run.expect_settled("after a power cut");
     assert_eq!(n_running(run), 0, "{}", run.describe());
 
-    run.up(&shop(WANTED, "1"), "start");
+    run.up(&shop(REPLICAS, "1"), "start");
     run.expect_settled("after a start");
     assert_eq!(n_running(run), all, "{}", run.describe());
 
@@ -81,7 +81,7 @@ pub(crate) fn stopped(run: &mut Run) {
     run.up(&held(Held::Removed), "rm");
     run.expect_settled("after the containers were removed");
     assert!(starts(run).is_empty(), "{}", run.describe());
-    run.up(&shop(WANTED, "1"), "up");
+    run.up(&shop(REPLICAS, "1"), "up");
     run.expect_settled("at the end");
     assert_eq!(n_running(run), all, "{}", run.describe());
 }
@@ -89,7 +89,7 @@ pub(crate) fn stopped(run: &mut Run) {
 /// Every container restarts exactly once, one after another, even if an agent fails. The other replicas stay ready.
 pub(crate) fn restarted(run: &mut Run) {
     let before = starts(run);
-    run.world.floor = Some(WANTED as usize - 1);
+    run.world.floor = Some(REPLICAS as usize - 1);
     run.up(&request(&ContainerAction::restart(None)), "restart");
     run.expect_settled("after a restart");
     run.world.floor = None;

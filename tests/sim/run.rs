@@ -8,14 +8,14 @@ use muster::model::{AppName, Assignment, Liveness, Revision, WallSeconds};
 
 use crate::apps::{images, registry, shop, shop_name};
 use crate::checks::{agree, converged, serving, settled};
-use crate::met::Met;
+use crate::met::FaultCounts;
 use crate::world::World;
 
 /// Timeout for a cluster to form or recover.
-pub(crate) const LONG: Duration = Duration::from_secs(90);
+pub(crate) const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval between full checks when the elapsed time is not being measured.
-const SELDOM: Duration = Duration::from_millis(500);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One run.
 pub(crate) struct Run {
@@ -27,9 +27,9 @@ pub(crate) struct Run {
 pub(crate) type Scenario = fn(&mut Run);
 
 /// Runs a scenario once. Panics, with the seed, if an invariant is violated.
-pub(crate) fn run(name: &'static str, scenario: Scenario, seed: u64, hosts: usize) -> Met {
-    let told = Told { name, seed, hosts };
-    let mut run = Run::begin(seed, hosts);
+pub(crate) fn run(name: &'static str, scenario: Scenario, seed: u64, hosts: usize) -> FaultCounts {
+    let told = FailureReporter { name, seed, hosts };
+    let mut run = Run::start(seed, hosts);
     scenario(&mut run);
     std::mem::forget(told);
     let mut met = run.world.met;
@@ -69,27 +69,28 @@ fn print(when: &str, world: &mut World) {
 }
 
 /// Prints the failed run when dropped during a panic.
-struct Told {
+struct FailureReporter {
     name: &'static str,
     seed: u64,
     hosts: usize,
 }
 
-impl Drop for Told {
+impl Drop for FailureReporter {
     fn drop(&mut self) {
         let Self { name, seed, hosts } = self;
         println!("failed: {name} with seed {seed} on {hosts} hosts");
         println!("replay: make sim SEEDS=1 SEED={seed} HOSTS={hosts}");
         println!(
             "    or: MUSTER_SIM_SEEDS=1 MUSTER_SIM_SEED={seed} MUSTER_SIM_HOSTS={hosts} \
-             cargo test -p muster --test sim {name}"
+             cargo test -p muster --test sim {}",
+            std::thread::current().name().unwrap_or_default()
         );
     }
 }
 
 impl Run {
     /// A cluster that runs the app.
-    pub(crate) fn begin(seed: u64, hosts: usize) -> Self {
+    pub(crate) fn start(seed: u64, hosts: usize) -> Self {
         let world = World::new(seed, hosts, &images(), &registry());
         let mut run = Self { world, rng: Rng::new(seed ^ 0xfa17) };
         run.settle_hosts();
@@ -98,27 +99,27 @@ impl Run {
         run
     }
 
-    pub(crate) fn n(&self) -> usize {
+    pub(crate) fn n_hosts(&self) -> usize {
         self.world.hosts.len()
     }
 
     /// Returns a random host.
-    pub(crate) fn any(&mut self) -> usize {
-        let n = self.n() as u64;
+    pub(crate) fn random_host(&mut self) -> usize {
+        let n = self.n_hosts() as u64;
         self.rng.below(n) as usize
     }
 
     /// Returns all hosts in random order.
     pub(crate) fn shuffled(&mut self) -> Vec<usize> {
-        let mut order: Vec<usize> = (0..self.n()).collect();
+        let mut order: Vec<usize> = (0..self.n_hosts()).collect();
         self.rng.shuffle(&mut order);
         order
     }
 
     /// Splits the hosts into two non-empty groups.
-    pub(crate) fn two_parts(&mut self) -> (Vec<usize>, Vec<usize>) {
+    pub(crate) fn random_split(&mut self) -> (Vec<usize>, Vec<usize>) {
         let mut one = self.shuffled();
-        let at = 1 + self.rng.below(self.n() as u64 - 1) as usize;
+        let at = 1 + self.rng.below(self.n_hosts() as u64 - 1) as usize;
         let other = one.split_off(at);
         (one, other)
     }
@@ -128,8 +129,8 @@ impl Run {
     }
 
     fn settle_hosts(&mut self) {
-        let n = self.n();
-        let limit = self.world.now + LONG;
+        let n = self.n_hosts();
+        let limit = self.world.now + SETTLE_TIMEOUT;
         // No host is forgotten here, so skip those that already know all others. With hundreds of hosts, rechecking
         // them would dominate the run time.
         let mut found = 0;
@@ -148,7 +149,7 @@ impl Run {
     /// Submits from a random host until one accepts.
     pub(crate) fn up(&mut self, revision: &Revision, command: &str) {
         for _ in 0..100 {
-            let at = self.any();
+            let at = self.random_host();
             if self.world.submit(at, revision.clone(), command) {
                 return;
             }
@@ -163,7 +164,9 @@ impl Run {
             let mut planned = None;
             // Look twice, a few seconds apart: a short pause between two steps does not count as settled.
             for _ in 0..2 {
-                let done = self.world.wait_for_by(SELDOM, LONG, |world| settled(world, &app));
+                let done = self
+                    .world
+                    .wait_for_by(SLOW_POLL_INTERVAL, SETTLE_TIMEOUT, |world| settled(world, &app));
                 assert!(done.is_some(), "not settled {when}: {}", self.describe());
                 planned = self.plan_number();
                 self.world.run_for(Duration::from_secs(4));
@@ -186,7 +189,7 @@ impl Run {
     }
 
     /// Expects the cluster to settle while a removed host's agent still runs. The others ignore it.
-    pub(crate) fn expect_settled_beside(&mut self, removed: usize, when: &str) {
+    pub(crate) fn expect_settled_except(&mut self, removed: usize, when: &str) {
         let core = self.world.hosts[removed].core.take();
         self.expect_settled(when);
         self.world.hosts[removed].core = core;
@@ -194,7 +197,7 @@ impl Run {
 
     /// Asserts that all hosts converge within 5 s of virtual time after a partition heals.
     pub(crate) fn expect_agreement(&mut self, when: &str) {
-        let limit = Duration::from_secs(if self.n() > 10 { 8 } else { 5 });
+        let limit = Duration::from_secs(if self.n_hosts() > 10 { 8 } else { 5 });
         let took = self.world.wait_for(limit, agree);
         let took = took.unwrap_or_else(|| panic!("no agreement {when}: {}", self.describe()));
         self.world.met.heal = self.world.met.heal.max(took);
@@ -205,7 +208,7 @@ impl Run {
     pub(crate) fn expect_all_alive(&mut self, seconds: u64, when: &str) {
         for _ in 0..seconds {
             self.world.run_for(Duration::from_secs(1));
-            let dead = self.world.called_dead();
+            let dead = self.world.declared_dead();
             assert!(dead.is_empty(), "called dead {when}, by whom and who: {dead:?}");
         }
     }
@@ -242,7 +245,7 @@ impl Run {
 
     /// Kills the agent of some host within `most` milliseconds, and starts it again within 1.5 s.
     pub(crate) fn crash_an_agent(&mut self, most: u64) {
-        let victim = self.any();
+        let victim = self.random_host();
         let wait = self.millis(0, most);
         self.world.run_for(wait);
         self.world.kill_agent(victim);
@@ -259,7 +262,7 @@ impl Run {
         self.world.met.moved += self.web().iter().filter(|a| a.host == id).count() as u64;
         self.world.power_off(victim);
         let died = self.world.now;
-        let large = self.n() > 10;
+        let large = self.n_hosts() > 10;
         let limit = Duration::from_secs(if large { 6 } else { 4 });
         let knows = |world: &World, worst: Liveness| {
             let said = |host: &crate::world::SimHost| {

@@ -6,22 +6,22 @@ use std::time::Duration;
 use muster::model::Liveness;
 
 use crate::apps::{images, registry};
-use crate::figures::{AGENT, Figures};
+use crate::figures::{AGENT_BASELINE_MB, Figures};
 use crate::large::configs;
-use crate::planning::{peak, timed};
-use crate::weight::of_process;
+use crate::planning::{peak_memory, timed};
+use crate::weight::proc_status;
 use crate::world::World;
-use crate::year::{app, app_name, weighed};
+use crate::year::{app, app_name, monthly_usage};
 
 /// Configs of 1.4 MB in one app.
 const CONFIGS: usize = 10;
 /// Longest wait for anything.
-const LIMIT: Duration = Duration::from_secs(300);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Fraction of hosts that leave per minute. The same number return.
-const CHURN: f64 = 0.05;
+const CHURN_RATE: f64 = 0.05;
 
 /// Returns true if all hosts consider each other alive and have the same state.
-pub(crate) fn is_equal(world: &World) -> bool {
+pub(crate) fn is_converged(world: &World) -> bool {
     let n = world.running().count();
     let mut cores = world.running().filter_map(|host| host.core.as_ref());
     let Some(first) = cores.next().map(|core| core.state().summary()) else { return true };
@@ -35,9 +35,9 @@ pub(crate) fn is_equal(world: &World) -> bool {
 /// Measures the state left by a year of updates. Panics if a goal is missed.
 pub(crate) fn print_year() {
     let mut figures = Figures::of("scale year");
-    let months = weighed(50, 100, 12);
+    let months = monthly_usage(50, 100, 12);
     let name = "memory of an agent after a year of updates, 50 hosts, 100 apps";
-    figures.add(name, AGENT + months[11].memory, 60.0, "MB", "-");
+    figures.add(name, AGENT_BASELINE_MB + months[11].memory, 60.0, "MB", "-");
     // By then, each app has reached its revision limit.
     let name = "its store on disk, the last month's largest size by the second's";
     figures.add(name, months[11].disk / months[1].disk, 1.1, "", "-");
@@ -55,7 +55,7 @@ pub(crate) fn print_configs() {
 /// Checks the goals for a large cluster with ten replicas per host.
 pub(crate) fn print_replicas(hosts: usize) {
     let mut figures = Figures::of("scale replicas");
-    let Large { idle, joined } = measured(|| large(hosts, hosts / 10, 100));
+    let ScaleStats { idle, joined } = measured(|| large(hosts, hosts / 10, 100));
     let name = format!("a new host has the state of {hosts} hosts and {} replicas", 10 * hosts);
     figures.add(&name, joined.as_secs_f64(), 30.0, "s", "-");
     let name = format!("kilobytes a second and host of {hosts} while nothing changes");
@@ -66,7 +66,7 @@ pub(crate) fn print_replicas(hosts: usize) {
 /// Checks the goals for a cluster in which some hosts are always offline.
 pub(crate) fn print_churn(hosts: usize) {
     let mut figures = Figures::of("scale churn");
-    let Churn { traffic, equal, grown } = measured(|| churn(hosts, 3));
+    let ChurnStats { traffic, equal, grown } = measured(|| churn(hosts, 3));
     let name = format!("packets a second and host of {hosts}, 5 % a minute come and go, 10 % loss");
     figures.add(&name, traffic.packets, 100.0, "/s", "-");
     figures.add("the same, until all are equal", equal.as_secs_f64(), 30.0, "s", "-");
@@ -77,18 +77,22 @@ pub(crate) fn print_churn(hosts: usize) {
 /// Prints what the simulation itself costs.
 fn measured<T>(run: impl FnOnce() -> T) -> T {
     let (took, result) = timed(run);
-    println!("{:.0} s of processor time, {} MB at most", took.as_secs_f64(), peak() / 1_000_000);
+    println!(
+        "{:.0} s of processor time, {} MB at most",
+        took.as_secs_f64(),
+        peak_memory() / 1_000_000
+    );
     result
 }
 
-fn begin(hosts: usize) -> World {
+fn setup(hosts: usize) -> World {
     let mut world = World::new(1, hosts, &images(), &registry());
-    wait(&mut world, "after the start", is_equal);
+    wait(&mut world, "after the start", is_converged);
     world
 }
 
 fn wait(world: &mut World, when: &str, done: fn(&World) -> bool) -> Duration {
-    let took = world.wait_for_by(Duration::from_millis(500), LIMIT, done);
+    let took = world.wait_for_by(Duration::from_millis(500), WAIT_TIMEOUT, done);
     let took = took.unwrap_or_else(|| panic!("the hosts have different states {when}"));
     println!("{when}: all hosts had the same state after {:.1} s", took.as_secs_f64());
     took
@@ -97,7 +101,7 @@ fn wait(world: &mut World, when: &str, done: fn(&World) -> bool) -> Duration {
 /// Adds a host. Returns how long it takes until it has all state.
 fn join(world: &mut World) -> Duration {
     world.admit(0, |_| ());
-    wait(world, "after a host joined", is_equal)
+    wait(world, "after a host joined", is_converged)
 }
 
 /// Packets and bytes that each host sends in a second.
@@ -123,7 +127,7 @@ fn traffic(world: &mut World, run: impl FnOnce(&mut World)) -> Traffic {
 
 /// What [`large`] measured.
 #[derive(Debug)]
-pub(crate) struct Large {
+pub(crate) struct ScaleStats {
     /// While nothing changes.
     pub(crate) idle: Traffic,
     /// How long a new host needs until it has all state.
@@ -131,8 +135,8 @@ pub(crate) struct Large {
 }
 
 /// Runs apps with `replicas` replicas each, waits, and adds a host.
-pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> Large {
-    let mut world = begin(hosts);
+pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> ScaleStats {
+    let mut world = setup(hosts);
     for n in 0..apps {
         assert!(world.submit(n % hosts, app(n, replicas, "1"), "up"), "it is taken");
     }
@@ -142,32 +146,33 @@ pub(crate) fn large(hosts: usize, apps: usize, replicas: u32) -> Large {
         plans.flat_map(|plan| &plan.assignments).filter(|one| view.serves(one)).count()
     };
     let all = apps * replicas as usize;
-    let took = world.wait_for_by(Duration::from_secs(1), LIMIT, |world| serving(world) == all);
+    let took =
+        world.wait_for_by(Duration::from_secs(1), WAIT_TIMEOUT, |world| serving(world) == all);
     let took = took.unwrap_or_else(|| panic!("{} of {all} replicas serve", serving(&world)));
     println!("{all} replicas serve after {:.0} s", took.as_secs_f64());
-    wait(&mut world, "after the rollout", is_equal);
+    wait(&mut world, "after the rollout", is_converged);
     // Wait for the last gossip to propagate.
     world.run_for(Duration::from_secs(60));
     let idle = traffic(&mut world, |world| world.run_for(Duration::from_secs(30)));
-    Large { idle, joined: join(&mut world) }
+    ScaleStats { idle, joined: join(&mut world) }
 }
 
 /// Returns how long a new host takes to sync `apps` apps with 14 MB of configs each.
 pub(crate) fn join_with_configs(apps: usize) -> Duration {
-    let mut world = begin(3);
+    let mut world = setup(3);
     for n in 0..apps {
         let mut revision = app(n, 0, "1");
         let site = revision.deployments.values_mut().next().expect("it has one");
         site.container.files = configs(n, CONFIGS);
         assert!(world.submit(0, revision, "up"), "it is taken");
-        wait(&mut world, "after an update", is_equal);
+        wait(&mut world, "after an update", is_converged);
     }
     join(&mut world)
 }
 
 /// What [`churn`] measured.
 #[derive(Debug)]
-pub(crate) struct Churn {
+pub(crate) struct ChurnStats {
     /// While hosts came and went.
     pub(crate) traffic: Traffic,
     /// How long it took until all hosts had the same state, after the last one had come back.
@@ -177,21 +182,25 @@ pub(crate) struct Churn {
 }
 
 /// Runs host churn for `minutes`, at 10 % loss.
-pub(crate) fn churn(hosts: usize, minutes: u32) -> Churn {
-    let mut world = begin(hosts);
+pub(crate) fn churn(hosts: usize, minutes: u32) -> ChurnStats {
+    let mut world = setup(hosts);
     world.wires.loss = 100;
     let mut away = VecDeque::new();
     minute(&mut world, &mut away);
-    let before = of_process("RssAnon:") as f64;
+    let before = proc_status("RssAnon:") as f64;
     let traffic = traffic(&mut world, |world| (1..minutes).for_each(|_| minute(world, &mut away)));
-    let grown = (of_process("RssAnon:") as f64 - before) / hosts as f64;
+    let grown = (proc_status("RssAnon:") as f64 - before) / hosts as f64;
     away.into_iter().for_each(|host| world.power_on(host));
-    Churn { traffic, equal: wait(&mut world, "after the last host came back", is_equal), grown }
+    ChurnStats {
+        traffic,
+        equal: wait(&mut world, "after the last host came back", is_converged),
+        grown,
+    }
 }
 
 fn minute(world: &mut World, away: &mut VecDeque<usize>) {
     let n = world.hosts.len();
-    let each_minute = (n as f64 * CHURN).ceil();
+    let each_minute = (n as f64 * CHURN_RATE).ceil();
     for _ in 0..each_minute as usize {
         let victim = world.rng.below(n as u64) as usize;
         if world.hosts[victim].powered {

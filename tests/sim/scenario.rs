@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster::logic::core::Event;
 use muster::model::{Availability, Intent, UpdatePolicy, Waiting};
 
-use crate::apps::{removed, shop, shop_of, updated_by};
+use crate::apps::{removed, shop, shop_of, with_update_policy};
 use crate::checks::serving;
 use crate::run::Run;
 
@@ -25,7 +25,7 @@ pub(crate) fn calm(run: &mut Run) {
         ..UpdatePolicy::default()
     };
     let began = run.world.now;
-    run.up(&updated_by(shop(4, "3"), policy), "up");
+    run.up(&with_update_policy(shop(4, "3"), policy), "up");
     run.expect_serving(2, Duration::from_secs(6), "during a stop-first update, two at a time");
     run.expect_settled("after the second update");
     // The second batch waits until the first has been up for two seconds.
@@ -44,7 +44,7 @@ pub(crate) fn calm(run: &mut Run) {
 /// Hosts lose power one after another and come back.
 pub(crate) fn deaths(run: &mut Run) {
     for _ in 0..2 {
-        let victim = run.any();
+        let victim = run.random_host();
         run.lose_power(victim);
         let wait = run.millis(0, 20_000);
         run.world.run_for(wait);
@@ -58,7 +58,7 @@ pub(crate) fn deaths(run: &mut Run) {
 
 /// One host loses power and comes back.
 pub(crate) fn one_death(run: &mut Run) {
-    let victim = run.any();
+    let victim = run.random_host();
     run.lose_power(victim);
     run.world.power_on(victim);
     run.expect_settled("after the host came back");
@@ -67,7 +67,7 @@ pub(crate) fn one_death(run: &mut Run) {
 /// Partitions the cluster, changes both sides, and heals it.
 pub(crate) fn partitions(run: &mut Run) {
     for _ in 0..2 {
-        let (a, b) = run.two_parts();
+        let (a, b) = run.random_split();
         run.world.wires.partition(&a, &b);
         run.world.met.partitions += 1;
         let wait = run.millis(2_000, 20_000);
@@ -98,7 +98,7 @@ pub(crate) fn loss(run: &mut Run) {
     run.expect_all_alive(60, "at 10 % loss");
     run.up(&shop(6, "2"), "up");
     run.expect_settled("at 10 % loss");
-    assert!(run.world.called_dead().is_empty());
+    assert!(run.world.declared_dead().is_empty());
 }
 
 /// High latency with jitter: a round trip takes up to a second.
@@ -113,12 +113,12 @@ pub(crate) fn latency(run: &mut Run) {
     }
     run.up(&shop(6, "2"), "up");
     run.expect_settled("with a second between question and answer");
-    assert!(run.world.called_dead().is_empty());
+    assert!(run.world.declared_dead().is_empty());
 }
 
 /// One direction between two hosts is cut; a third one sees both.
 pub(crate) fn one_way(run: &mut Run) {
-    let (a, n) = (run.any(), run.n());
+    let (a, n) = (run.random_host(), run.n_hosts());
     let b = (a + 1 + run.rng.below(n as u64 - 1) as usize) % n;
     run.world.wires.cut.insert((a, b));
     if run.rng.below(2) == 0 {
@@ -135,7 +135,7 @@ pub(crate) fn one_way(run: &mut Run) {
 /// Agents are paused and resumed. A short pause moves nothing.
 pub(crate) fn pauses(run: &mut Run) {
     for seconds in [3, 8] {
-        let victim = run.any();
+        let victim = run.random_host();
         let before = run.web();
         run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(seconds);
         run.world.met.pauses += 1;
@@ -143,7 +143,7 @@ pub(crate) fn pauses(run: &mut Run) {
         assert_eq!(before, run.web(), "a pause of {seconds} s moved replicas");
         run.expect_settled("after a pause");
     }
-    let victim = run.any();
+    let victim = run.random_host();
     run.world.hosts[victim].paused_until = run.world.now + Duration::from_secs(30);
     run.world.met.pauses += 1;
     run.world.run_for(Duration::from_secs(31));
@@ -153,7 +153,7 @@ pub(crate) fn pauses(run: &mut Run) {
 /// Agents crash, also at any step of an update, and lose what they had not synced.
 pub(crate) fn crashes(run: &mut Run) {
     for _ in 0..3 {
-        let victim = run.any();
+        let victim = run.random_host();
         let before = ids(run, victim);
         run.world.kill_agent(victim);
         let wait = run.millis(200, 2_200);
@@ -178,16 +178,16 @@ fn ids(run: &Run, host: usize) -> Vec<String> {
 /// Containers are killed or become unhealthy, and engines stop responding for a while.
 pub(crate) fn containers_fail(run: &mut Run) {
     for _ in 0..10 {
-        harm(run);
+        inject_fault(run);
         let wait = run.millis(100, 6_000);
         run.world.run_for(wait);
     }
-    mend(run);
+    clear_faults(run);
     run.expect_settled("after containers failed");
 }
 
-pub(crate) fn harm(run: &mut Run) {
-    let victim = run.any();
+pub(crate) fn inject_fault(run: &mut Run) {
+    let victim = run.random_host();
     let ids = ids(run, victim);
     let now = run.world.now;
     let engine = &mut run.world.hosts[victim].engine;
@@ -210,14 +210,14 @@ pub(crate) fn harm(run: &mut Run) {
     }
     // An engine event may be lost, in which case the next poll finds the change.
     if run.rng.below(4) > 0 {
-        run.world.look(victim);
+        run.world.observe(victim);
     }
 }
 
 /// A revision that cannot run causes no downtime, and the next one replaces it.
 pub(crate) fn bad_revisions(run: &mut Run) {
     for image in ["crash:1", "sick:1", "none:1", "latecrash:1"] {
-        let first = updated_by(shop_of(image, 3, "2"), UpdatePolicy::default());
+        let first = with_update_policy(shop_of(image, 3, "2"), UpdatePolicy::default());
         run.up(&first, "up");
         run.world.met.bad_revisions += 1;
         // A version that crashes only after serving for a while is caught at the first replica.
@@ -233,16 +233,16 @@ pub(crate) fn bad_revisions(run: &mut Run) {
 
 /// A host is drained: its replicas move one by one, its data stays.
 pub(crate) fn drain(run: &mut Run) {
-    let victim = run.any();
+    let victim = run.random_host();
     let id = run.world.hosts[victim].id.clone();
     run.world.met.moved += run.web().iter().filter(|a| a.host == id).count() as u64;
     run.world.hosts[victim].availability = Availability::Drain;
-    run.world.look(victim);
+    run.world.observe(victim);
     run.expect_serving(3, Duration::from_secs(30), "during a drain");
     run.expect_settled("after the drain");
     assert!(run.web().iter().all(|a| a.host != id), "replicas stayed: {}", run.describe());
     run.world.hosts[victim].availability = Availability::Active;
-    run.world.look(victim);
+    run.world.observe(victim);
     run.expect_settled("after the host is active again");
 }
 
@@ -250,14 +250,14 @@ pub(crate) fn drain(run: &mut Run) {
 pub(crate) fn mass_failure(run: &mut Run) {
     const MEMORY: u64 = 1 << 30;
     const REPLICAS: u32 = 24;
-    for host in 0..run.n() {
+    for host in 0..run.n_hosts() {
         run.world.hosts[host].memory = MEMORY;
-        run.world.look(host);
+        run.world.observe(host);
     }
     run.up(&shop(REPLICAS, "1"), "scale");
     run.expect_settled("with many replicas");
     let order = run.shuffled();
-    let n_dead = run.n() / 2 + 1;
+    let n_dead = run.n_hosts() / 2 + 1;
     let (dead, alive) = order.split_at(n_dead);
     let (dead, alive) = (dead.to_vec(), alive.to_vec());
     for host in &dead {
@@ -290,7 +290,7 @@ pub(crate) fn mass_failure(run: &mut Run) {
 
 /// A dead host is removed and comes back; a living one is removed by force.
 pub(crate) fn removal(run: &mut Run) {
-    let victim = run.any();
+    let victim = run.random_host();
     let volumes = volumes_of(run, victim);
     run.lose_power(victim);
     let kept = remove(run, victim);
@@ -299,19 +299,19 @@ pub(crate) fn removal(run: &mut Run) {
     run.world.power_on(victim);
     expect_empty(run, victim);
     assert_eq!(volumes_of(run, victim), volumes, "volumes of a removed host stay on its disk");
-    run.expect_settled_beside(victim, "after the removed host came back");
+    run.expect_settled_except(victim, "after the removed host came back");
     run.world.kill_agent(victim);
     run.world.start_agent(victim);
     expect_empty(run, victim);
     run.world.kill_agent(victim);
     // Two hosts would write one volume for a moment if this one held it.
-    let living = (0..run.n())
+    let living = (0..run.n_hosts())
         .find(|host| run.world.hosts[*host].core.is_some() && volumes_of(run, *host).is_empty());
     if let Some(living) = living {
         run.world.met.moved += 1;
         let kept = remove(run, living);
         expect_empty(run, living);
-        run.expect_settled_beside(living, "after a living host was removed");
+        run.expect_settled_except(living, "after a living host was removed");
         expect_untouched(run, living, &kept);
     }
 }
@@ -324,9 +324,10 @@ fn volumes_of(run: &Run, host: usize) -> Vec<String> {
 /// Removes a host through another one, and asserts that all hosts know within 5 s. Returns the containers that each
 /// host had.
 fn remove(run: &mut Run, victim: usize) -> Vec<Vec<String>> {
-    let kept = (0..run.n()).map(|host| ids(run, host)).collect();
+    let kept = (0..run.n_hosts()).map(|host| ids(run, host)).collect();
     let id = run.world.hosts[victim].id.clone();
-    let by = (0..run.n()).find(|host| *host != victim && run.world.hosts[*host].core.is_some());
+    let by =
+        (0..run.n_hosts()).find(|host| *host != victim && run.world.hosts[*host].core.is_some());
     run.world.event(by.expect("another host runs"), Event::Removed(id.clone()));
     run.world.met.removals += 1;
     let took = run.world.wait_for(Duration::from_secs(5), |world| {
@@ -342,11 +343,11 @@ fn remove(run: &mut Run, victim: usize) -> Vec<Vec<String>> {
 }
 
 fn expect_untouched(run: &Run, removed: usize, kept: &[Vec<String>]) {
-    for host in (0..run.n()).filter(|host| *host != removed) {
+    for host in (0..run.n_hosts()).filter(|host| *host != removed) {
         let now = ids(run, host);
         let gone: Vec<_> = kept[host].iter().filter(|id| !now.contains(id)).collect();
-        let words = "the removal of another host touched";
-        assert!(gone.is_empty(), "{words} {gone:?}: {}", run.describe());
+        let message = "the removal of another host touched";
+        assert!(gone.is_empty(), "{message} {gone:?}: {}", run.describe());
     }
 }
 
@@ -361,11 +362,11 @@ fn expect_empty(run: &mut Run, host: usize) {
 
 /// Everything at once.
 pub(crate) fn chaos(run: &mut Run) {
-    let n = run.n();
+    let n = run.n_hosts();
     run.world.wires.loss = 50;
     run.world.wires.duplicate = 20;
     for round in 0..14 {
-        let victim = run.any();
+        let victim = run.random_host();
         match run.rng.below(9) {
             0 if run.world.hosts[victim].powered => run.world.power_off(victim),
             1 => run.world.kill_agent(victim),
@@ -389,23 +390,23 @@ pub(crate) fn chaos(run: &mut Run) {
             }
             6 => {
                 run.world.hosts[victim].wall_error += run.rng.below(20_000_000) as i64 - 10_000_000;
-                harm(run);
+                inject_fault(run);
             }
-            _ => mend(run),
+            _ => clear_faults(run),
         }
         let wait = run.millis(200, 8_000);
         run.world.run_for(wait);
     }
-    mend(run);
+    clear_faults(run);
     run.world.wires.loss = 0;
     run.world.run_for(Duration::from_secs(15));
     run.up(&shop(3, "last"), "up");
     run.expect_settled("after everything was mended");
 }
 
-pub(crate) fn mend(run: &mut Run) {
+pub(crate) fn clear_faults(run: &mut Run) {
     run.world.wires.cut.clear();
-    for index in 0..run.n() {
+    for index in 0..run.n_hosts() {
         let host = &mut run.world.hosts[index];
         host.engine.set_up(true);
         if !host.powered {
@@ -413,7 +414,7 @@ pub(crate) fn mend(run: &mut Run) {
         } else if host.core.is_none() {
             run.world.start_agent(index);
         } else {
-            run.world.look(index);
+            run.world.observe(index);
         }
     }
 }

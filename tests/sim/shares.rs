@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use muster::logic::core::Event;
 use muster::logic::shares::explain;
-use muster::logic::standby::TAKE_OVER;
+use muster::logic::standby::TAKEOVER_DELAY;
 use muster::model::{Availability, ContainerState, Intent, Mount, MountSource, Revision};
 
 use crate::apps::{deployment, removed, shop, shop_name};
 use crate::run::Run;
-use crate::scenario::mend;
+use crate::scenario::clear_faults;
 use crate::world::World;
 
 const SHARE: &str = "/mnt/nas/notes";
 /// Longest time until the writer runs on another host.
-const LIMIT: Duration = Duration::from_secs(90);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 /// Long enough for any failover.
-const LONG: Duration = Duration::from_secs(100);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(100);
 
 /// An app with the writer `notes`, which is slow to stop, and `index`, which only reads.
 fn notes(run: &Run, tag: &str) -> Revision {
@@ -56,78 +56,79 @@ fn host_of(world: &World, service: &str) -> Option<usize> {
 }
 
 /// Starts the app, and returns the host of the writer.
-fn begin(run: &mut Run) -> usize {
+fn setup(run: &mut Run) -> usize {
     run.up(&notes(run, "1"), "up");
     run.expect_settled("with a writer");
     host_of(&run.world, "notes").expect("it runs")
 }
 
 #[track_caller]
-fn expect_elsewhere(run: &mut Run, service: &str, from: usize) -> Duration {
+fn expect_failover(run: &mut Run, service: &str, from: usize) -> Duration {
     let elsewhere = |world: &World| host_of(world, service).is_some_and(|host| host != from);
-    let took = run.world.wait_for(LIMIT, elsewhere);
+    let took = run.world.wait_for(FAILOVER_TIMEOUT, elsewhere);
     took.unwrap_or_else(|| panic!("`{service}` does not run elsewhere: {}", run.describe()))
 }
 
 /// Checks what `ps` says about the writer on a host other than its own.
 #[track_caller]
-fn expect_reason(run: &Run, from: usize, words: &str) {
-    let view = run.world.hosts[(from + 1) % run.n()].core.as_ref().expect("it runs").view();
+fn expect_reason(run: &Run, from: usize, message: &str) {
+    let view = run.world.hosts[(from + 1) % run.n_hosts()].core.as_ref().expect("it runs").view();
     let reason = explain(&view, &view.plans[&shop_name()].of_service(&"notes".into())[0]);
-    assert!(reason.as_ref().is_some_and(|reason| reason.contains(words)), "{reason:?}");
+    assert!(reason.as_ref().is_some_and(|reason| reason.contains(message)), "{reason:?}");
 }
 
 fn cut_off(run: &mut Run, host: usize) {
-    let rest: Vec<usize> = (0..run.n()).filter(|other| *other != host).collect();
+    let rest: Vec<usize> = (0..run.n_hosts()).filter(|other| *other != host).collect();
     run.world.wires.partition(&[host], &rest);
     run.world.met.partitions += 1;
 }
 
 fn set_availability(run: &mut Run, host: usize, availability: Availability) {
     run.world.hosts[host].availability = availability;
-    run.world.look(host);
+    run.world.observe(host);
 }
 
 /// The writer's host has a hung agent, loses power, is cut off, and is drained.
 pub(crate) fn failures(run: &mut Run) {
-    let from = begin(run);
-    run.world.hosts[from].paused_until = run.world.now + LONG + Duration::from_secs(1);
+    let from = setup(run);
+    run.world.hosts[from].paused_until =
+        run.world.now + OBSERVATION_PERIOD + Duration::from_secs(1);
     run.world.met.pauses += 1;
-    run.world.run_for(LONG);
+    run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(host_of(&run.world, "notes"), Some(from), "its kernel answers");
     expect_reason(run, from, "restart the agent");
     run.expect_settled("after a hung agent");
 
     let from = host_of(&run.world, "notes").expect("it runs");
     run.world.power_off(from);
-    run.world.run_for(TAKE_OVER / 2);
+    run.world.run_for(TAKEOVER_DELAY / 2);
     assert_eq!(host_of(&run.world, "notes"), None);
     expect_reason(run, from, "failing over after 60 s");
-    expect_elsewhere(run, "notes", from);
+    expect_failover(run, "notes", from);
     // Its new host cannot measure the silence any more, and still has to start it.
     let to = host_of(&run.world, "notes").expect("it runs");
     run.world.power_off(to);
     run.world.power_on(to);
-    expect_elsewhere(run, "notes", from);
-    mend(run);
+    expect_failover(run, "notes", from);
+    clear_faults(run);
     run.expect_settled("after a power cut");
 
     let from = host_of(&run.world, "notes").expect("it runs");
     cut_off(run, from);
-    let took = expect_elsewhere(run, "notes", from);
-    assert!(took >= TAKE_OVER, "after {took:?}");
-    mend(run);
+    let took = expect_failover(run, "notes", from);
+    assert!(took >= TAKEOVER_DELAY, "after {took:?}");
+    clear_faults(run);
     run.expect_settled("after a cut");
 
     let from = host_of(&run.world, "notes").expect("it runs");
     set_availability(run, from, Availability::Drain);
-    expect_elsewhere(run, "notes", from);
+    expect_failover(run, "notes", from);
     run.expect_settled("after a drain");
 
     let from = host_of(&run.world, "index").expect("it runs");
     run.world.power_off(from);
-    let took = expect_elsewhere(run, "index", from);
-    assert!(took < TAKE_OVER / 4, "a reader waited for {took:?}");
+    let took = expect_failover(run, "index", from);
+    assert!(took < TAKEOVER_DELAY / 4, "a reader waited for {took:?}");
 }
 
 /// A service that tolerates a second copy is replaced while its agent hangs.
@@ -137,33 +138,33 @@ pub(crate) fn unfenced(run: &mut Run) {
     run.up(&app, "up");
     run.expect_settled("with a writer");
     let from = host_of(&run.world, "notes").expect("it runs");
-    run.world.hosts[from].paused_until = run.world.now + LONG;
+    run.world.hosts[from].paused_until = run.world.now + OBSERVATION_PERIOD;
     run.world.met.pauses += 1;
-    run.world.run_for(TAKE_OVER / 2);
+    run.world.run_for(TAKEOVER_DELAY / 2);
 }
 
 /// With two hosts, the writer stays where it is until a user removes its host.
 pub(crate) fn two_hosts(run: &mut Run) {
-    let from = begin(run);
+    let from = setup(run);
     cut_off(run, from);
-    run.world.run_for(LONG);
+    run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(host_of(&run.world, "notes"), Some(from), "nobody can take over");
     expect_reason(run, from, "muster node rm --force");
     run.world.power_off(from);
     let id = run.world.hosts[from].id.clone();
     run.world.event(1 - from, Event::Removed(id));
-    expect_elsewhere(run, "notes", from);
+    expect_failover(run, "notes", from);
     // It returns without a network, unaware of its removal.
     run.world.power_on(from);
-    run.world.run_for(LONG);
+    run.world.run_for(OBSERVATION_PERIOD);
     assert_eq!(host_of(&run.world, "notes"), Some(1 - from));
 }
 
 /// Faults and commands at any moment. No host is cut off while its agent is down, as nothing would stop its containers.
 pub(crate) fn chaos(run: &mut Run) {
-    begin(run);
+    setup(run);
     for round in 0..10 {
-        let any = run.any();
+        let any = run.random_host();
         let victim = host_of(&run.world, "notes").filter(|_| run.rng.below(3) > 0).unwrap_or(any);
         let is_up = run.world.hosts[victim].powered;
         let is_whole = run.world.wires.cut.is_empty();
@@ -174,7 +175,7 @@ pub(crate) fn chaos(run: &mut Run) {
             1 => cut_off(run, victim),
             2 => {
                 let is_out = run.rng.below(2) == 0;
-                let rest = (0..run.n()).filter(|host| *host != victim);
+                let rest = (0..run.n_hosts()).filter(|host| *host != victim);
                 let cut = rest.map(|host| if is_out { (victim, host) } else { (host, victim) });
                 run.world.wires.cut.extend(cut);
                 run.world.met.one_way += 1;
@@ -188,7 +189,7 @@ pub(crate) fn chaos(run: &mut Run) {
                 wait = run.millis(1, 20_000);
             }
             4 if is_up => {
-                for host in 0..run.n() {
+                for host in 0..run.n_hosts() {
                     run.world.hosts[host].availability = Availability::Active;
                 }
                 set_availability(run, victim, Availability::Drain);
@@ -203,13 +204,13 @@ pub(crate) fn chaos(run: &mut Run) {
         }
         run.world.run_for(wait);
         if run.rng.below(2) == 0 {
-            mend(run);
+            clear_faults(run);
         }
     }
     for host in &mut run.world.hosts {
         host.availability = Availability::Active;
     }
-    mend(run);
+    clear_faults(run);
     run.world.run_for(Duration::from_secs(20));
     run.up(&notes(run, "last"), "up");
     run.expect_settled("after everything was mended");

@@ -13,9 +13,9 @@ use crate::apps::{shop, shop_name};
 use crate::run::Run;
 
 const MIB: u64 = 1 << 20;
-const WINDOW: Duration = Duration::from_secs(60);
+const SIZING_WINDOW: Duration = Duration::from_secs(60);
 /// The limits in the file, and below, the limits that idle replicas end up with.
-const FILE: (u64, u64) = (1_000, 256);
+const FILE_LIMITS: (u64, u64) = (1_000, 256);
 const IDLE: (u64, u64) = (230, 46);
 
 /// The shop with limits for `web`, which are autoscaled if `vertical` is set.
@@ -23,12 +23,12 @@ fn sized(replicas: u32, vertical: bool) -> Revision {
     let mut revision = shop(replicas, "sized");
     let web = revision.deployments.get_mut(&"web".into()).expect("the shop has one");
     let resources = &mut web.container.resources;
-    resources.cpu_limit_millis = Some(FILE.0);
-    resources.memory_limit = Some(FILE.1 * MIB);
+    resources.cpu_limit_millis = Some(FILE_LIMITS.0);
+    resources.memory_limit = Some(FILE_LIMITS.1 * MIB);
     web.vertical = vertical.then_some(Vertical {
         cpu_millis: Some(Bounds { min: 50, max: 2_000 }),
         memory: Some(Bounds { min: 32 * MIB, max: 1024 * MIB }),
-        window_ms: WINDOW.as_millis() as u64,
+        window_ms: SIZING_WINDOW.as_millis() as u64,
     });
     revision
 }
@@ -52,16 +52,16 @@ fn limits((millis, mib): (u64, u64)) -> Limits {
     Limits { cpu_millis: Some(millis), memory: Some(mib * MIB) }
 }
 
-fn all_have(run: &Run, amounts: (u64, u64)) -> bool {
+fn all_have_limits(run: &Run, amounts: (u64, u64)) -> bool {
     let all = containers(run);
     !all.is_empty() && all.iter().all(|container| container.limits == limits(amounts))
 }
 
 /// Runs for `time` while every host reports its replicas' current usage and recommended size.
-fn under(run: &mut Run, time: Duration, (cpus, mib): (f64, f64)) {
+fn run_under_load(run: &mut Run, time: Duration, (cpus, mib): (f64, f64)) {
     for second in 0..time.as_secs() {
         if second.is_multiple_of(5) {
-            for index in 0..run.n() {
+            for index in 0..run.n_hosts() {
                 measure(run, index, cpus, mib * MIB as f64);
             }
         }
@@ -90,23 +90,23 @@ fn measure(run: &mut Run, index: usize, cpus: f64, memory: f64) {
 }
 
 /// Runs the full lifecycle.
-pub(crate) fn follow(run: &mut Run) {
+pub(crate) fn lifecycle(run: &mut Run) {
     run.up(&sized(3, true), "up");
     run.expect_settled("with `vertical`");
     let first = starts(run);
-    assert!(all_have(run, FILE), "{}", run.describe());
+    assert!(all_have_limits(run, FILE_LIMITS), "{}", run.describe());
     let idle = (0.1, 30.0);
-    under(run, 3 * WINDOW, idle);
-    assert!(all_have(run, IDLE), "{:?} {}", sizing(run), run.describe());
+    run_under_load(run, 3 * SIZING_WINDOW, idle);
+    assert!(all_have_limits(run, IDLE), "{:?} {}", sizing(run), run.describe());
     assert_eq!(starts(run), first, "nothing is started again");
     coordinators_die(run, idle);
-    a_container_dies(run, idle);
-    an_engine_refuses(run);
+    container_dies(run, idle);
+    engine_rejects_resize(run);
     let before = starts(run);
     run.up(&sized(3, false), "up");
     run.expect_settled("without `vertical`");
     run.world.run_for(Duration::from_secs(10));
-    assert!(all_have(run, FILE), "the file counts again: {}", run.describe());
+    assert!(all_have_limits(run, FILE_LIMITS), "the file counts again: {}", run.describe());
     assert_eq!(starts(run), before, "and nothing is started again");
 }
 
@@ -119,40 +119,40 @@ fn coordinators_die(run: &mut Run, idle: (f64, f64)) {
     run.world.kill_agent(coordinator);
     run.world.met.coordinators_killed += 1;
     // Too short for the host to count as permanently lost.
-    under(run, Duration::from_secs(2), idle);
+    run_under_load(run, Duration::from_secs(2), idle);
     run.world.start_agent(coordinator);
     run.expect_settled("with the coordinator back");
-    under(run, 5 * WINDOW, idle);
+    run_under_load(run, 5 * SIZING_WINDOW, idle);
     assert_eq!(sizing(run).map(|sizing| sizing.decisions), Some(decided));
-    assert!(all_have(run, IDLE), "{}", run.describe());
+    assert!(all_have_limits(run, IDLE), "{}", run.describe());
     assert_eq!(starts(run), before, "nothing is started again");
 }
 
 /// A restarted or recreated container keeps its assigned limits.
-fn a_container_dies(run: &mut Run, idle: (f64, f64)) {
+fn container_dies(run: &mut Run, idle: (f64, f64)) {
     let victim = containers(run).remove(0);
     let host = run.world.hosts.iter().position(|host| {
         host.engine.truth(run.world.now).iter().any(|container| container.name == victim.name)
     });
     let host = host.expect("some host has it");
     run.world.hosts[host].engine.kill(&victim.id);
-    under(run, Duration::from_secs(20), idle);
+    run_under_load(run, Duration::from_secs(20), idle);
     run.expect_settled("with one started again");
-    assert!(all_have(run, IDLE), "{}", run.describe());
+    assert!(all_have_limits(run, IDLE), "{}", run.describe());
     run.up(&sized(4, true), "up");
     run.expect_settled("with one more");
-    assert!(all_have(run, IDLE), "a new one begins so: {}", run.describe());
+    assert!(all_have_limits(run, IDLE), "a new one begins so: {}", run.describe());
     run.up(&sized(3, true), "up");
     run.expect_settled("with one less");
 }
 
 /// One host cannot change limits. This is reported, the others are resized, and no replica is disturbed.
-fn an_engine_refuses(run: &mut Run) {
+fn engine_rejects_resize(run: &mut Run) {
     let before = starts(run);
     let stubborn = run.world.host_with("web");
     run.world.hosts[stubborn].engine.fix_limits(true);
     // The replicas hit their limit, so it is raised by 50 %.
-    under(run, WINDOW, (0.225, 30.0));
+    run_under_load(run, SIZING_WINDOW, (0.225, 30.0));
     let more = (350, IDLE.1);
     let refused = |run: &Run| {
         let host = run.world.hosts[stubborn].core.as_ref().expect("its agent runs");
@@ -171,8 +171,8 @@ fn an_engine_refuses(run: &mut Run) {
     assert!(reasons.iter().all(|why| why.contains("the cgroup does not take it")), "{reasons:?}");
     run.world.met.refused_sizes += 1;
     run.world.hosts[stubborn].engine.fix_limits(false);
-    under(run, 2 * WINDOW, (0.28, 30.0));
-    assert!(all_have(run, more), "{:?} {}", sizing(run), run.describe());
+    run_under_load(run, 2 * SIZING_WINDOW, (0.28, 30.0));
+    assert!(all_have_limits(run, more), "{:?} {}", sizing(run), run.describe());
     assert_eq!(refused(run), [""; 0]);
     assert_eq!(starts(run), before, "nothing is started again");
 }

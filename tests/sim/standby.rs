@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use muster::logic::core::{Event, StandbyNews};
-use muster::logic::standby::TAKE_OVER;
+use muster::logic::core::{Event, StandbyEvent};
+use muster::logic::standby::TAKEOVER_DELAY;
 use muster::logic::standby::work::{Former, Order, work};
 use muster::model::{ContainerState, Revision, StandbyCopy, StandbyRules, Takeover};
 
@@ -14,10 +14,10 @@ use crate::world::World;
 
 const VOLUME: &str = "shop_data";
 /// Longest time until a copy has taken over and its service runs.
-const LIMIT: Duration = Duration::from_secs(90);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The shop, whose database has a copy on another host.
-fn copied(auto: bool, tag: &str) -> Revision {
+fn shop_with_standby(auto: bool, tag: &str) -> Revision {
     let mut shop = shop(3, tag);
     let data = shop.volumes.get_mut("data").expect("it has one");
     data.standby = Some(StandbyRules { auto, ..StandbyRules::default() });
@@ -25,7 +25,7 @@ fn copied(auto: bool, tag: &str) -> Revision {
 }
 
 /// Runs the standby maintenance that agents perform every few seconds.
-fn tend(world: &mut World) {
+fn sync_standbys(world: &mut World) {
     for index in 0..world.hosts.len() {
         let wall = world.wall(index);
         let Some(core) = &world.hosts[index].core else { continue };
@@ -37,35 +37,35 @@ fn tend(world: &mut World) {
             }
             let at = world.wall(source);
             let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
-            let news = StandbyNews::Copied(name, copy);
+            let news = StandbyEvent::Copied(name, copy);
             world.event(index, Event::Standby(Box::new(news)));
         }
         for Former { spec, number, .. } in found.former {
             // Its old container may not be gone yet.
             if world.hosts[index].engine.remove_volume(&spec.name).is_ok() {
-                let news = StandbyNews::TookOver([spec.name].into(), number);
+                let news = StandbyEvent::TookOver([spec.name].into(), number);
                 world.event(index, Event::Standby(Box::new(news)));
             }
         }
         for name in found.unneeded {
-            world.event(index, Event::Standby(Box::new(StandbyNews::Removed(name))));
+            world.event(index, Event::Standby(Box::new(StandbyEvent::Removed(name))));
         }
     }
 }
 
 /// Sync interval for scenarios that need recent copies.
-const OFTEN: Duration = Duration::from_secs(2);
+const FAST_SYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs for `time`, syncing every two seconds.
-fn pass(run: &mut Run, time: Duration) {
-    pass_by(OFTEN, run, time);
+fn advance(run: &mut Run, time: Duration) {
+    advance_by(FAST_SYNC_INTERVAL, run, time);
 }
 
 /// Runs for `time`, syncing every `step`.
-fn pass_by(step: Duration, run: &mut Run, time: Duration) {
+fn advance_by(step: Duration, run: &mut Run, time: Duration) {
     let until = run.world.now + time;
     while run.world.now < until {
-        tend(&mut run.world);
+        sync_standbys(&mut run.world);
         run.world.run_for(step);
     }
 }
@@ -87,35 +87,35 @@ fn takeover(run: &Run) -> Option<Takeover> {
 }
 
 /// Begins with a copy of a volume, and returns the host that has it.
-fn begin(run: &mut Run, auto: bool) -> usize {
-    run.up(&copied(auto, "1"), "up");
+fn setup(run: &mut Run, auto: bool) -> usize {
+    run.up(&shop_with_standby(auto, "1"), "up");
     run.expect_settled("with a copy of its volume");
-    pass(run, Duration::from_secs(20));
+    advance(run, Duration::from_secs(20));
     host_of_db(&run.world).expect("it runs")
 }
 
 #[track_caller]
-fn expect_elsewhere(run: &mut Run, from: usize) -> Duration {
+fn expect_failover(run: &mut Run, from: usize) -> Duration {
     let elsewhere = |world: &World| host_of_db(world).is_some_and(|host| host != from);
-    let took = run.world.wait_for(LIMIT, elsewhere);
+    let took = run.world.wait_for(FAILOVER_TIMEOUT, elsewhere);
     took.unwrap_or_else(|| panic!("it does not run elsewhere: {}", run.describe()))
 }
 
 /// A host loses power, along with all writes since the last sync, and returns after the failover.
 pub(crate) fn deaths(run: &mut Run) {
     for _ in 0..2 {
-        let from = begin(run, true);
+        let from = setup(run, true);
         let last = run.world.wall(from);
         let wait = run.millis(0, 5_000);
         run.world.run_for(wait);
         run.world.power_off(from);
-        let took = expect_elsewhere(run, from);
-        assert!(took >= TAKE_OVER, "after {took:?}");
+        let took = expect_failover(run, from);
+        assert!(took >= TAKEOVER_DELAY, "after {took:?}");
         let copied = takeover(run).expect("a copy has taken over").copied;
         assert!(copied.0 + 5 >= last.0, "{copied:?} is older than the last copy at {last:?}");
         let now = host_of_db(&run.world);
         run.world.power_on(from);
-        pass(run, Duration::from_secs(10));
+        advance(run, Duration::from_secs(10));
         run.expect_settled("after the host came back");
         assert_eq!(host_of_db(&run.world), now, "it stays with the newer data");
     }
@@ -124,8 +124,8 @@ pub(crate) fn deaths(run: &mut Run) {
 /// The host is cut off for a while, in both directions or only in one.
 pub(crate) fn cuts(run: &mut Run) {
     for _ in 0..2 {
-        let from = begin(run, true);
-        let rest: Vec<usize> = (0..run.n()).filter(|host| *host != from).collect();
+        let from = setup(run, true);
+        let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != from).collect();
         if run.rng.below(2) == 0 {
             run.world.wires.partition(&[from], &rest);
             run.world.met.partitions += 1;
@@ -138,7 +138,7 @@ pub(crate) fn cuts(run: &mut Run) {
         let wait = run.millis(1_000, 150_000);
         run.world.run_for(wait);
         run.world.wires.cut.clear();
-        pass(run, Duration::from_secs(20));
+        advance(run, Duration::from_secs(20));
         run.expect_settled("after the cut");
     }
 }
@@ -149,15 +149,15 @@ pub(crate) fn chaos(run: &mut Run) {
 }
 
 /// The same with a copy every two seconds.
-pub(crate) fn chaos_often(run: &mut Run) {
-    chaos_by(OFTEN, run);
+pub(crate) fn chaos_fast_sync(run: &mut Run) {
+    chaos_by(FAST_SYNC_INTERVAL, run);
 }
 
 fn chaos_by(step: Duration, run: &mut Run) {
-    begin(run, true);
+    setup(run, true);
     for round in 0..8 {
-        let victim = run.any();
-        let rest: Vec<usize> = (0..run.n()).filter(|host| *host != victim).collect();
+        let victim = run.random_host();
+        let rest: Vec<usize> = (0..run.n_hosts()).filter(|host| *host != victim).collect();
         match run.rng.below(4) {
             0 if run.world.hosts[victim].powered => run.world.power_off(victim),
             1 => {
@@ -168,37 +168,37 @@ fn chaos_by(step: Duration, run: &mut Run) {
                 run.world.kill_agent(victim);
                 run.world.start_agent(victim);
             }
-            _ => _ = run.world.submit(victim, copied(true, &format!("{round}")), "up"),
+            _ => _ = run.world.submit(victim, shop_with_standby(true, &format!("{round}")), "up"),
         }
         let wait = run.millis(1_000, 90_000);
-        pass_by(step, run, wait);
+        advance_by(step, run, wait);
         if run.rng.below(2) == 0 {
-            crate::scenario::mend(run);
+            crate::scenario::clear_faults(run);
         }
     }
-    crate::scenario::mend(run);
-    pass(run, Duration::from_secs(20));
-    run.up(&copied(true, "last"), "up");
+    crate::scenario::clear_faults(run);
+    advance(run, Duration::from_secs(20));
+    run.up(&shop_with_standby(true, "last"), "up");
     run.expect_settled("after everything was mended");
 }
 
 /// With two hosts, promotion is manual. The old host must not start its services before it learns of it.
 pub(crate) fn promoted(run: &mut Run) {
-    let from = begin(run, true);
+    let from = setup(run, true);
     let other = 1 - from;
     run.world.power_off(from);
     run.world.run_for(Duration::from_secs(100));
     assert_eq!(host_of_db(&run.world), None, "nobody has decided");
     let to = run.world.hosts[other].id.clone();
     run.world.event(other, Event::Promoted(VOLUME.to_owned(), to));
-    expect_elsewhere(run, from);
+    expect_failover(run, from);
     // It comes back without a network.
     run.world.wires.partition(&[from], &[other]);
     run.world.met.partitions += 1;
     run.world.power_on(from);
     run.world.run_for(Duration::from_secs(60));
     run.world.wires.cut.clear();
-    pass(run, Duration::from_secs(20));
+    advance(run, Duration::from_secs(20));
     run.expect_settled("after the host came back");
     assert_eq!(host_of_db(&run.world), Some(other));
 }

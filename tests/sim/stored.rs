@@ -8,7 +8,7 @@ use muster::model::{Fact, StoredChange, StoredInfo, StoredKind, StoredName};
 use crate::run::Run;
 
 /// Size of a secret of 500 KiB in base64.
-const LARGE: usize = 680_000;
+const LARGE_SECRET_SIZE: usize = 680_000;
 
 fn name() -> StoredName {
     StoredName { kind: StoredKind::Secret, name: "key".to_owned() }
@@ -16,7 +16,7 @@ fn name() -> StoredName {
 
 /// Sets or removes the secret on a host.
 fn store(run: &mut Run, host: usize, letter: Option<char>) {
-    let size = if run.rng.below(2) == 0 { 8 } else { LARGE };
+    let size = if run.rng.below(2) == 0 { 8 } else { LARGE_SECRET_SIZE };
     let text = |letter: char| String::from_iter(std::iter::repeat_n(letter, size));
     let file = letter.map(|letter| (StoredInfo::default(), text(letter)));
     run.world.event(host, Event::Stored(Box::new(StoredChange { name: name(), file })));
@@ -45,11 +45,11 @@ fn expect(run: &mut Run, letter: Option<char>, when: &str) {
 
 /// Both sides of a partition change one secret. One change wins on all hosts, and the other leaves nothing.
 pub(crate) fn two_writers(run: &mut Run) {
-    let first = run.any();
+    let first = run.random_host();
     store(run, first, Some('a'));
     expect(run, Some('a'), "after it was created");
     for _ in 0..3 {
-        let (one, other) = run.two_parts();
+        let (one, other) = run.random_split();
         run.world.wires.partition(&one, &other);
         run.world.met.partitions += 1;
         store(run, one[0], Some('b'));
@@ -66,13 +66,13 @@ pub(crate) fn two_writers(run: &mut Run) {
 }
 
 /// A secret is removed while a host that stored it is away. It does not come back with the host.
-pub(crate) fn removed_meanwhile(run: &mut Run) {
-    let away = run.any();
+pub(crate) fn removed_while_offline(run: &mut Run) {
+    let away = run.random_host();
     store(run, away, Some('a'));
     expect(run, Some('a'), "after it was created");
     run.world.power_off(away);
     run.world.run_for(Duration::from_secs(20));
-    let here = (away + 1) % run.n();
+    let here = (away + 1) % run.n_hosts();
     store(run, here, None);
     run.world.run_for(Duration::from_secs(2));
     run.world.power_on(away);
@@ -85,13 +85,13 @@ pub(crate) fn removed_meanwhile(run: &mut Run) {
 
 /// What a host stored outlives its removal from the cluster.
 pub(crate) fn removed_host(run: &mut Run) {
-    let gone = run.any();
+    let gone = run.random_host();
     store(run, gone, Some('a'));
     expect(run, Some('a'), "after it was created");
     run.world.power_off(gone);
     run.world.run_for(Duration::from_secs(20));
     let id = run.world.hosts[gone].id.clone();
-    let here = (gone + 1) % run.n();
+    let here = (gone + 1) % run.n_hosts();
     run.world.event(here, Event::Removed(id));
     expect(run, Some('a'), "after its host was removed");
     store(run, here, Some('b'));

@@ -9,7 +9,7 @@ use muster::model::{HostId, Liveness, Subnets};
 
 use crate::apps::{images, shop};
 use crate::disk::Disk;
-use crate::run::{LONG, Run};
+use crate::run::{Run, SETTLE_TIMEOUT};
 use crate::world::{SimHost, World};
 
 impl SimHost {
@@ -33,7 +33,7 @@ impl World {
         let mut peers: Vec<_> =
             known_there.map(|(id, member)| (id.clone(), member.address)).collect();
         peers.push((by.id.clone(), by.address));
-        host.disk = Disk::of(&peers);
+        host.disk = Disk::with_peers(&peers);
         let (id, address) = (host.id.clone(), host.address);
         self.index.insert(id.clone(), index);
         self.hosts.push(host);
@@ -56,7 +56,7 @@ impl World {
 }
 
 /// Returns the subnet that an agent would assign to the next host.
-fn given_by(world: &World, issuer: usize) -> Ipv4Net {
+fn offered_subnet(world: &World, issuer: usize) -> Ipv4Net {
     let core = world.hosts[issuer].core.as_ref().expect("it runs");
     let members = core.membership().members().iter();
     let alive = members.filter(|(_, member)| member.liveness == Liveness::Alive).map(|(id, _)| id);
@@ -71,30 +71,30 @@ fn subnets(run: &Run) -> BTreeSet<Ipv4Net> {
 }
 
 /// Two members each admit a host before hearing of the other admission.
-pub(crate) fn admitted_at_once(run: &mut Run) {
+pub(crate) fn concurrent_joins(run: &mut Run) {
     for _ in 0..3 {
-        let issuers = [run.any(), run.any()];
+        let issuers = [run.random_host(), run.random_host()];
         if issuers[0] == issuers[1] {
             continue;
         }
-        let given = issuers.map(|issuer| given_by(&run.world, issuer));
+        let given = issuers.map(|issuer| offered_subnet(&run.world, issuer));
         for (issuer, subnet) in issuers.into_iter().zip(given) {
             run.world.admit(issuer, |host| host.subnet = subnet);
         }
         run.expect_settled("after two hosts joined at once");
     }
-    assert_eq!(subnets(run).len(), run.n(), "two hosts have the same addresses");
+    assert_eq!(subnets(run).len(), run.n_hosts(), "two hosts have the same addresses");
     assert_eq!(run.world.met.renumbered, 0, "a host had to move");
 }
 
 /// Both sides of a partition admit a host and assign the same subnet. One of the hosts may run a version that never
 /// renumbers.
-pub(crate) fn admitted_apart(run: &mut Run) {
-    let (one, other) = run.two_parts();
+pub(crate) fn partitioned_joins(run: &mut Run) {
+    let (one, other) = run.random_split();
     run.world.wires.partition(&one, &other);
     run.world.met.partitions += 1;
     run.world.run_for(std::time::Duration::from_secs(20));
-    let subnet = given_by(&run.world, one[0]);
+    let subnet = offered_subnet(&run.world, one[0]);
     let old = run.rng.below(3);
     let mut new = Vec::new();
     for (n, issuer) in [one[0], other[0]].into_iter().enumerate() {
@@ -109,7 +109,7 @@ pub(crate) fn admitted_apart(run: &mut Run) {
     }
     // Each side has more replicas than hosts.
     for issuer in [one[0], other[0]] {
-        run.world.submit(issuer, shop(2 * run.n() as u32, &format!("{issuer}")), "up");
+        run.world.submit(issuer, shop(2 * run.n_hosts() as u32, &format!("{issuer}")), "up");
     }
     run.world.run_for(std::time::Duration::from_secs(30));
     let containers = |run: &Run| -> Vec<BTreeMap<String, i64>> {
@@ -119,7 +119,7 @@ pub(crate) fn admitted_apart(run: &mut Run) {
     let before = containers(run);
     assert!(before.iter().any(|host| !host.is_empty()), "no replica runs on a new host");
     run.world.wires.cut.clear();
-    let moved = run.world.wait_for(LONG, |world| world.met.renumbered > 0).is_some();
+    let moved = run.world.wait_for(SETTLE_TIMEOUT, |world| world.met.renumbered > 0).is_some();
     assert!(moved, "two hosts keep the same addresses: {}", run.describe());
     // Its containers keep running with new addresses.
     let after = containers(run);
@@ -129,7 +129,7 @@ pub(crate) fn admitted_apart(run: &mut Run) {
     }
     run.up(&shop(4, "healed"), "up");
     run.expect_settled("after a host moved to other addresses");
-    assert_eq!(subnets(run).len(), run.n(), "two hosts have the same addresses");
+    assert_eq!(subnets(run).len(), run.n_hosts(), "two hosts have the same addresses");
     assert_eq!(run.world.met.renumbered, 1, "both hosts moved");
     let keeper = if old < 2 { new[old as usize] } else { new[1] };
     assert_eq!(run.world.hosts[keeper].subnet, subnet, "the wrong host moved");

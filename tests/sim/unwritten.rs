@@ -12,12 +12,12 @@ use muster::model::{Availability, HostId, HostWanted, Record, RecordKey, StoreWr
 use crate::apps::{shop, shop_name};
 use crate::checks::settled;
 use crate::faults::kill_all;
-use crate::run::{LONG, Run};
-use crate::world::{Item, World};
+use crate::run::{Run, SETTLE_TIMEOUT};
+use crate::world::{SimEvent, World};
 
 /// Tracks which of an agent's decisions are withheld and which are on disk.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct WriteTracker {
     unwritten: Unwritten,
     is_refused: bool,
     /// Like `is_refused`, but includes abandoned writes.
@@ -47,14 +47,14 @@ fn is_decision(record: &Record, owner: &HostId) -> bool {
     decides && record.owner == *owner
 }
 
-impl Held {
+impl WriteTracker {
     /// Returns true if the last write failed.
     pub(crate) fn is_refused(&self) -> bool {
         self.is_refused
     }
 
     /// Returns the initial state of an agent that loads these records from disk.
-    pub(crate) fn of(records: &[Record], me: &HostId) -> Self {
+    pub(crate) fn from_records(records: &[Record], me: &HostId) -> Self {
         let mine = records.iter().filter(|record| is_decision(record, me));
         Self {
             written: mine.map(|record| (record.key.clone(), record.version)).collect(),
@@ -65,7 +65,7 @@ impl Held {
 
 impl World {
     /// Records whether a write succeeded, as the agent's effect queue does.
-    pub(crate) fn note_write(&mut self, index: usize, write: Option<&StoreWrite>, taken: bool) {
+    pub(crate) fn track_write(&mut self, index: usize, write: Option<&StoreWrite>, taken: bool) {
         let host = &mut self.hosts[index];
         let held = &mut host.held;
         if let Some(StoreWrite::Record(record)) = write
@@ -85,19 +85,22 @@ impl World {
         if held.is_refused == taken {
             held.is_refused = !taken;
             let life = host.life;
-            self.put(Duration::ZERO, Item::Writable { host: index, life, writable: taken });
+            self.schedule(
+                Duration::ZERO,
+                SimEvent::Writable { host: index, life, writable: taken },
+            );
         }
     }
 
     /// Retries a host's failed writes, if any.
-    pub(crate) fn write_again(&mut self, index: usize) {
-        if self.hosts[index].held.is_refused && self.hosts[index].disk.write_again() {
-            self.note_write(index, None, true);
+    pub(crate) fn retry_writes(&mut self, index: usize) {
+        if self.hosts[index].held.is_refused && self.hosts[index].disk.retry_writes() {
+            self.track_write(index, None, true);
         }
     }
 
     /// Returns the part of a message that may be sent. Decisions are withheld until their author has persisted them.
-    pub(crate) fn let_out(&self, index: usize, message: Message) -> Option<Message> {
+    pub(crate) fn filter_outgoing(&self, index: usize, message: Message) -> Option<Message> {
         let host = &self.hosts[index];
         let message = host.held.unwritten.strip(&host.id, message)?;
         let records: &[Record] = match &message {
@@ -120,7 +123,7 @@ impl World {
         let writes = core.draft(&change);
         let [write] = writes.as_slice() else { panic!("{writes:?}") };
         let taken = host.disk.write_or_refuse(write);
-        self.see_write(index, taken);
+        self.handle_write_result(index, taken);
         if taken {
             self.event(index, change);
         }
@@ -129,25 +132,25 @@ impl World {
 }
 
 /// Some disks repeatedly reject writes while users make changes and hosts lose power.
-pub(crate) fn disks_refuse_for_a_while(run: &mut Run) {
+pub(crate) fn transient_write_failures(run: &mut Run) {
     for round in 0..6 {
-        let (refusing, _) = run.two_parts();
+        let (refusing, _) = run.random_split();
         let full = run.rng.below(2) == 0;
         refuse(run, &refusing, full, true);
         for step in 0..4 {
-            let at = run.any();
+            let at = run.random_host();
             run.world.submit(at, shop(2 + step, &format!("{round}.{step}")), "up");
-            drain_or_not(run, step == 3);
+            set_availability(run, step == 3);
             let wait = run.millis(0, 2_000);
             run.world.run_for(wait);
         }
-        let victim = run.any();
+        let victim = run.random_host();
         kill_all(run, victim);
         run.world.run_for(Duration::from_secs(5));
         // A host with a working disk plans, so the last change is applied everywhere.
         run.up(&shop(3, &format!("{round}")), "up");
         let app = shop_name();
-        let done = run.world.wait_for(LONG, |world| settled(world, &app)).is_some();
+        let done = run.world.wait_for(SETTLE_TIMEOUT, |world| settled(world, &app)).is_some();
         assert!(done, "not settled while some disks refuse writes: {}", run.describe());
         if run.rng.below(2) == 0 {
             let victim = refusing[0];
@@ -174,9 +177,9 @@ fn refuse(run: &Run, hosts: &[usize], full: bool, refuse: bool) {
 }
 
 /// Drains a host or reactivates all hosts. A rejected change leaves no trace.
-fn drain_or_not(run: &mut Run, active: bool) {
-    let at = run.any();
-    for subject in 0..run.n() {
+fn set_availability(run: &mut Run, active: bool) {
+    let at = run.random_host();
+    for subject in 0..run.n_hosts() {
         let Some(core) = &run.world.hosts[at].core else { return };
         let (id, view) = (run.world.hosts[subject].id.clone(), core.view());
         let before = view.hosts[&id].wanted.cloned();

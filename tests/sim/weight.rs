@@ -18,21 +18,21 @@ use crate::run::Run;
 use crate::world::{SimHost, host_id, pool};
 
 /// Environment variable that passes arguments to the subprocess.
-const ASKED: &str = "MUSTER_SIM_ASKED";
+const ARGS_VARIABLE: &str = "MUSTER_SIM_ASKED";
 /// Services per app.
 const SERVICES: usize = 10;
 /// Replicas per service.
 const REPLICAS: u32 = 2;
 /// Minimum payload that every path supports (RFC 9000, 14).
-const PACKET: u64 = 1200;
+const PACKET_SIZE: u64 = 1200;
 /// IP, UDP and QUIC overhead per packet, in bytes.
-pub(crate) const AROUND: u64 = 20 + 8 + 35;
+pub(crate) const PACKET_OVERHEAD: u64 = 20 + 8 + 35;
 
 /// Runs an ignored test in a process of its own. Returns what it prints after `answer `.
-pub(crate) fn in_own_process(test: &str, asked: &str) -> Vec<String> {
+pub(crate) fn in_subprocess(test: &str, asked: &str) -> Vec<String> {
     let this = std::env::current_exe().expect("it runs");
     let mut child = Command::new(this);
-    child.args([test, "--exact", "--ignored", "--nocapture"]).env(ASKED, asked);
+    child.args([test, "--exact", "--ignored", "--nocapture"]).env(ARGS_VARIABLE, asked);
     let output = child.output().expect("it starts again");
     let text = String::from_utf8_lossy(&output.stdout);
     let answers = text.lines().filter_map(|line| line.strip_prefix("answer "));
@@ -42,22 +42,22 @@ pub(crate) fn in_own_process(test: &str, asked: &str) -> Vec<String> {
 }
 
 /// Returns the arguments that the parent process passed to this one.
-pub(crate) fn asked() -> Vec<usize> {
-    let asked = std::env::var(ASKED).expect("`in_own_process` sets it");
+pub(crate) fn subprocess_args() -> Vec<usize> {
+    let asked = std::env::var(ARGS_VARIABLE).expect("`in_own_process` sets it");
     asked.split(' ').map(|number| number.parse().expect("a number")).collect()
 }
 
 /// Returns the resident bytes that one host's core adds to an otherwise idle process.
 pub(crate) fn memory(hosts: usize, services: usize) -> f64 {
-    let answer = in_own_process("weigh_a_core", &format!("{hosts} {services}"));
+    let answer = in_subprocess("weigh_a_core", &format!("{hosts} {services}"));
     answer[0].parse::<f64>().unwrap() / 1e6
 }
 
 /// The subprocess of [`memory`]. Prints how much its memory grew.
-pub(crate) fn weigh() {
-    let [hosts, services] = asked()[..] else { panic!("two numbers") };
+pub(crate) fn measure_core() {
+    let [hosts, services] = subprocess_args()[..] else { panic!("two numbers") };
     let before = resident();
-    let core = filled(hosts, services / SERVICES, SERVICES);
+    let core = populated_core(hosts, services / SERVICES, SERVICES);
     let after = resident();
     assert_eq!(core.view().hosts.len(), hosts);
     println!("answer {}", after - before);
@@ -66,11 +66,11 @@ pub(crate) fn weigh() {
 /// Returns the resident bytes of this process, excluding the binary. The idle agent's baseline already includes its
 /// binary, and the test binary is a different one.
 pub(crate) fn resident() -> u64 {
-    of_process("RssAnon:")
+    proc_status("RssAnon:")
 }
 
 /// Returns a field of the process status in bytes (`proc(5)`, `status`).
-pub(crate) fn of_process(field: &str) -> u64 {
+pub(crate) fn proc_status(field: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux has it");
     let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("it has this");
     let kib: u64 = line.trim().trim_end_matches(" kB").parse().unwrap();
@@ -78,7 +78,7 @@ pub(crate) fn of_process(field: &str) -> u64 {
 }
 
 /// Returns a core populated with these numbers of hosts, apps and services per app, as received over the wire.
-pub(crate) fn filled(hosts: usize, apps: usize, services: usize) -> Core {
+pub(crate) fn populated_core(hosts: usize, apps: usize, services: usize) -> Core {
     let pool = pool(hosts);
     let now = Now { moment: Moment(1), wall: WallSeconds(0) };
     let me = SimHost::new(0, pool);
@@ -184,11 +184,11 @@ pub(crate) fn traffic(run: &mut Run) -> (f64, f64) {
     run.world.run_for(time);
     run.world.wires.loss = 0;
     let sent = run.world.sent.take().expect("it was set");
-    let each = |count: u64| count as f64 / time.as_secs_f64() / run.n() as f64;
+    let each = |count: u64| count as f64 / time.as_secs_f64() / run.n_hosts() as f64;
     (each(sent.values().map(|sent| sent.0).sum()), each(sent.values().map(|sent| sent.1).sum()))
 }
 
 /// Returns the number of packets for a message of this size.
 pub(crate) fn packets(bytes: u64) -> u64 {
-    bytes.div_ceil(PACKET)
+    bytes.div_ceil(PACKET_SIZE)
 }

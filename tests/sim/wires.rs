@@ -9,14 +9,14 @@ use muster::model::Moment;
 use muster::swarm::{MESSAGE_MAX, QUEUE_BYTES_MAX, QUEUE_MAX};
 
 /// Extra delay of a reordered message.
-const LATE: Duration = Duration::from_millis(500);
+const REORDER_DELAY: Duration = Duration::from_millis(500);
 
 /// Bandwidth of a host in each direction, in bytes per millisecond: 100 Mbit/s.
-const BYTES_A_MILLI: u64 = 12_500;
+const BYTES_PER_MS: u64 = 12_500;
 
 /// Network faults and counters.
 #[derive(Debug, Clone)]
-pub(crate) struct Wires {
+pub(crate) struct SimNetwork {
     /// Messages dropped per thousand.
     pub(crate) loss: u64,
     /// Messages duplicated per thousand.
@@ -44,7 +44,7 @@ pub(crate) struct Wires {
     waiting: BTreeMap<(usize, usize), Vec<(u64, usize)>>,
 }
 
-impl Default for Wires {
+impl Default for SimNetwork {
     fn default() -> Self {
         Self {
             loss: 0,
@@ -64,15 +64,15 @@ impl Default for Wires {
     }
 }
 
-impl Wires {
+impl SimNetwork {
     /// Returns the transmission time of a message, including the queue before it, or `None` if it is dropped.
-    pub(crate) fn carry(
+    pub(crate) fn transmit(
         &mut self,
         now: Moment,
         (from, to): (usize, usize),
         size: usize,
     ) -> Option<Duration> {
-        let at = now.0 * BYTES_A_MILLI;
+        let at = now.0 * BYTES_PER_MS;
         let waiting = self.waiting.entry((from, to)).or_default();
         waiting.retain(|(leaves, _)| *leaves > at);
         let bytes = waiting.iter().map(|(_, size)| size).sum::<usize>() + size;
@@ -88,12 +88,12 @@ impl Wires {
         let arrives = pass(self.into.entry(to).or_default()).max(leaves);
         waiting.push((leaves, size));
         self.bytes += size as u64;
-        Some(Duration::from_millis((arrives - at) / BYTES_A_MILLI))
+        Some(Duration::from_millis((arrives - at) / BYTES_PER_MS))
     }
 
     /// Returns the delay of each delivery of a message, or none if it is lost. A reliable message (a stream) is only
     /// lost to a partition; random loss delays it as a retransmission would.
-    pub(crate) fn pass(
+    pub(crate) fn delivery_delays(
         &mut self,
         from: usize,
         to: usize,
@@ -112,7 +112,7 @@ impl Wires {
             delay += Duration::from_millis(rng.below(self.jitter.as_millis() as u64 + 1));
             if rng.below(1000) < self.late {
                 self.overtaken += 1;
-                delay += Duration::from_millis(rng.below(LATE.as_millis() as u64));
+                delay += Duration::from_millis(rng.below(REORDER_DELAY.as_millis() as u64));
             }
             let mut arrives = true;
             while rng.below(1000) < self.loss {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
-use muster::agent::preview::{Wish, next_revision};
-use muster::api::Decided;
+use muster::agent::preview::{SubmitOptions, next_revision};
+use muster::api::RolloutDecision;
 use muster::docker::EngineInfo;
 use muster::docker::fake::{FakeHost, FakeImage};
 use muster::logic::addresses::nth_subnet;
 use muster::logic::core::{Core, Effect, Event, Now, Start};
-use muster::logic::health::{Answer, ProbeId};
-use muster::logic::host_autoscaler::{Ask, Reply};
+use muster::logic::health::{ProbeId, ProbeResult};
+use muster::logic::host_autoscaler::{ProviderRequest, Reply};
 use muster::logic::membership::Timing;
 use muster::logic::operation::OperationId;
 use muster::logic::quarantine::{self, Suspect};
@@ -27,10 +27,10 @@ use muster::model::{
 use crate::data::contents::Contents;
 use crate::disk::Disk;
 use crate::fleet::Cloud;
-use crate::hands::Then;
-use crate::met::Met;
-use crate::unwritten::Held;
-use crate::wires::Wires;
+use crate::hands::Continuation;
+use crate::met::FaultCounts;
+use crate::unwritten::WriteTracker;
+use crate::wires::SimNetwork;
 
 /// One simulated host.
 pub(crate) struct SimHost {
@@ -54,7 +54,7 @@ pub(crate) struct SimHost {
     pub(crate) disk: Disk,
     /// Whether Docker has no room for more data.
     pub(crate) is_disk_full: bool,
-    pub(crate) held: Held,
+    pub(crate) held: WriteTracker,
     /// What its next core ignores.
     pub(crate) quarantine: BTreeSet<Suspect>,
     pub(crate) engine: FakeHost,
@@ -80,7 +80,7 @@ pub(crate) struct SimHost {
 
 /// The result of submitting a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum SubmitOutcome {
     /// The revision was stored.
     Taken,
     /// A concurrent submit won.
@@ -92,15 +92,15 @@ pub(crate) enum Told {
 }
 
 /// A scheduled event.
-pub(crate) enum Item {
+pub(crate) enum SimEvent {
     Wake { host: usize, life: u64, at: Moment },
     Deliver { from: usize, to: usize, message: Message },
     Knocked { host: usize, life: u64, of: usize, answered: bool },
     Look { host: usize, life: u64, at: Moment },
-    Continue { host: usize, life: u64, id: OperationId, then: Then },
+    Continue { host: usize, life: u64, id: OperationId, then: Continuation },
     InPlace { host: usize, life: u64, intent: Box<NetworkIntent> },
-    Answered { host: usize, life: u64, id: ProbeId, answer: Answer },
-    Provided { host: usize, life: u64, ask: Box<Ask>, reply: Reply },
+    Answered { host: usize, life: u64, id: ProbeId, answer: ProbeResult },
+    Provided { host: usize, life: u64, ask: Box<ProviderRequest>, reply: Reply },
     Boot { machine: u64 },
     Restart { host: usize },
     Writable { host: usize, life: u64, writable: bool },
@@ -110,10 +110,10 @@ pub(crate) enum Item {
 pub(crate) struct World {
     pub(crate) now: Moment,
     pub(crate) hosts: Vec<SimHost>,
-    pub(crate) wires: Wires,
+    pub(crate) wires: SimNetwork,
     pub(crate) rng: Rng,
     pub(crate) pool: Ipv4Net,
-    pub(crate) met: Met,
+    pub(crate) met: FaultCounts,
     /// What the volumes contain.
     pub(crate) contents: Contents,
     /// The fake cloud that provides machines.
@@ -127,7 +127,7 @@ pub(crate) struct World {
     /// Minimum number of serving `web` replicas that every kernel must route to after each event.
     pub(crate) floor: Option<usize>,
     /// The rollout decision for the next submit.
-    order: Option<Decided>,
+    order: Option<RolloutDecision>,
     /// Replaces the event handler of every core. If unset, a panic ends the run.
     pub(crate) bug: Option<quarantine::Handle>,
     /// Packets and bytes sent, by message kind. `None` unless they are counted.
@@ -136,27 +136,27 @@ pub(crate) struct World {
     pub(crate) spent: Option<BTreeMap<&'static str, (u32, Duration)>>,
     pub(crate) index: BTreeMap<HostId, usize>,
     /// Boxed, because inserting into a map moves other values.
-    queue: BTreeMap<(Moment, u64), Box<Item>>,
+    queue: BTreeMap<(Moment, u64), Box<SimEvent>>,
     next_item: u64,
 }
 
 /// Number of hosts that fit in the default pool. More hosts need a larger pool.
-const SUBNETS: usize = 240;
+const DEFAULT_POOL_HOSTS: usize = 240;
 /// From this number of hosts on, invariants are checked rarely, because each check looks at all containers, and disks
 /// hold no records of other hosts.
-const MANY: usize = 100;
+const LARGE_CLUSTER_HOSTS: usize = 100;
 
 /// Timeout for a TCP probe.
-pub(crate) const KNOCK_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const TCP_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum plans per host per second. Each is a step of an update or of its follow-up.
-const PLANS_A_SECOND: usize = 30;
+const PLANS_PER_SECOND_MAX: usize = 30;
 
 /// Time for a kernel to apply new rules.
-const RULES: Duration = Duration::from_millis(30);
+const RULE_APPLY_DELAY: Duration = Duration::from_millis(30);
 
 /// Fixed wall clock time at which the simulation starts.
-const WALL: u64 = 1_800_000_000;
+const WALL_CLOCK_START: u64 = 1_800_000_000;
 
 impl World {
     /// `n` hosts that know each other. `images` are on every host, `registry` can be pulled.
@@ -182,9 +182,9 @@ impl World {
             now: Moment(0),
             index: hosts.iter().enumerate().map(|(index, h)| (h.id.clone(), index)).collect(),
             hosts,
-            wires: Wires::default(),
+            wires: SimNetwork::default(),
             pool,
-            met: Met::default(),
+            met: FaultCounts::default(),
             contents: Contents::default(),
             cloud: Cloud::default(),
             dirty: false,
@@ -200,7 +200,7 @@ impl World {
             rng: Rng::new(rng.next_u64()),
         };
         for index in 0..n {
-            world.hosts[index].disk = Disk::of(&known_at_start(index, n));
+            world.hosts[index].disk = Disk::with_peers(&initial_peers(index, n));
             world.start_agent(index);
         }
         world
@@ -212,11 +212,11 @@ impl World {
 
     /// Returns a host's wall clock time.
     pub(crate) fn wall(&self, host: usize) -> WallSeconds {
-        let wall = WALL + self.now.0 / 1000;
+        let wall = WALL_CLOCK_START + self.now.0 / 1000;
         WallSeconds(wall.saturating_add_signed(self.hosts[host].wall_error))
     }
 
-    pub(crate) fn put(&mut self, after: Duration, item: Item) {
+    pub(crate) fn schedule(&mut self, after: Duration, item: SimEvent) {
         self.next_item += 1;
         self.queue.insert((self.now + after, self.next_item), Box::new(item));
     }
@@ -237,15 +237,17 @@ impl World {
             let engine_changed = self.dirty;
             self.step(*item);
             let is_due = match self.hosts.len() {
-                0..MANY => self.dirty || engine_changed || self.met.events.is_multiple_of(64),
+                0..LARGE_CLUSTER_HOSTS => {
+                    self.dirty || engine_changed || self.met.events.is_multiple_of(64)
+                }
                 _ => self.met.events.is_multiple_of(100_000),
             };
             if is_due {
                 self.dirty = false;
-                crate::checks::always(self);
+                crate::checks::check_invariants(self);
             }
             if let Some(floor) = self.floor {
-                crate::checks::floor(self, floor);
+                crate::checks::check_min_serving(self, floor);
             }
             if done(self) {
                 return true;
@@ -286,67 +288,67 @@ impl World {
         None
     }
 
-    fn step(&mut self, item: Item) {
+    fn step(&mut self, item: SimEvent) {
         if let Some(until) = self.paused(&item) {
             let wait = until.since(self.now) + Duration::from_millis(1);
-            return self.put(wait, item);
+            return self.schedule(wait, item);
         }
         match item {
-            Item::Wake { host, life, at } => {
-                if self.lives(host, life) && self.hosts[host].wake_at == at {
+            SimEvent::Wake { host, life, at } => {
+                if self.is_alive(host, life) && self.hosts[host].wake_at == at {
                     self.hosts[host].wake_at = Moment(u64::MAX);
                     self.event(host, Event::Timer);
                 }
             }
-            Item::Look { host, life, at } => {
-                if self.lives(host, life) && self.hosts[host].look_at == at {
-                    self.write_again(host);
-                    self.look(host);
+            SimEvent::Look { host, life, at } => {
+                if self.is_alive(host, life) && self.hosts[host].look_at == at {
+                    self.retry_writes(host);
+                    self.observe(host);
                     self.renumber(host);
                 }
             }
-            Item::Continue { host, life, id, then } => {
-                if self.lives(host, life) {
+            SimEvent::Continue { host, life, id, then } => {
+                if self.is_alive(host, life) {
                     self.proceed(host, id, then);
                 }
             }
-            Item::InPlace { host, life, intent } => {
-                if self.lives(host, life) {
+            SimEvent::InPlace { host, life, intent } => {
+                if self.is_alive(host, life) {
                     self.hosts[host].in_place = Some((*intent).clone());
                     self.event(host, Event::InPlace(intent));
                 }
             }
-            Item::Answered { host, life, id, answer } => {
-                if self.lives(host, life) {
+            SimEvent::Answered { host, life, id, answer } => {
+                if self.is_alive(host, life) {
                     self.event(host, Event::Answered(id, answer));
                 }
             }
-            Item::Provided { host, life, ask, reply } => {
-                if self.lives(host, life) {
+            SimEvent::Provided { host, life, ask, reply } => {
+                if self.is_alive(host, life) {
                     self.event(host, Event::Provided(ask, reply));
                 }
             }
-            Item::Boot { machine } => self.boot(machine),
-            Item::Restart { host } => self.start_agent(host),
-            Item::Writable { host, life, writable } => {
-                if self.lives(host, life) {
+            SimEvent::Boot { machine } => self.boot(machine),
+            SimEvent::Restart { host } => self.start_agent(host),
+            SimEvent::Writable { host, life, writable } => {
+                if self.is_alive(host, life) {
                     self.event(host, Event::Writable(writable));
                 }
             }
-            Item::Knocked { host, life, of, answered } => {
-                if self.lives(host, life) {
+            SimEvent::Knocked { host, life, of, answered } => {
+                if self.is_alive(host, life) {
                     let of = self.hosts[of].id.clone();
                     self.event(host, Event::Knocked { host: of, answered });
                 }
             }
-            Item::Deliver { from, to, .. } if self.refuses(to, from) => {
+            SimEvent::Deliver { from, to, .. } if self.refuses(to, from) => {
                 // The transport rejects messages from a removed host, and tells it why.
                 let removed = self.hosts[from].id.clone();
                 if !self.hosts[from].refused.contains(&removed) {
                     self.event(from, Event::Removed(removed));
                 }
             }
-            Item::Deliver { from, to, message } => {
+            SimEvent::Deliver { from, to, message } => {
                 let sender = &self.hosts[from];
                 let event =
                     Event::Received { from: sender.id.clone(), address: sender.address, message };
@@ -361,24 +363,24 @@ impl World {
     }
 
     /// Returns the time until which the event's host is paused.
-    fn paused(&self, item: &Item) -> Option<Moment> {
+    fn paused(&self, item: &SimEvent) -> Option<Moment> {
         let host = match item {
-            Item::Wake { host, .. }
-            | Item::Look { host, .. }
-            | Item::Knocked { host, .. }
-            | Item::InPlace { host, .. }
-            | Item::Answered { host, .. }
-            | Item::Provided { host, .. }
-            | Item::Writable { host, .. }
-            | Item::Continue { host, .. } => host,
-            Item::Deliver { to, .. } => to,
-            Item::Boot { .. } | Item::Restart { .. } => return None,
+            SimEvent::Wake { host, .. }
+            | SimEvent::Look { host, .. }
+            | SimEvent::Knocked { host, .. }
+            | SimEvent::InPlace { host, .. }
+            | SimEvent::Answered { host, .. }
+            | SimEvent::Provided { host, .. }
+            | SimEvent::Writable { host, .. }
+            | SimEvent::Continue { host, .. } => host,
+            SimEvent::Deliver { to, .. } => to,
+            SimEvent::Boot { .. } | SimEvent::Restart { .. } => return None,
         };
         let until = self.hosts[*host].paused_until;
         (until > self.now).then_some(until)
     }
 
-    fn lives(&self, host: usize, life: u64) -> bool {
+    fn is_alive(&self, host: usize, life: u64) -> bool {
         self.hosts[host].core.is_some() && self.hosts[host].life == life
     }
 
@@ -392,7 +394,7 @@ impl World {
             None => core.handle(now, event, &mut effects),
             Some(bug) => {
                 if let Err(found) = quarantine::handle(core, now, event, &mut effects, bug, false) {
-                    return self.panicked(index, found);
+                    return self.handle_panic(index, found);
                 }
             }
         }
@@ -405,22 +407,22 @@ impl World {
         if deadline != host.wake_at {
             host.wake_at = deadline;
             let wait = deadline.since(self.now);
-            self.put(wait, Item::Wake { host: index, life, at: deadline });
+            self.schedule(wait, SimEvent::Wake { host: index, life, at: deadline });
         }
         for effect in effects {
             if self.hosts[index].core.is_none() {
                 // The power failed during a write, so the remaining effects are dropped.
                 break;
             }
-            self.carry_out(index, effect);
+            self.apply_effect(index, effect);
         }
     }
 
-    fn carry_out(&mut self, index: usize, effect: Effect) {
+    fn apply_effect(&mut self, index: usize, effect: Effect) {
         match effect {
             Effect::Persist { write, durable } => {
                 self.count_plan(index, &write);
-                let is_large = self.hosts.len() >= MANY;
+                let is_large = self.hosts.len() >= LARGE_CLUSTER_HOSTS;
                 let host = &mut self.hosts[index];
                 // A thousand copies of all records do not fit into memory. A host that comes back fetches them again.
                 if is_large
@@ -429,19 +431,19 @@ impl World {
                     return;
                 }
                 let kept = host.disk.write(&write, durable || host.held.is_refused());
-                self.note_write(index, Some(&write), kept);
-                self.see_write(index, kept);
+                self.track_write(index, Some(&write), kept);
+                self.handle_write_result(index, kept);
             }
             Effect::Send { to, message, .. } => {
                 let Some(to) = self.index.get(&to).copied() else { return };
-                let Some(message) = self.let_out(index, message) else { return };
+                let Some(message) = self.filter_outgoing(index, message) else { return };
                 let reliable = !message.is_probe();
                 if let Some(sent) = &mut self.sent {
                     let length = serde_json::to_vec(&message).unwrap().len() as u64;
                     let packets = crate::weight::packets(length);
                     let (all, bytes) = sent.entry(kind_of(&message)).or_default();
                     *all += packets;
-                    *bytes += length + packets * crate::weight::AROUND;
+                    *bytes += length + packets * crate::weight::PACKET_OVERHEAD;
                 }
                 let size = crate::wires::size(&message);
                 // Messages must survive serialization. When it is skipped, hosts share the parsed data.
@@ -459,31 +461,34 @@ impl World {
                 } else {
                     message
                 };
-                let Some(busy) = self.wires.carry(self.now, (index, to), size) else { return };
-                let delays = self.wires.pass(index, to, reliable, &mut self.rng);
+                let Some(busy) = self.wires.transmit(self.now, (index, to), size) else { return };
+                let delays = self.wires.delivery_delays(index, to, reliable, &mut self.rng);
                 for delay in delays {
                     let message = message.clone();
-                    self.put(busy + delay, Item::Deliver { from: index, to, message });
+                    self.schedule(busy + delay, SimEvent::Deliver { from: index, to, message });
                 }
             }
-            Effect::Knock { to, .. } => self.knock(index, &to),
+            Effect::Knock { to, .. } => self.tcp_probe(index, &to),
             Effect::Execute(id, operation) => self.execute(index, id, operation),
-            Effect::Probe(probe) => self.ask(index, probe),
+            Effect::Probe(probe) => self.run_probe(index, probe),
             Effect::Network(intent) => {
                 let host = &mut self.hosts[index];
                 host.network = Some(intent.clone());
                 let life = host.life;
-                self.put(RULES, Item::InPlace { host: index, life, intent: Box::new(intent) });
+                self.schedule(
+                    RULE_APPLY_DELAY,
+                    SimEvent::InPlace { host: index, life, intent: Box::new(intent) },
+                );
             }
             Effect::Names(names) => self.hosts[index].names = names,
             Effect::Know(_) => {}
-            Effect::Provide(ask) => self.provide(index, *ask),
+            Effect::Provide(ask) => self.call_provider(index, *ask),
             Effect::Refuse(hosts) => self.hosts[index].refused = hosts,
         }
     }
 
     /// Records the result of a write. If it failed because of a power cut, the host is switched off.
-    pub(crate) fn see_write(&mut self, index: usize, kept: bool) {
+    pub(crate) fn handle_write_result(&mut self, index: usize, kept: bool) {
         if !kept && self.hosts[index].disk.files.is_off() {
             self.power_off(index);
             self.met.torn_writes += 1;
@@ -503,19 +508,24 @@ impl World {
         host.planned.retain(|planned| now.since(*planned) < Duration::from_secs(1));
         host.planned.push(now);
         let n = host.planned.len();
-        assert!(n <= PLANS_A_SECOND, "{} made {n} Plans within a second, at {now:?}", host.name);
+        assert!(
+            n <= PLANS_PER_SECOND_MAX,
+            "{} made {n} Plans within a second, at {now:?}",
+            host.name
+        );
     }
 
     /// A kernel answers as long as it has power, whatever its agent does.
-    fn knock(&mut self, index: usize, to: &HostId) {
+    fn tcp_probe(&mut self, index: usize, to: &HostId) {
         let Some(of) = self.index.get(to).copied() else { return };
         let life = self.hosts[index].life;
-        let mut way = |from, to| self.wires.pass(from, to, true, &mut self.rng).into_iter().min();
+        let mut way =
+            |from, to| self.wires.delivery_delays(from, to, true, &mut self.rng).into_iter().min();
         let delay = way(index, of).zip(way(of, index)).map(|(there, back)| there + back);
         let delay = delay.filter(|_| self.hosts[of].powered);
-        let answered = delay.filter(|delay| *delay < KNOCK_LIMIT).is_some();
-        let after = delay.unwrap_or(KNOCK_LIMIT);
-        self.put(after, Item::Knocked { host: index, life, of, answered });
+        let answered = delay.filter(|delay| *delay < TCP_PROBE_TIMEOUT).is_some();
+        let after = delay.unwrap_or(TCP_PROBE_TIMEOUT);
+        self.schedule(after, SimEvent::Knocked { host: index, life, of, answered });
     }
 
     /// Starts an agent from what is on its disk.
@@ -530,7 +540,7 @@ impl World {
         // An unresponsive engine is adapted once it responds.
         let _ = host.engine.adapt_networks(&host.subnets());
         let saved = host.disk.start();
-        host.held = Held::of(&saved.records, &host.id);
+        host.held = WriteTracker::from_records(&saved.records, &host.id);
         let start = Start {
             me: host.id.clone(),
             pool: self.pool,
@@ -549,7 +559,7 @@ impl World {
         let life = host.life;
         let look = Duration::from_millis(5);
         host.look_at = self.now + look;
-        self.put(look, Item::Look { host: index, life, at: self.now + look });
+        self.schedule(look, SimEvent::Look { host: index, life, at: self.now + look });
         self.event(index, Event::Timer);
         self.event(index, Event::Provides(self.cloud.program.clone()));
     }
@@ -565,7 +575,7 @@ impl World {
 
     /// The machine loses power.
     pub(crate) fn power_off(&mut self, index: usize) {
-        self.apart |= self.alone_holds_the_latest_plan(index);
+        self.apart |= self.is_sole_plan_holder(index);
         let host = &mut self.hosts[index];
         host.core = None;
         host.disk.crash(&mut self.rng);
@@ -577,7 +587,7 @@ impl World {
         self.dirty = true;
     }
 
-    fn alone_holds_the_latest_plan(&self, index: usize) -> bool {
+    fn is_sole_plan_holder(&self, index: usize) -> bool {
         let number = |host: &SimHost| {
             let core = host.core.as_ref()?;
             core.state().plan(&crate::apps::shop_name()).map(|plan| plan.number)
@@ -597,15 +607,15 @@ impl World {
     /// Handles `up` as the agent does: the coordinator creates the revision, and one more live host stores it. Returns
     /// false if no coordinator is reachable.
     pub(crate) fn submit(&mut self, at: usize, revision: Revision, command: &str) -> bool {
-        self.submit_to_coordinator(at, revision, None, command) == Told::Taken
+        self.submit_to_coordinator(at, revision, None, command) == SubmitOutcome::Taken
     }
 
     /// Submits a revision with a rollout decision for `web`.
     pub(crate) fn decide(&mut self, at: usize, revision: Revision, order: RolloutOrder) -> bool {
-        self.order = Some(Decided { service: "web".into(), order });
+        self.order = Some(RolloutDecision { service: "web".into(), order });
         let told = self.submit_to_coordinator(at, revision, None, "rollout");
         self.order = None;
-        told == Told::Taken
+        told == SubmitOutcome::Taken
     }
 
     /// Submits a revision that is based on `seen`.
@@ -614,7 +624,7 @@ impl World {
         at: usize,
         revision: Revision,
         seen: &SealedRevision,
-    ) -> Told {
+    ) -> SubmitOutcome {
         self.submit_to_coordinator(at, revision, Some(seen.id()), "up")
     }
 
@@ -624,25 +634,29 @@ impl World {
         revision: Revision,
         seen: Option<&RevisionId>,
         command: &str,
-    ) -> Told {
-        let Some(core) = &self.hosts[at].core else { return Told::Unreachable };
+    ) -> SubmitOutcome {
+        let Some(core) = &self.hosts[at].core else { return SubmitOutcome::Unreachable };
         let coordinator = self.index[core.coordinator(&revision.app)];
         let reachable = coordinator == at || self.reaches(at, coordinator);
         let there = self.hosts[coordinator].paused_until <= self.now && reachable;
         let Some(core) = self.hosts[coordinator].core.as_ref().filter(|_| there) else {
-            return Told::Unreachable;
+            return SubmitOutcome::Unreachable;
         };
-        let wish = Wish {
+        let wish = SubmitOptions {
             expected: seen,
             retry: command == "up",
             order: self.order.as_ref(),
-            ..Wish::new(&self.hosts[at].id, command, revision.origin.at.max(WallSeconds(WALL)))
+            ..SubmitOptions::new(
+                &self.hosts[at].id,
+                command,
+                revision.origin.at.max(WallSeconds(WALL_CLOCK_START)),
+            )
         };
         let next = match next_revision(core.state(), revision, &wish) {
             Ok(Some(next)) => SealedRevision::new(next),
             // This is already the desired state.
-            Ok(None) => return Told::Taken,
-            Err(_) => return Told::Conflict,
+            Ok(None) => return SubmitOutcome::Taken,
+            Err(_) => return SubmitOutcome::Conflict,
         };
         let members = core.membership().members().iter();
         let alive = members.filter(|(_, member)| member.liveness == Liveness::Alive);
@@ -652,9 +666,9 @@ impl World {
         // Like the agent, persist the revision before publishing it.
         let write = StoreWrite::Revision(Box::new(next.clone()));
         let kept = self.hosts[coordinator].disk.write_or_refuse(&write);
-        self.see_write(coordinator, kept);
+        self.handle_write_result(coordinator, kept);
         if !kept {
-            return Told::NotKept;
+            return SubmitOutcome::NotKept;
         }
         self.event(coordinator, Event::Submitted(Box::new(next.clone())));
         if let Some(peer) = peer {
@@ -663,7 +677,7 @@ impl World {
         }
         self.met.submits += 1;
         self.acknowledged.push((next.app.clone(), next.id().clone(), next.sequence));
-        Told::Taken
+        SubmitOutcome::Taken
     }
 
     /// Returns an app's coordinator, as seen by the first running agent.
@@ -685,7 +699,7 @@ impl World {
     }
 
     /// Counts a service's containers in any state, on all hosts except `but`.
-    pub(crate) fn made_of(&self, service: &str, but: Option<usize>) -> usize {
+    pub(crate) fn count_containers(&self, service: &str, but: Option<usize>) -> usize {
         let hosts = self.hosts.iter().enumerate().filter(|(index, _)| Some(*index) != but);
         let powered = hosts.map(|(_, host)| host).filter(|host| host.powered);
         let containers = powered.flat_map(|host| host.engine.truth(self.now));
@@ -712,7 +726,7 @@ impl World {
     }
 
     /// Returns the hosts that a running agent considers dead, each paired with that observer.
-    pub(crate) fn called_dead(&self) -> BTreeSet<(usize, usize)> {
+    pub(crate) fn declared_dead(&self) -> BTreeSet<(usize, usize)> {
         let mut dead = BTreeSet::new();
         for (index, host) in self.hosts.iter().enumerate() {
             let Some(core) = &host.core else { continue };
@@ -768,9 +782,9 @@ fn kind(event: &Event) -> &'static str {
 
 /// Returns a host's initial peers: all others in a small cluster, or a few in a large one, from which it learns the
 /// rest. Otherwise 1,000 hosts would start with a million requests.
-fn known_at_start(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
+fn initial_peers(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
     let known: Vec<usize> = match n {
-        0..MANY => (0..n).filter(|other| *other != index).collect(),
+        0..LARGE_CLUSTER_HOSTS => (0..n).filter(|other| *other != index).collect(),
         _ => (0..n.ilog2()).map(|power| (index + (1 << power)) % n).collect(),
     };
     known.into_iter().map(|other| (host_id(other), address(other))).collect()
@@ -778,7 +792,7 @@ fn known_at_start(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
 
 /// Returns a pool that is large enough for `hosts`.
 pub(crate) fn pool(hosts: usize) -> Ipv4Net {
-    let pool = if hosts < SUBNETS { "10.208.0.0/12" } else { "10.0.0.0/8" };
+    let pool = if hosts < DEFAULT_POOL_HOSTS { "10.208.0.0/12" } else { "10.0.0.0/8" };
     pool.parse().expect("a subnet")
 }
 
@@ -817,7 +831,7 @@ impl SimHost {
             paused_until: Moment(0),
             is_disk_full: false,
             disk: Disk::default(),
-            held: Held::default(),
+            held: WriteTracker::default(),
             quarantine: BTreeSet::new(),
             engine,
             powered: true,

@@ -12,14 +12,14 @@ use muster::swarm::{Durability, Encryption, Store};
 
 use crate::apps::{images, registry, shop};
 use crate::checks::settled;
-use crate::run::LONG;
-use crate::scale::is_equal;
-use crate::weight::{self, asked, record, statuses};
+use crate::run::SETTLE_TIMEOUT;
+use crate::scale::is_converged;
+use crate::weight::{self, record, statuses, subprocess_args};
 use crate::world::{World, host_id};
 
 const DAY: i64 = 24 * 3600;
 /// Updates in a day.
-const UPDATES: usize = 20;
+const UPDATES_PER_DAY: usize = 20;
 
 pub(crate) fn app_name(n: usize) -> AppName {
     AppName::new(format!("app-{n}"))
@@ -42,20 +42,22 @@ pub(crate) fn app(n: usize, replicas: u32, tag: &str) -> Revision {
 
 /// Number of records and revisions that a host has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct StateSize {
     records: usize,
     revisions: usize,
 }
 
-fn held(world: &World, host: usize) -> Held {
+fn state_size(world: &World, host: usize) -> StateSize {
     let all = world.hosts[host].core.as_ref().expect("it runs").state().everything();
-    Held { records: all.records.len(), revisions: all.revisions.len() }
+    StateSize { records: all.records.len(), revisions: all.revisions.len() }
 }
 
 /// Updates all apps daily. Returns a host's state size at the end of each period of `days` days.
-pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<Held> {
+pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<StateSize> {
     let mut world = World::new(1, hosts, &images(), &registry());
-    world.wait_for_by(Duration::from_secs(1), LONG, is_equal).expect("they find each other");
+    world
+        .wait_for_by(Duration::from_secs(1), SETTLE_TIMEOUT, is_converged)
+        .expect("they find each other");
     let mut tag = 0;
     let mut period = || {
         for _ in 0..days {
@@ -65,11 +67,11 @@ pub(crate) fn year(hosts: usize, apps: usize, periods: usize, days: i64) -> Vec<
                 assert!(world.submit(n % hosts, revision, "up"), "it is taken");
             }
             let all = |world: &World| (0..apps).all(|n| settled(world, &app_name(n)));
-            let took = world.wait_for_by(Duration::from_secs(2), LONG, all);
+            let took = world.wait_for_by(Duration::from_secs(2), SETTLE_TIMEOUT, all);
             assert!(took.is_some(), "update {tag} is not done");
             world.hosts.iter_mut().for_each(|host| host.wall_error += DAY);
         }
-        held(&world, 0)
+        state_size(&world, 0)
     };
     (0..periods).map(|_| period()).collect()
 }
@@ -83,7 +85,7 @@ const STEPS: u64 = 3;
 
 /// An agent's footprint after a month, in MB.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Month {
+pub(crate) struct MonthlyUsage {
     /// What its core adds to the memory of a process.
     pub(crate) memory: f64,
     /// The largest size of its store on disk.
@@ -91,11 +93,11 @@ pub(crate) struct Month {
 }
 
 /// Returns an agent's footprint after each month, at 20 updates a day.
-pub(crate) fn weighed(hosts: usize, apps: usize, months: usize) -> Vec<Month> {
-    let answers = weight::in_own_process("weigh_a_year", &format!("{hosts} {apps} {months}"));
+pub(crate) fn monthly_usage(hosts: usize, apps: usize, months: usize) -> Vec<MonthlyUsage> {
+    let answers = weight::in_subprocess("weigh_a_year", &format!("{hosts} {apps} {months}"));
     let month = |answer: &String| {
         let (memory, disk) = answer.split_once(' ').expect("two numbers");
-        Month { memory: megabytes(memory), disk: megabytes(disk) }
+        MonthlyUsage { memory: megabytes(memory), disk: megabytes(disk) }
     };
     answers.iter().map(month).collect()
 }
@@ -105,16 +107,16 @@ fn megabytes(bytes: &str) -> f64 {
 }
 
 /// The measuring subprocess. Feeds updates to one core and its store as if they came from other hosts.
-pub(crate) fn weigh() {
-    let [hosts, apps, months] = asked()[..] else { panic!("three numbers") };
+pub(crate) fn measure_year() {
+    let [hosts, apps, months] = subprocess_args()[..] else { panic!("three numbers") };
     let before = weight::resident();
-    let mut core = weight::filled(hosts, apps, SERVICES);
+    let mut core = weight::populated_core(hosts, apps, SERVICES);
     let folder = tempfile::tempdir().expect("a folder");
     let (store, _) = Store::open(folder.path(), &Encryption::default()).expect("it is empty");
     let mut n = 0;
     for _ in 0..months {
         let mut disk = 0;
-        for _ in 0..30 * UPDATES {
+        for _ in 0..30 * UPDATES_PER_DAY {
             n += 1;
             update(&mut core, &store, n % apps, n as u64);
             disk = disk.max(size(folder.path()));

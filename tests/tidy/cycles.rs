@@ -31,13 +31,14 @@ struct Module {
 pub(crate) struct Crate(Vec<Module>);
 
 /// Paths that were followed, and where from: modules may pass on each other's names.
-type Seen = BTreeSet<(usize, Vec<String>)>;
+type Visited = BTreeSet<(usize, Vec<String>)>;
 
 /// Parts of the longest path, with all that is behind its names.
-const PARTS_MAX: usize = 12;
+const SEGMENTS_MAX: usize = 12;
 
 /// Words before the name of an item.
-const KINDS: &[&str] = &["fn", "struct", "enum", "trait", "type", "const", "static", "macro_rules"];
+const ITEM_KEYWORDS: &[&str] =
+    &["fn", "struct", "enum", "trait", "type", "const", "static", "macro_rules"];
 
 impl Crate {
     /// Reads the files that the `mod` lines of a crate name. Tests are left out.
@@ -70,10 +71,10 @@ impl Crate {
 
     /// The file with the item behind a path, seen from a module. `None` for other crates and for modules: what is
     /// used of a module has a path of its own.
-    fn file_of(&self, from: usize, path: &[String], seen: &mut Seen) -> Option<usize> {
+    fn file_of(&self, from: usize, path: &[String], seen: &mut Visited) -> Option<usize> {
         let (first, rest) = path.split_first()?;
         // `use log::log` may stand for itself without an end.
-        if path.len() > PARTS_MAX || !seen.insert((from, path.to_vec())) {
+        if path.len() > SEGMENTS_MAX || !seen.insert((from, path.to_vec())) {
             return None;
         }
         match first.as_str() {
@@ -92,7 +93,7 @@ impl Crate {
         }
     }
 
-    fn below(&self, at: usize, path: &[String], seen: &mut Seen) -> Option<usize> {
+    fn below(&self, at: usize, path: &[String], seen: &mut Visited) -> Option<usize> {
         let module = &self.0[at];
         let (name, rest) = path.split_first()?;
         if let Some(child) = module.children.get(name) {
@@ -116,7 +117,7 @@ impl Crate {
     pub(crate) fn cycles(&self) -> Vec<Vec<&str>> {
         let needs = |at: usize| {
             let files = self.0[at].used.iter();
-            let files = files.filter_map(move |path| self.file_of(at, path, &mut Seen::new()));
+            let files = files.filter_map(move |path| self.file_of(at, path, &mut Visited::new()));
             files.filter(move |file| !self.is_part_of(at, *file)).collect::<BTreeSet<usize>>()
         };
         let needs: Vec<BTreeSet<usize>> = (0..self.0.len()).map(needs).collect();
@@ -163,7 +164,7 @@ impl Module {
                     }
                 }
                 at = end;
-            } else if KINDS.contains(&token) {
+            } else if ITEM_KEYWORDS.contains(&token) {
                 let name = if next == "!" { tokens.get(at + 1) } else { tokens.get(at) };
                 self.items.extend(name.cloned());
             } else if next == "::" && is_name(token) && before != "::" && !is_visibility {
@@ -290,7 +291,7 @@ fn char_end(text: &str) -> usize {
 }
 
 #[test]
-fn paths_are_read_and_strings_are_not() {
+fn parser_reads_paths_and_skips_strings() {
     let text = r##"let a = "b::c"; let d = r#"e::"f""#; let g = '"'; h::i(); // j::k"##;
     let expected = ["let", "a", "=", ";", "let", "d", "=", ";", "let", "g", "=", ";"];
     let rest = ["h", "::", "i", "(", ")", ";"];

@@ -13,31 +13,31 @@ use super::*;
 const CONTAINERS: [&str; 3] = ["127.0.1.1", "127.0.1.2", "127.0.1.3"];
 
 /// Clients in the zone that flood the server.
-const WILD: [&str; 2] = ["127.0.2.1", "127.0.2.2"];
+const FLOODERS: [&str; 2] = ["127.0.2.1", "127.0.2.2"];
 
 /// Number of rejected packets after which a flood may stop.
-const FLOOD: u64 = 10_000;
+const FLOOD_PACKETS_MIN: u64 = 10_000;
 
 /// Queries of each client during a flood.
-const N_QUESTIONS: usize = 30;
+const N_QUERIES: usize = 30;
 
 /// Maximum number of packets in flight per source: few enough that the kernel's queues do not overflow.
-const PACE: usize = 16;
+const IN_FLIGHT_MAX: usize = 16;
 
 /// Retry interval, like that of a container's resolver, because packets are lost when queues are full.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts a server that answers known clients, and refuses others in the lower half of loopback. The upper half is not
 /// allowed.
-async fn start(limits: Limits) -> Running {
+async fn start(limits: Limits) -> TestServer {
     let allowed: Network = "127.0.0.0/9".parse().unwrap();
     let mut config = Config::new(vec![local()], vec![allowed]);
     config.limits = limits;
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let view = ViewId::new("shop");
     let mut zone = ZoneBuilder::new(1);
     zone.suffix("internal");
-    for address in CONTAINERS.iter().chain(&WILD) {
+    for address in CONTAINERS.iter().chain(&FLOODERS) {
         zone.asker(address.parse().unwrap(), &view);
     }
     zone.address(&view, "redis", ["10.0.0.1".parse().unwrap()]);
@@ -46,13 +46,13 @@ async fn start(limits: Limits) -> Running {
 }
 
 /// Returns the `n`th forged address, either allowed (`127.16.0.0/12`) or not (`127.144.0.0/12`).
-fn invented(n: usize, is_inside: bool) -> IpAddr {
+fn spoofed_address(n: usize, is_inside: bool) -> IpAddr {
     let base = if is_inside { 0x7f10_0000 } else { 0x7f90_0000 };
     IpAddr::V4((base + u32::try_from(n).unwrap()).into())
 }
 
 /// Repeats a query until there is a response, and checks it.
-async fn must_answer(from: &str, to: SocketAddr) {
+async fn assert_answered(from: &str, to: SocketAddr) {
     let question = question("redis.", RecordType::A);
     let socket = UdpSocket::bind((from, 0)).await.unwrap();
     socket.connect(to).await.unwrap();
@@ -61,17 +61,17 @@ async fn must_answer(from: &str, to: SocketAddr) {
     let answered = async {
         loop {
             socket.send(&bytes).await.unwrap();
-            let answer = tokio::time::timeout(AGAIN_AFTER, socket.recv(&mut buffer)).await;
+            let answer = tokio::time::timeout(RETRY_INTERVAL, socket.recv(&mut buffer)).await;
             if let Ok(length) = answer {
                 break Message::from_vec(&buffer[..length.unwrap()]).unwrap();
             }
         }
     };
-    check(&question, &soon(from, answered).await, ResponseCode::NoError, &["10.0.0.1"]);
+    check(&question, &with_timeout(from, answered).await, ResponseCode::NoError, &["10.0.0.1"]);
 }
 
 /// Returns queries that are always refused, and invalid packets.
-fn refused() -> Vec<(&'static str, Vec<u8>)> {
+fn refused_packets() -> Vec<(&'static str, Vec<u8>)> {
     let of = |name: &str, record_type, edns: bool| {
         let mut message = question(name, record_type);
         message.edns = edns.then(Edns::new);
@@ -115,20 +115,20 @@ fn refused() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn row_39_what_is_refused_gets_no_more_bytes_than_it_has() {
+async fn row_39_refusal_is_no_larger_than_the_query() {
     let server = start(Limits::default()).await;
     // Sends everything once from each kind of source: known, unknown and disallowed.
     for source in [CONTAINERS[0], "127.16.0.1", "127.144.0.1"] {
         let (mut n_sent, mut n_received) = (0, 0);
-        for (what, packet) in refused() {
+        for (what, packet) in refused_packets() {
             let socket = UdpSocket::bind((source, 0)).await.unwrap();
             let before = server.handle.counts();
             socket.send_to(&packet, server.address).await.unwrap();
             server
-                .until(|now| now.refused + now.malformed > before.refused + before.malformed)
+                .wait_until(|now| now.refused + now.malformed > before.refused + before.malformed)
                 .await;
             // Packets are processed in order, so all earlier responses were sent before this one.
-            must_answer(CONTAINERS[1], server.address).await;
+            assert_answered(CONTAINERS[1], server.address).await;
             let mut buffer = [0; 4096];
             let length = socket.try_recv(&mut buffer).unwrap_or(0);
             assert!(length <= packet.len(), "{what}: {length} bytes for {}", packet.len());
@@ -141,7 +141,7 @@ async fn row_39_what_is_refused_gets_no_more_bytes_than_it_has() {
 }
 
 #[tokio::test]
-async fn row_39_any_of_our_names_gets_one_small_record() {
+async fn row_39_any_query_gets_one_small_record() {
     let server = start(Limits::default()).await;
     for name in ["redis.", "internal."] {
         let question = question(name, RecordType::ANY);
@@ -154,51 +154,54 @@ async fn row_39_any_of_our_names_gets_one_small_record() {
 }
 
 #[tokio::test]
-async fn row_39_a_source_over_its_limit_gets_no_bytes_at_all() {
+async fn row_39_rate_limited_source_gets_no_response() {
     let server = start(Limits { rate: 0, burst: 1, ..Limits::default() }).await;
-    let socket = UdpSocket::bind((WILD[0], 0)).await.unwrap();
-    let packets = refused();
+    let socket = UdpSocket::bind((FLOODERS[0], 0)).await.unwrap();
+    let packets = refused_packets();
     let mut n_limited = 0;
     for (_, packet) in std::iter::repeat_n(&packets, 40).flatten() {
         socket.send_to(packet, server.address).await.unwrap();
         n_limited += 1;
-        if n_limited % (PACE as u64) == 0 {
-            server.until(|counts| counts.limited >= n_limited - 1).await;
+        if n_limited % (IN_FLIGHT_MAX as u64) == 0 {
+            server.wait_until(|counts| counts.limited >= n_limited - 1).await;
         }
     }
-    server.until(|counts| counts.limited == n_limited - 1).await;
-    must_answer(CONTAINERS[0], server.address).await;
+    server.wait_until(|counts| counts.limited == n_limited - 1).await;
+    assert_answered(CONTAINERS[0], server.address).await;
     let mut buffer = [0; 4096];
     socket.try_recv(&mut buffer).expect("the first was within the limit");
     socket.try_recv(&mut buffer).expect_err("the others were not");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_39_a_flood_from_few_sources_leaves_others_their_answers() {
+async fn row_39_flood_from_few_sources_does_not_starve_others() {
     let server = start(Limits { rate: 100, burst: 200, ..Limits::default() }).await;
     let to = server.address;
     let ask = |container| async move {
-        for _ in 0..N_QUESTIONS {
-            must_answer(container, to).await;
+        for _ in 0..N_QUERIES {
+            assert_answered(container, to).await;
         }
     };
     let asking = CONTAINERS.map(|container| tokio::spawn(ask(container)));
     let mut sockets = Vec::new();
-    for source in [WILD[0], WILD[1], "127.16.0.1"] {
+    for source in [FLOODERS[0], FLOODERS[1], "127.16.0.1"] {
         sockets.push(UdpSocket::bind((source, 0)).await.unwrap());
     }
     let good = question("redis.", RecordType::A).to_vec().unwrap();
-    let packets: Vec<_> = refused().into_iter().flat_map(|(_, bad)| [bad, good.clone()]).collect();
+    let packets: Vec<_> =
+        refused_packets().into_iter().flat_map(|(_, bad)| [bad, good.clone()]).collect();
     let mut packets = packets.iter().cycle();
     let mut n_sent = 0;
-    while server.handle.counts().limited < FLOOD || !asking.iter().all(JoinHandle::is_finished) {
+    while server.handle.counts().limited < FLOOD_PACKETS_MIN
+        || !asking.iter().all(JoinHandle::is_finished)
+    {
         for socket in &sockets {
-            for packet in packets.by_ref().take(PACE) {
+            for packet in packets.by_ref().take(IN_FLIGHT_MAX) {
                 socket.send_to(packet, to).await.unwrap();
                 n_sent += 1;
             }
         }
-        server.until(|now| now.limited + now.malformed + now.questions >= n_sent).await;
+        server.wait_until(|now| now.limited + now.malformed + now.questions >= n_sent).await;
     }
     for asking in asking {
         asking.await.unwrap();
@@ -209,7 +212,7 @@ async fn row_39_a_flood_from_few_sources_leaves_others_their_answers() {
 }
 
 #[tokio::test]
-async fn row_39_questions_wait_while_the_core_does_something_else() {
+async fn row_39_queries_are_buffered_while_the_cpu_is_busy() {
     let server = Server::bind(config(), zone("10.0.0.1")).await.unwrap();
     let (address, handle) = (server.addresses()[0], server.handle());
     let socket = Blocking::bind((CONTAINERS[0], 0)).unwrap();
@@ -222,27 +225,27 @@ async fn row_39_questions_wait_while_the_core_does_something_else() {
     }
     let (stop, stopped) = oneshot::channel::<()>();
     let task = tokio::spawn(server.run(async { _ = stopped.await }));
-    let server = Running { address, handle, stop, task };
-    server.until(|counts| counts.records == n_questions).await;
+    let server = TestServer { address, handle, stop, task };
+    server.wait_until(|counts| counts.records == n_questions).await;
     server.stop().await;
 }
 
 #[tokio::test]
-async fn row_39_invented_sources_neither_fill_memory_nor_crowd_out_containers() {
+async fn row_39_spoofed_sources_cannot_exhaust_memory_or_starve_containers() {
     // Buckets never refill, so no source is ever removed: the worst case.
     let server = start(Limits { rate: 0, burst: 50, ..Limits::default() }).await;
     let packet = question("redis.", RecordType::A).to_vec().unwrap();
     let n_strangers = SOURCES_MAX + 200;
     let (mut sockets, mut n_received) = (Vec::new(), 0);
     for n in 0..n_strangers {
-        let socket = Blocking::bind((invented(n, true), 0)).unwrap();
+        let socket = Blocking::bind((spoofed_address(n, true), 0)).unwrap();
         socket.set_nonblocking(true).unwrap();
         socket.send_to(&packet, server.address).unwrap();
         sockets.push(socket);
-        if n % PACE == PACE - 1 || n + 1 == n_strangers {
+        if n % IN_FLIGHT_MAX == IN_FLIGHT_MAX - 1 || n + 1 == n_strangers {
             let n_sent = u64::try_from(n + 1).unwrap();
-            server.until(|counts| counts.refused + counts.limited == n_sent).await;
-            n_received += sockets.drain(..).map(|socket| waiting(&socket)).sum::<usize>();
+            server.wait_until(|counts| counts.refused + counts.limited == n_sent).await;
+            n_received += sockets.drain(..).map(|socket| received_bytes(&socket)).sum::<usize>();
         }
     }
     let n_refused = u64::try_from(SOURCES_MAX + 50).unwrap();
@@ -252,50 +255,50 @@ async fn row_39_invented_sources_neither_fill_memory_nor_crowd_out_containers() 
 
     // These clients have not sent any queries yet.
     for container in CONTAINERS {
-        must_answer(container, server.address).await;
+        assert_answered(container, server.address).await;
     }
     assert_eq!(server.handle.n_sources(), SOURCES_MAX + CONTAINERS.len());
     server.stop().await;
 }
 
 /// Returns the number of received bytes.
-fn waiting(socket: &Blocking) -> usize {
+fn received_bytes(socket: &Blocking) -> usize {
     let mut buffer = [0; 4096];
     std::iter::from_fn(|| socket.recv(&mut buffer).ok()).sum()
 }
 
 #[tokio::test]
-async fn row_39_outsiders_are_counted_as_one() {
+async fn row_39_disallowed_sources_share_one_bucket() {
     let server = start(Limits { rate: 0, burst: 50, ..Limits::default() }).await;
     let packet = question("redis.", RecordType::A).to_vec().unwrap();
     for n in 0..500 {
-        let socket = Blocking::bind((invented(n, false), 0)).unwrap();
+        let socket = Blocking::bind((spoofed_address(n, false), 0)).unwrap();
         socket.send_to(&packet, server.address).unwrap();
         let n_sent = u64::try_from(n + 1).unwrap();
-        server.until(|counts| counts.refused + counts.limited == n_sent).await;
+        server.wait_until(|counts| counts.refused + counts.limited == n_sent).await;
     }
     assert_eq!(server.handle.counts().refused, 50);
     assert_eq!(server.handle.n_sources(), 1);
-    must_answer(CONTAINERS[0], server.address).await;
+    assert_answered(CONTAINERS[0], server.address).await;
 }
 
 #[tokio::test]
-async fn row_39_strangers_cannot_take_the_last_connection() {
+async fn row_39_unknown_sources_cannot_exhaust_connections() {
     let limits = Limits { connections: 4, connections_each: 1, ..Limits::default() };
     let server = start(limits).await;
     let mut held = Vec::new();
     for n in 0..6 {
         let socket = TcpSocket::new_v4().unwrap();
-        socket.bind((invented(n, true), 0).into()).unwrap();
+        socket.bind((spoofed_address(n, true), 0).into()).unwrap();
         held.push(socket.connect(server.address).await.unwrap());
     }
-    server.until(|counts| counts.limited == 4).await;
+    server.wait_until(|counts| counts.limited == 4).await;
     for container in &CONTAINERS[..2] {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::new(container.parse().unwrap(), 0)).unwrap();
         let mut stream = socket.connect(server.address).await.unwrap();
         let question = question("redis.", RecordType::A);
-        let answer = ask_on(&mut stream, &question).await.expect("a place was kept");
+        let answer = query_on(&mut stream, &question).await.expect("a place was kept");
         check(&question, &answer, ResponseCode::NoError, &["10.0.0.1"]);
         held.push(stream);
     }

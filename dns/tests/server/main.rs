@@ -23,10 +23,12 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
 /// Timeout for each operation.
-const DEADLINE: Duration = Duration::from_secs(10);
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("{what} took too long"))
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TEST_TIMEOUT, future)
+        .await
+        .unwrap_or_else(|_| panic!("{what} took too long"))
 }
 
 fn local() -> SocketAddr {
@@ -48,14 +50,14 @@ fn config() -> Config {
 }
 
 /// A server that runs until dropped or stopped.
-struct Running {
+struct TestServer {
     address: SocketAddr,
     handle: Handle,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-impl Running {
+impl TestServer {
     async fn start(config: Config) -> Self {
         let server = Server::bind(config, zone("10.0.0.1")).await.unwrap();
         let (address, handle) = (server.addresses()[0], server.handle());
@@ -66,14 +68,14 @@ impl Running {
 
     async fn stop(self) {
         self.stop.send(()).unwrap();
-        soon("stopping", self.task).await.unwrap();
+        with_timeout("stopping", self.task).await.unwrap();
     }
 
     /// Waits until the counters satisfy a condition.
-    async fn until(&self, wanted: impl Fn(Counts) -> bool) {
+    async fn wait_until(&self, wanted: impl Fn(Counts) -> bool) {
         let start = Instant::now();
         while !wanted(self.handle.counts()) {
-            assert!(start.elapsed() < DEADLINE, "counts stay at {:?}", self.handle.counts());
+            assert!(start.elapsed() < TEST_TIMEOUT, "counts stay at {:?}", self.handle.counts());
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -95,27 +97,27 @@ async fn send_from(source: &str, to: SocketAddr, message: &Message) -> UdpSocket
 
 async fn receive(socket: &UdpSocket) -> Message {
     let mut buffer = [0; 65_535];
-    let length = soon("an answer", socket.recv(&mut buffer)).await.unwrap();
+    let length = with_timeout("an answer", socket.recv(&mut buffer)).await.unwrap();
     Message::from_vec(&buffer[..length]).unwrap()
 }
 
-async fn ask_udp(to: SocketAddr, message: &Message) -> Message {
+async fn query_udp(to: SocketAddr, message: &Message) -> Message {
     receive(&send_from("127.0.0.1", to, message).await).await
 }
 
-async fn ask_on(stream: &mut TcpStream, message: &Message) -> Option<Message> {
+async fn query_on(stream: &mut TcpStream, message: &Message) -> Option<Message> {
     let bytes = message.to_vec().unwrap();
     stream.write_u16(u16::try_from(bytes.len()).unwrap()).await.ok()?;
     stream.write_all(&bytes).await.ok()?;
-    let length = soon("a length", stream.read_u16()).await.ok()?;
+    let length = with_timeout("a length", stream.read_u16()).await.ok()?;
     let mut answer = vec![0; usize::from(length)];
-    soon("an answer", stream.read_exact(&mut answer)).await.ok()?;
+    with_timeout("an answer", stream.read_exact(&mut answer)).await.ok()?;
     Some(Message::from_vec(&answer).unwrap())
 }
 
-async fn ask_tcp(to: SocketAddr, message: &Message) -> Message {
+async fn query_tcp(to: SocketAddr, message: &Message) -> Message {
     let mut stream = TcpStream::connect(to).await.unwrap();
-    ask_on(&mut stream, message).await.expect("an answer over TCP")
+    query_on(&mut stream, message).await.expect("an answer over TCP")
 }
 
 fn data(message: &Message) -> Vec<String> {
@@ -163,14 +165,14 @@ impl Upstream {
         Self { address, questions, gate, task }
     }
 
-    fn n_questions(&self) -> usize {
+    fn n_queries(&self) -> usize {
         self.questions.load(Ordering::SeqCst)
     }
 
-    async fn asked(&self) {
+    async fn wait_for_query(&self) {
         let start = Instant::now();
-        while self.n_questions() == 0 {
-            assert!(start.elapsed() < DEADLINE, "the upstream is never asked");
+        while self.n_queries() == 0 {
+            assert!(start.elapsed() < TEST_TIMEOUT, "the upstream is never asked");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -219,10 +221,10 @@ fn forwarding(upstreams: &[&Upstream]) -> Config {
 
 #[tokio::test]
 async fn both_transports_give_the_same_answer() {
-    let server = Running::start(config()).await;
+    let server = TestServer::start(config()).await;
     let question = question("ReDis.", RecordType::A);
-    let over_udp = ask_udp(server.address, &question).await;
-    let over_tcp = ask_tcp(server.address, &question).await;
+    let over_udp = query_udp(server.address, &question).await;
+    let over_tcp = query_tcp(server.address, &question).await;
     check(&question, &over_udp, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(over_udp, over_tcp);
     assert!(over_udp.authoritative && over_udp.recursion_desired && !over_udp.recursion_available);
@@ -231,14 +233,14 @@ async fn both_transports_give_the_same_answer() {
 }
 
 #[tokio::test]
-async fn negative_answers_say_how_long_they_hold() {
-    let server = Running::start(config()).await;
+async fn negative_answers_include_a_ttl() {
+    let server = TestServer::start(config()).await;
     for (name, record_type, code) in [
         ("redis.", RecordType::AAAA, ResponseCode::NoError),
         ("nosuch.internal.", RecordType::A, ResponseCode::NXDomain),
     ] {
         let question = question(name, record_type);
-        let answer = ask_udp(server.address, &question).await;
+        let answer = query_udp(server.address, &question).await;
         check(&question, &answer, code, &[]);
         let RData::SOA(soa) = &answer.authorities[0].data else { panic!("a SOA record") };
         assert_eq!((answer.authorities[0].ttl, soa.minimum), (1, 1));
@@ -246,13 +248,13 @@ async fn negative_answers_say_how_long_they_hold() {
 }
 
 #[tokio::test]
-async fn an_answer_too_long_for_udp_is_whole_over_tcp() {
-    let server = Running::start(config()).await;
+async fn answer_truncated_over_udp_is_complete_over_tcp() {
+    let server = TestServer::start(config()).await;
     let question = question("tasks.web.", RecordType::A);
-    let over_udp = ask_udp(server.address, &question).await;
+    let over_udp = query_udp(server.address, &question).await;
     assert!(over_udp.truncation);
     assert_eq!(over_udp.answers.len(), 30, "as many as fit in 512 bytes");
-    let over_tcp = ask_tcp(server.address, &question).await;
+    let over_tcp = query_tcp(server.address, &question).await;
     assert!(!over_tcp.truncation);
     assert_eq!(over_tcp.answers.len(), 200);
     assert_eq!(server.handle.counts().truncated, 1);
@@ -260,31 +262,31 @@ async fn an_answer_too_long_for_udp_is_whole_over_tcp() {
 
 #[tokio::test]
 async fn successive_answers_begin_with_different_addresses() {
-    let server = Running::start(config()).await;
+    let server = TestServer::start(config()).await;
     let question = question("tasks.web.", RecordType::A);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     let mut first = std::collections::BTreeSet::new();
     for _ in 0..8 {
-        let answer = ask_on(&mut stream, &question).await.unwrap();
+        let answer = query_on(&mut stream, &question).await.unwrap();
         first.insert(answer.answers[0].data.to_string());
     }
     assert!(first.len() > 4, "{first:?}");
 }
 
 #[tokio::test]
-async fn a_swapped_zone_answers_from_the_next_question_on() {
-    let server = Running::start(config()).await;
+async fn zone_swap_applies_to_the_next_query() {
+    let server = TestServer::start(config()).await;
     let question = question("redis.", RecordType::A);
     check(
         &question,
-        &ask_udp(server.address, &question).await,
+        &query_udp(server.address, &question).await,
         ResponseCode::NoError,
         &["10.0.0.1"],
     );
     server.handle.swap(zone("10.0.0.2"));
     check(
         &question,
-        &ask_udp(server.address, &question).await,
+        &query_udp(server.address, &question).await,
         ResponseCode::NoError,
         &["10.0.0.2"],
     );
@@ -292,15 +294,15 @@ async fn a_swapped_zone_answers_from_the_next_question_on() {
 }
 
 #[tokio::test]
-async fn nobody_outside_the_allowed_networks_gets_an_answer() {
+async fn client_outside_allowed_networks_gets_no_answer() {
     let mut config = config();
     config.allowed = vec!["127.0.0.2".parse().unwrap()];
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let question = question("redis.", RecordType::A);
-    let outside = ask_udp(server.address, &question).await;
+    let outside = query_udp(server.address, &question).await;
     check(&question, &outside, ResponseCode::Refused, &[]);
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(ask_on(&mut stream, &question).await, None);
+    assert_eq!(query_on(&mut stream, &question).await, None);
     let inside = receive(&send_from("127.0.0.2", server.address, &question).await).await;
     check(&question, &inside, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(server.handle.counts().refused, 2);
@@ -308,11 +310,11 @@ async fn nobody_outside_the_allowed_networks_gets_an_answer() {
 
 #[tokio::test]
 async fn transfers_are_refused_on_both_transports() {
-    let server = Running::start(config()).await;
+    let server = TestServer::start(config()).await;
     for record_type in [RecordType::AXFR, RecordType::IXFR] {
         let question = question("internal.", record_type);
         for answer in
-            [ask_udp(server.address, &question).await, ask_tcp(server.address, &question).await]
+            [query_udp(server.address, &question).await, query_tcp(server.address, &question).await]
         {
             check(&question, &answer, ResponseCode::Refused, &[]);
         }
@@ -321,8 +323,8 @@ async fn transfers_are_refused_on_both_transports() {
 }
 
 #[tokio::test]
-async fn broken_questions_are_told_apart_from_noise() {
-    let server = Running::start(config()).await;
+async fn malformed_queries_are_distinguished_from_noise() {
+    let server = TestServer::start(config()).await;
     let socket = UdpSocket::bind(local()).await.unwrap();
     socket.connect(server.address).await.unwrap();
     socket.send(b"noise").await.unwrap();
@@ -336,79 +338,79 @@ async fn broken_questions_are_told_apart_from_noise() {
 }
 
 #[tokio::test]
-async fn a_source_that_asks_too_much_is_limited_alone() {
+async fn rate_limit_affects_only_the_offending_source() {
     let mut config = config();
     config.limits = Limits { rate: 0, burst: 3, ..Limits::default() };
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let question = question("redis.", RecordType::A);
     for _ in 0..3 {
-        let answer = ask_udp(server.address, &question).await;
+        let answer = query_udp(server.address, &question).await;
         check(&question, &answer, ResponseCode::NoError, &["10.0.0.1"]);
     }
     send_from("127.0.0.1", server.address, &question).await;
-    server.until(|counts| counts.limited == 1).await;
+    server.wait_until(|counts| counts.limited == 1).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(ask_on(&mut stream, &question).await, None, "TCP counts for the same source");
+    assert_eq!(query_on(&mut stream, &question).await, None, "TCP counts for the same source");
     let other = receive(&send_from("127.0.0.2", server.address, &question).await).await;
     check(&question, &other, ResponseCode::NoError, &["10.0.0.1"]);
     assert_eq!(server.handle.counts().limited, 2);
 }
 
 #[tokio::test]
-async fn connections_of_one_source_are_bounded() {
+async fn connections_are_limited_per_source() {
     let mut config = config();
     config.limits.connections_each = 1;
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let question = question("redis.", RecordType::A);
     let mut first = TcpStream::connect(server.address).await.unwrap();
-    assert!(ask_on(&mut first, &question).await.is_some());
+    assert!(query_on(&mut first, &question).await.is_some());
     let mut second = TcpStream::connect(server.address).await.unwrap();
-    assert_eq!(ask_on(&mut second, &question).await, None);
-    assert!(ask_on(&mut first, &question).await.is_some(), "the first goes on");
+    assert_eq!(query_on(&mut second, &question).await, None);
+    assert!(query_on(&mut first, &question).await.is_some(), "the first goes on");
     assert_eq!(server.handle.counts().limited, 1);
 }
 
 #[tokio::test]
-async fn an_idle_connection_is_closed() {
+async fn idle_connection_is_closed() {
     let mut config = config();
     config.limits.tcp_idle = Duration::from_millis(20);
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
     // Half of a length prefix: a query that never completes.
     stream.write_all(&[0]).await.unwrap();
-    assert_eq!(soon("closing", stream.read(&mut [0])).await.unwrap(), 0);
+    assert_eq!(with_timeout("closing", stream.read(&mut [0])).await.unwrap(), 0);
 }
 
 #[tokio::test]
-async fn the_rest_is_forwarded_once_and_then_cached() {
+async fn external_name_is_forwarded_once_then_cached() {
     let upstream = Upstream::start(ALWAYS, public).await;
-    let server = Running::start(forwarding(&[&upstream])).await;
+    let server = TestServer::start(forwarding(&[&upstream])).await;
     let question = question("www.example.org.", RecordType::A);
     for answer in
-        [ask_udp(server.address, &question).await, ask_tcp(server.address, &question).await]
+        [query_udp(server.address, &question).await, query_tcp(server.address, &question).await]
     {
         check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
         assert!(answer.recursion_available && !answer.authoritative);
     }
-    assert_eq!((upstream.n_questions(), server.handle.counts().forwarded), (1, 2));
+    assert_eq!((upstream.n_queries(), server.handle.counts().forwarded), (1, 2));
 }
 
 #[tokio::test]
-async fn names_of_ours_and_questions_without_recursion_never_leave() {
+async fn internal_and_non_recursive_queries_are_never_forwarded() {
     let upstream = Upstream::start(ALWAYS, public).await;
-    let server = Running::start(forwarding(&[&upstream])).await;
+    let server = TestServer::start(forwarding(&[&upstream])).await;
     for name in ["redis.", "nosuch.", "nosuch.internal.", "tasks.web."] {
-        ask_udp(server.address, &question(name, RecordType::MX)).await;
+        query_udp(server.address, &question(name, RecordType::MX)).await;
     }
     let mut question = question("www.example.org.", RecordType::A);
     question.metadata.recursion_desired = false;
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::Refused, &[]);
-    assert_eq!(upstream.n_questions(), 0);
+    assert_eq!(upstream.n_queries(), 0);
 }
 
 #[tokio::test]
-async fn an_asker_that_is_newer_than_the_zone_is_answered_once_it_is_known() {
+async fn new_client_is_answered_once_the_zone_includes_it() {
     let of = |asker: Option<&str>| {
         let view = ViewId::new("shop");
         let mut zone = ZoneBuilder::new(1);
@@ -419,12 +421,12 @@ async fn an_asker_that_is_newer_than_the_zone_is_answered_once_it_is_known() {
         }
         zone.build().0
     };
-    let limits = Limits { newcomer: DEADLINE / 2, ..Limits::default() };
-    let server = Running::start(Config { limits, ..config() }).await;
+    let limits = Limits { newcomer: TEST_TIMEOUT / 2, ..Limits::default() };
+    let server = TestServer::start(Config { limits, ..config() }).await;
     server.handle.swap(of(None));
     let question = question("redis.", RecordType::A);
     let socket = send_from("127.0.0.1", server.address, &question).await;
-    server.until(|counts| counts.questions == 1).await;
+    server.wait_until(|counts| counts.questions == 1).await;
     server.handle.swap(of(Some("127.0.0.9")));
     server.handle.swap(of(Some("127.0.0.1")));
     let answer = receive(&socket).await;
@@ -433,49 +435,49 @@ async fn an_asker_that_is_newer_than_the_zone_is_answered_once_it_is_known() {
     assert_eq!(server.handle.counts().refused, 0);
     // A client that stays unknown is refused in the end.
     let limits = Limits { newcomer: Duration::from_millis(1), ..Limits::default() };
-    let server = Running::start(Config { limits, ..config() }).await;
+    let server = TestServer::start(Config { limits, ..config() }).await;
     server.handle.swap(of(None));
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
-async fn without_upstreams_foreign_names_are_refused() {
-    let server = Running::start(config()).await;
+async fn external_names_are_refused_without_upstreams() {
+    let server = TestServer::start(config()).await;
     let question = question("www.example.org.", RecordType::A);
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
-async fn a_foreign_denial_is_passed_on_with_its_time() {
+async fn upstream_negative_answer_keeps_its_ttl() {
     let upstream = Upstream::start(ALWAYS, unknown).await;
-    let server = Running::start(forwarding(&[&upstream])).await;
+    let server = TestServer::start(forwarding(&[&upstream])).await;
     let question = question("nosuch.example.", RecordType::A);
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::NXDomain, &[]);
     assert_eq!((answer.authorities.len(), answer.authorities[0].ttl), (1, 30));
 }
 
 #[tokio::test]
-async fn an_upstream_that_fails_or_is_silent_gives_way_to_the_next() {
+async fn upstream_error_or_timeout_fails_over_to_the_next() {
     let (silent, broken) =
         (Upstream::start(0, public).await, Upstream::start(ALWAYS, failing).await);
     let good = Upstream::start(ALWAYS, public).await;
     for first in [&silent, &broken] {
-        let server = Running::start(forwarding(&[first, &good])).await;
+        let server = TestServer::start(forwarding(&[first, &good])).await;
         let question = question("www.example.org.", RecordType::A);
-        let answer = ask_udp(server.address, &question).await;
+        let answer = query_udp(server.address, &question).await;
         check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
-        assert!(first.n_questions() > 0, "the first is asked first");
+        assert!(first.n_queries() > 0, "the first is asked first");
     }
 }
 
 #[tokio::test]
-async fn an_asker_with_resolvers_of_its_own_asks_no_others() {
+async fn client_with_custom_resolvers_uses_only_those() {
     let (common, own) =
         (Upstream::start(ALWAYS, private).await, Upstream::start(ALWAYS, public).await);
-    let server = Running::start(forwarding(&[&common])).await;
+    let server = TestServer::start(forwarding(&[&common])).await;
     let zone = |own: &[SocketAddr]| {
         let mut zone = ZoneBuilder::new(1);
         zone.upstreams("127.0.0.5".parse().unwrap(), own);
@@ -488,123 +490,123 @@ async fn an_asker_with_resolvers_of_its_own_asks_no_others() {
     server.handle.swap(zone(&[own.address]));
     assert_eq!(ask("127.0.0.5").await, ["192.0.2.9"]);
     assert_eq!(ask("127.0.0.6").await, ["192.168.0.9"], "another one asks the server's");
-    assert_eq!((common.n_questions(), own.n_questions()), (1, 1), "no answer is shared");
+    assert_eq!((common.n_queries(), own.n_queries()), (1, 1), "no answer is shared");
     // A client whose only resolver is this server uses the server's upstreams as well.
     server.handle.swap(zone(&[server.address]));
     assert_eq!(ask("127.0.0.5").await, ["192.168.0.9"]);
 }
 
 #[tokio::test]
-async fn other_upstreams_take_over_and_questions_under_way_are_not_lost() {
+async fn replacing_upstreams_loses_no_pending_queries() {
     let silent = Upstream::start(0, public).await;
     let (one, two) =
         (Upstream::start(ALWAYS, private).await, Upstream::start(ALWAYS, public).await);
-    let server = Running::start(forwarding(&[&silent])).await;
+    let server = TestServer::start(forwarding(&[&silent])).await;
     let question = question("www.example.org.", RecordType::A);
     let waiting = send_from("127.0.0.1", server.address, &question).await;
-    silent.asked().await;
+    silent.wait_for_query().await;
     server.handle.set_upstreams(&[one.address]).unwrap();
     check(&question, &receive(&waiting).await, ResponseCode::NoError, &["192.168.0.9"]);
     server.handle.set_upstreams(&[two.address]).unwrap();
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
     assert_eq!(server.handle.counts().failed, 0);
     // No resolver is left except for the server itself.
     server.handle.set_upstreams(&[server.address]).unwrap();
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::Refused, &[]);
 }
 
 #[tokio::test]
-async fn a_silent_upstream_is_asked_last_for_a_while() {
+async fn unresponsive_upstream_is_temporarily_tried_last() {
     let (silent, good) = (Upstream::start(0, public).await, Upstream::start(ALWAYS, public).await);
-    let server = Running::start(forwarding(&[&silent, &good])).await;
-    ask_udp(server.address, &question("a.example.org.", RecordType::A)).await;
-    let before = silent.n_questions();
+    let server = TestServer::start(forwarding(&[&silent, &good])).await;
+    query_udp(server.address, &question("a.example.org.", RecordType::A)).await;
+    let before = silent.n_queries();
     for name in ["b.example.org.", "c.example.org."] {
         let question = question(name, RecordType::A);
-        let answer = ask_udp(server.address, &question).await;
+        let answer = query_udp(server.address, &question).await;
         check(&question, &answer, ResponseCode::NoError, &["192.0.2.9"]);
     }
-    assert_eq!((silent.n_questions(), good.n_questions()), (before, 3));
+    assert_eq!((silent.n_queries(), good.n_queries()), (before, 3));
 }
 
 #[tokio::test]
-async fn when_no_upstream_answers_the_asker_is_told_soon() {
+async fn query_fails_fast_when_no_upstream_responds() {
     let silent = Upstream::start(0, public).await;
-    let server = Running::start(forwarding(&[&silent])).await;
+    let server = TestServer::start(forwarding(&[&silent])).await;
     let question = question("www.example.org.", RecordType::A);
     let start = Instant::now();
-    let answer = ask_udp(server.address, &question).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::ServFail, &[]);
     assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
     assert_eq!(server.handle.counts().failed, 1);
 }
 
 #[tokio::test]
-async fn waiting_questions_of_one_source_are_bounded_and_disturb_nobody() {
+async fn pending_forwards_are_limited_per_source() {
     let silent = Upstream::start(0, public).await;
     let mut config = forwarding(&[&silent]);
-    config.forward.try_for = DEADLINE;
-    config.forward.total = DEADLINE;
+    config.forward.try_for = TEST_TIMEOUT;
+    config.forward.total = TEST_TIMEOUT;
     config.limits.forwards_each = 1;
-    let server = Running::start(config).await;
+    let server = TestServer::start(config).await;
     let waiting =
         send_from("127.0.0.1", server.address, &question("a.example.org.", RecordType::A)).await;
-    silent.asked().await;
+    silent.wait_for_query().await;
     let second = question("b.example.org.", RecordType::A);
-    check(&second, &ask_udp(server.address, &second).await, ResponseCode::ServFail, &[]);
+    check(&second, &query_udp(server.address, &second).await, ResponseCode::ServFail, &[]);
     let ours = question("redis.", RecordType::A);
-    check(&ours, &ask_udp(server.address, &ours).await, ResponseCode::NoError, &["10.0.0.1"]);
+    check(&ours, &query_udp(server.address, &ours).await, ResponseCode::NoError, &["10.0.0.1"]);
     silent.gate.add_permits(1);
     assert_eq!(data(&receive(&waiting).await), ["192.0.2.9"]);
 }
 
 #[tokio::test]
-async fn private_addresses_of_foreign_names_are_refused_on_request() {
+async fn refuse_private_blocks_external_names_with_private_addresses() {
     let upstream = Upstream::start(ALWAYS, private).await;
     let question = question("rebind.example.org.", RecordType::A);
-    let server = Running::start(forwarding(&[&upstream])).await;
-    let answer = ask_udp(server.address, &question).await;
+    let server = TestServer::start(forwarding(&[&upstream])).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::NoError, &["192.168.0.9"]);
     let mut strict = forwarding(&[&upstream]);
     strict.forward.refuse_private = true;
-    let server = Running::start(strict).await;
-    let answer = ask_udp(server.address, &question).await;
+    let server = TestServer::start(strict).await;
+    let answer = query_udp(server.address, &question).await;
     check(&question, &answer, ResponseCode::NXDomain, &[]);
 }
 
 #[tokio::test]
-async fn stopping_lets_the_answer_under_way_finish() {
+async fn shutdown_waits_for_pending_responses() {
     let upstream = Upstream::start(0, public).await;
-    let server = Running::start(forwarding(&[&upstream])).await;
+    let server = TestServer::start(forwarding(&[&upstream])).await;
     let question = question("www.example.org.", RecordType::A);
     let waiting = send_from("127.0.0.1", server.address, &question).await;
-    upstream.asked().await;
+    upstream.wait_for_query().await;
     let address = server.address;
     server.stop.send(()).unwrap();
     upstream.gate.add_permits(1);
     check(&question, &receive(&waiting).await, ResponseCode::NoError, &["192.0.2.9"]);
-    soon("stopping", server.task).await.unwrap();
+    with_timeout("stopping", server.task).await.unwrap();
     UdpSocket::bind(address).await.expect("the UDP port is free again");
     TcpListener::bind(address).await.expect("the TCP port is free again");
 }
 
 #[tokio::test]
-async fn stopping_cuts_what_does_not_finish() {
+async fn shutdown_aborts_stalled_responses() {
     let silent = Upstream::start(0, public).await;
     let mut config = forwarding(&[&silent]);
-    config.forward.try_for = DEADLINE * 2;
-    config.forward.total = DEADLINE * 2;
-    let server = Running::start(config).await;
+    config.forward.try_for = TEST_TIMEOUT * 2;
+    config.forward.total = TEST_TIMEOUT * 2;
+    let server = TestServer::start(config).await;
     let _idle = TcpStream::connect(server.address).await.unwrap();
     send_from("127.0.0.1", server.address, &question("a.example.org.", RecordType::A)).await;
-    silent.asked().await;
+    silent.wait_for_query().await;
     server.stop().await;
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named_with_its_transport() {
+async fn bind_error_names_the_address_and_transport() {
     let taken = TcpListener::bind(local()).await.unwrap();
     let busy = taken.local_addr().unwrap();
     let elsewhere: SocketAddr = "192.0.2.1:0".parse().unwrap();

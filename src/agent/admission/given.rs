@@ -10,11 +10,11 @@ use crate::model::HostId;
 
 /// Subnets assigned to hosts that joined here, until their own record arrives.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct Given(Mutex<BTreeMap<HostId, Ipv4Net>>);
+pub(in crate::agent) struct ReservedSubnets(Mutex<BTreeMap<HostId, Ipv4Net>>);
 
-impl Given {
+impl ReservedSubnets {
     /// Reserves a subnet for `host` that is neither in `used` nor reserved for another host. See [`subnet_from`].
-    pub(super) fn give(
+    pub(super) fn reserve(
         &self,
         (giver, members): (&HostId, &[HostId]),
         pool: Ipv4Net,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::{Adoptions, KEPT};
-use crate::agent::audit::Changed;
+use super::{Adoptions, RETIRED_SUFFIX};
+use crate::agent::audit::AuditChange;
 use crate::agent::handle::Agent;
-use crate::api::{AdoptProject, AdoptedImages, ApiError, Asker, ComposeProjects};
+use crate::api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
 use crate::docker::{Alteration, Engine, EngineError};
 use crate::logic::adoption::begin;
 use crate::logic::core::Core;
@@ -20,24 +20,34 @@ use crate::model::{
 impl<E: Engine> ComposeProjects for Agent<E> {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, ApiError> {
         let all = self.engine.compose_containers().await.map_err(failed)?;
-        Ok(all.into_iter().filter(|one| !one.name.ends_with(KEPT)).collect())
+        Ok(all.into_iter().filter(|one| !one.name.ends_with(RETIRED_SUFFIX)).collect())
     }
 
-    async fn adopt(&self, asker: &Asker, request: AdoptProject) -> Result<AdoptedImages, ApiError> {
+    async fn adopt(
+        &self,
+        asker: &Principal,
+        request: AdoptProject,
+    ) -> Result<AdoptedImages, ApiError> {
         let what = format!("adopt {}", request.project);
         let result = self.begin_adoption(request).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
     async fn adoption(&self, app: &AppName) -> Result<Option<AdoptionStage>, ApiError> {
-        Ok(self.cluster()?.adoptions.of(app).map(|adoption| adoption.stage))
+        Ok(self.cluster()?.adoptions.get(app).map(|adoption| adoption.stage))
     }
 
-    async fn remove_adopted(&self, asker: &Asker, app: &AppName) -> Result<Vec<String>, ApiError> {
-        let result = self.remove_kept(app).await;
+    async fn remove_adopted(
+        &self,
+        asker: &Principal,
+        app: &AppName,
+    ) -> Result<Vec<String>, ApiError> {
+        let result = self.remove_retired(app).await;
         let what = format!("adopt --clean {app}");
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }
@@ -49,7 +59,7 @@ impl<E: Engine> Agent<E> {
         let look = move |core: &Core| {
             core.state().winner(&name).is_some_and(|winner| winner.intent == Intent::Run)
         };
-        if cluster.core.look(look).await? {
+        if cluster.core.query(look).await? {
             return Err(ApiError::user(format!("app `{project}` is already in the cluster")));
         }
         let mut containers = self.compose_containers().await?;
@@ -57,8 +67,9 @@ impl<E: Engine> Agent<E> {
             one.project == project.as_str() && services.contains(&ServiceName::new(&one.service))
         });
         if containers.is_empty() {
-            let words = format!("Docker Compose has no such services of project `{project}` here");
-            return Err(ApiError::user(words));
+            let message =
+                format!("Docker Compose has no such services of project `{project}` here");
+            return Err(ApiError::user(message));
         }
         let images = images(&*self.engine, &containers).await.map_err(failed)?;
         let until = WallSeconds(cluster.core.now().wall.0.saturating_add(seconds));
@@ -70,13 +81,15 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes the old containers of an app that muster has taken over. Returns their names.
-    async fn remove_kept(&self, app: &AppName) -> Result<Vec<String>, ApiError> {
-        if self.cluster()?.adoptions.of(app).is_some() {
+    async fn remove_retired(&self, app: &AppName) -> Result<Vec<String>, ApiError> {
+        if self.cluster()?.adoptions.get(app).is_some() {
             return Err(unfinished(app));
         }
         let all = self.engine.compose_containers().await.map_err(failed)?.into_iter();
         let mut names = Vec::new();
-        for one in all.filter(|one| one.project == app.as_str() && one.name.ends_with(KEPT)) {
+        for one in
+            all.filter(|one| one.project == app.as_str() && one.name.ends_with(RETIRED_SUFFIX))
+        {
             self.engine.alter(&one.id, &Alteration::Remove).await.map_err(failed)?;
             names.push(one.name);
         }
@@ -88,7 +101,7 @@ impl<E: Engine> Adoptions<E> {
     /// Adds a project, unless muster has already stopped some of its containers.
     async fn add(self: &Arc<Self>, app: AppName, adoption: Adoption) -> Result<(), ApiError> {
         let name = app.clone();
-        let add = move |all: &mut super::All| {
+        let add = move |all: &mut super::AdoptionMap| {
             let is_busy = all.get(&name).is_some_and(|old| {
                 let is_over = matches!(old.stage, AdoptionStage::Returned(_));
                 !is_over && old.containers.iter().any(|one| one.taken)
@@ -98,7 +111,7 @@ impl<E: Engine> Adoptions<E> {
             }
             !is_busy
         };
-        match self.change(add).await {
+        match self.update(add).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(unfinished(&app)),
             Err(failure) => Err(ApiError::cluster(failure.reason)),

@@ -8,13 +8,13 @@ use crate::docker::fake::{Behaviour, FakeEngine, FakeImage, web};
 use crate::logic::adoption::begin;
 use crate::model::{ComposeContainer, ContainerState, WallSeconds};
 
-struct Shop {
+struct Fixture {
     engine: Arc<FakeEngine>,
     folder: TempDir,
     adoptions: Arc<Adoptions<FakeEngine>>,
 }
 
-impl Shop {
+impl Fixture {
     /// Returns a host where Docker Compose runs service `web` of project `a`, which muster is about to take over.
     async fn new() -> Self {
         let (engine, folder) = (Arc::new(FakeEngine::default()), tempfile::tempdir().unwrap());
@@ -35,7 +35,7 @@ impl Shop {
         });
         let adoptions = Adoptions::load(Arc::clone(&engine), folder.path());
         let adoption = begin(&"a".into(), vec![old], WallSeconds(100));
-        adoptions.change(|all| all.insert("a".into(), adoption)).await.unwrap();
+        adoptions.update(|all| all.insert("a".into(), adoption)).await.unwrap();
         Self { engine, folder, adoptions }
     }
 
@@ -44,7 +44,7 @@ impl Shop {
         self.adoptions = Adoptions::load(Arc::clone(&self.engine), self.folder.path());
     }
 
-    async fn old(&self) -> ComposeContainer {
+    async fn old_container(&self) -> ComposeContainer {
         self.engine.compose_containers().await.unwrap().remove(0)
     }
 
@@ -63,41 +63,41 @@ fn always() -> DockerRestart {
 }
 
 #[tokio::test]
-async fn the_old_container_stops_for_good_before_the_new_one_starts() {
-    let mut shop = Shop::new().await;
+async fn old_container_stops_permanently_before_new_one_starts() {
+    let mut shop = Fixture::new().await;
     shop.check((true, false));
     assert!(shop.adoptions.publishes((80, Protocol::Tcp)));
     assert_eq!(shop.adoptions.replaces(&"a".into()).await, Ok(true));
     assert_eq!(shop.adoptions.replaces(&"b".into()).await, Ok(false));
     shop.adoptions.replace(web(), &[]).await.unwrap();
     shop.check((false, true));
-    assert_eq!(shop.old().await.restart, DockerRestart::never());
+    assert_eq!(shop.old_container().await.restart, DockerRestart::never());
     shop.restart();
-    let adoption = shop.adoptions.of(&"a".into()).unwrap();
+    let adoption = shop.adoptions.get(&"a".into()).unwrap();
     assert!(adoption.containers[0].taken, "this survives a crash");
-    shop.adoptions.keep(&"a".into(), &adoption).await.unwrap();
-    assert_eq!(shop.old().await.name, "a-web-1.before-muster");
+    shop.adoptions.retire(&"a".into(), &adoption).await.unwrap();
+    assert_eq!(shop.old_container().await.name, "a-web-1.before-muster");
     shop.restart();
-    assert_eq!(shop.adoptions.of(&"a".into()), None);
+    assert_eq!(shop.adoptions.get(&"a".into()), None);
 }
 
 #[tokio::test]
-async fn a_container_that_does_not_start_leaves_the_old_one_alone() {
-    let shop = Shop::new().await;
+async fn failed_start_leaves_old_container_running() {
+    let shop = Fixture::new().await;
     let mut broken = web();
     broken.spec.image = "missing".to_owned();
     assert!(shop.adoptions.replace(broken, &[]).await.is_err());
     shop.check((true, false));
-    assert_eq!(shop.old().await.restart, always());
+    assert_eq!(shop.old_container().await.restart, always());
 }
 
 #[tokio::test]
-async fn the_old_container_runs_again_and_muster_starts_no_other() {
-    let mut shop = Shop::new().await;
+async fn rollback_restarts_old_container_and_blocks_new_ones() {
+    let mut shop = Fixture::new().await;
     shop.adoptions.replace(web(), &[]).await.unwrap();
-    shop.adoptions.give_back(&"a".into(), "it is broken".to_owned()).await.unwrap();
+    shop.adoptions.roll_back(&"a".into(), "it is broken".to_owned()).await.unwrap();
     shop.check((true, false));
-    assert_eq!(shop.old().await.restart, always());
+    assert_eq!(shop.old_container().await.restart, always());
     for _ in 0..2 {
         let refused = shop.adoptions.replace(web(), &[]).await.unwrap_err();
         assert_eq!(refused.reason, "Docker Compose runs it again, because it is broken");
@@ -111,33 +111,33 @@ async fn the_old_container_runs_again_and_muster_starts_no_other() {
 }
 
 #[tokio::test]
-async fn after_a_crash_either_container_runs() {
-    let mut shop = Shop::new().await;
+async fn one_container_runs_after_a_crash() {
+    let mut shop = Fixture::new().await;
     // The agent stopped after creating the container.
     let id = shop.engine.create(&web()).await.unwrap();
     shop.restart();
-    assert!(shop.adoptions.take_for(&id).await.is_err(), "its volumes may be incomplete");
+    assert!(shop.adoptions.take_over_for(&id).await.is_err(), "its volumes may be incomplete");
     shop.check((true, false));
     // Power failed after the old container was stopped.
-    shop.adoptions.take(&web().replica, BTreeMap::new()).await.unwrap();
+    shop.adoptions.take_over(&web().replica, BTreeMap::new()).await.unwrap();
     let id = shop.engine.create(&web()).await.unwrap();
     shop.check((false, false));
     shop.restart();
-    assert!(shop.adoptions.take_for(&id).await.unwrap().is_some());
+    assert!(shop.adoptions.take_over_for(&id).await.unwrap().is_some());
     shop.engine.start(&id).await.unwrap();
     shop.check((false, true));
 }
 
 #[tokio::test]
-async fn data_that_the_old_container_may_need_again_is_not_removed() {
-    let shop = Shop::new().await;
+async fn data_needed_for_rollback_is_not_removed() {
+    let shop = Fixture::new().await;
     let volumes = BTreeMap::from([("new".to_owned(), "old".to_owned())]);
-    let mark = move |all: &mut All| {
+    let mark = move |all: &mut AdoptionMap| {
         let one = all.get_mut(&"a".into()).unwrap();
         one.containers[0].volumes = volumes;
     };
-    shop.adoptions.let_go("new").unwrap();
-    shop.adoptions.change(mark).await.unwrap();
-    assert!(shop.adoptions.let_go("new").is_err());
-    shop.adoptions.let_go("another").unwrap();
+    shop.adoptions.check_removal("new").unwrap();
+    shop.adoptions.update(mark).await.unwrap();
+    assert!(shop.adoptions.check_removal("new").is_err());
+    shop.adoptions.check_removal("another").unwrap();
 }

@@ -80,14 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn mentions_stay_text() {
+    fn mentions_are_escaped() {
         check("<!channel> <@U1> <#C1>", "`&lt;!channel&gt; &lt;@^U1&gt; &lt;#C1&gt;`");
         check("@everyone @here @all", "`@^everyone @^here @^all`");
         check("&lt;!here&gt;", "`&amp;lt;!here&amp;gt;`");
     }
 
     #[test]
-    fn links_and_formatting_stay_text() {
+    fn links_and_formatting_are_escaped() {
         check("<https://a.example|sign in>", "`&lt;https:^//a.^example|sign in&gt;`");
         check("![x](//a.example/x)", "`![x](//a.^example/x)`");
         check("see a.example", "`see a.^example`");

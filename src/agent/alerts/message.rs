@@ -57,13 +57,13 @@ impl Message {
             since: notice.since,
         };
         let escaped = |escape: fn(&str) -> String| {
-            joined(&notices.iter().map(|one| line(one, escape)).collect::<Vec<_>>())
+            join_lines(&notices.iter().map(|one| line(one, escape)).collect::<Vec<_>>())
         };
         Self {
             cluster: cluster.to_owned(),
             host: host.to_owned(),
             title: format!("muster: {title}"),
-            plain: joined(&lines),
+            plain: join_lines(&lines),
             text: escaped(markup::slack),
             content: escaped(markup::markdown),
             alerts: notices.iter().map(item).collect(),
@@ -92,7 +92,7 @@ fn line(notice: &Notice, escape: fn(&str) -> String) -> String {
 }
 
 /// Joins as many lines as fit.
-fn joined(lines: &[String]) -> String {
+fn join_lines(lines: &[String]) -> String {
     let mut length = 0;
     let fits = |line: &&String| {
         length += line.len() + 1;
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_fields_for_programs_and_text_for_chats() {
+    fn message_has_structured_fields_and_chat_text() {
         let message = Message::new("c1", "h1", &[down(2, true)]);
         let text = "resolved: host `h2` is down";
         let alert = serde_json::json!({
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn many_alerts_are_one_message_that_chats_accept() {
+    fn many_alerts_fit_in_one_chat_message() {
         let notices: Vec<Notice> = (100..300).map(|host| down(host, host < 110)).collect();
         let message = Message::new("c1", "h1", &notices);
         assert_eq!(message.title, "muster: 190 new, 10 resolved");

@@ -1,7 +1,7 @@
 //! Detects cluster problems that need attention. Pure.
 
 use crate::agent::git_deploys::view::blocked;
-use crate::agent::standby::age;
+use crate::agent::standby::format_age;
 use crate::agent::views;
 use crate::agent::volume_backups;
 use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
@@ -16,16 +16,16 @@ use crate::model::{
 const MESSAGE_MAX: usize = 300;
 
 /// Returns all problems except certificate problems.
-pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
+pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     let nodes = views::nodes(core);
-    let mut all: Vec<Alert> = nodes.iter().flat_map(of_host).collect();
-    for (app, services) in views::services_of_all(core) {
-        all.extend(services.iter().filter_map(|service| of_update(&app, service)));
-        all.extend(core.state().plan(&app).into_iter().flat_map(of_jobs));
-        if services.iter().any(is_short)
+    let mut all: Vec<Alert> = nodes.iter().flat_map(host_alerts).collect();
+    for (app, services) in views::all_services(core) {
+        all.extend(services.iter().filter_map(|service| rollout_alert(&app, service)));
+        all.extend(core.state().plan(&app).into_iter().flat_map(job_alerts));
+        if services.iter().any(is_degraded)
             && let Ok(detail) = views::app(core, &app, wall)
         {
-            all.extend(of_services(&detail, &nodes));
+            all.extend(service_alerts(&detail, &nodes));
         }
     }
     all.extend(blocked(core).into_iter().map(|(app, reason)| {
@@ -35,7 +35,7 @@ pub(super) fn of_cluster(core: &Core, wall: WallSeconds) -> Vec<Alert> {
     }));
     let backups = volume_backups::overview(core);
     if backups.settings.is_some() {
-        all.extend(backups.hosts.iter().flat_map(of_backups));
+        all.extend(backups.hosts.iter().flat_map(backup_alerts));
     }
     // Older versions cannot read alerts of a new kind.
     all.extend(overdue(&core.view(), wall).iter().map(|one| {
@@ -51,7 +51,7 @@ pub(super) fn restarted(core: &Core) -> Vec<ReplicaStatus> {
 }
 
 /// Describes a replica in a crash loop.
-pub(super) fn of_crash_loop(status: &ReplicaStatus) -> Alert {
+pub(super) fn crash_loop_alert(status: &ReplicaStatus) -> Alert {
     let ReplicaId { app, service, index } = &status.replica;
     let (subject, restarts) = (format!("{app}/{service}"), status.restarts);
     let message = format!(
@@ -67,14 +67,14 @@ pub(in crate::agent) fn describe(Overdue { volume, hosts, age: seconds }: &Overd
         _ if hosts.is_empty() => format!("no host can keep a standby copy of volume `{volume}`"),
         None => format!("volume `{volume}` has no standby copy on `{on}`"),
         Some(seconds) => {
-            let age = age(*seconds);
+            let age = format_age(*seconds);
             format!("the standby copy of volume `{volume}` on `{on}` was last updated {age} ago")
         }
     }
 }
 
 /// Returns certificate problems.
-pub(super) fn of_certificates(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
+pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
     all.sites.iter().filter_map(|site| {
         let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);
         Some(alert(AlertKind::CertificateFailing, &site.host, &message))
@@ -90,11 +90,11 @@ fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
     Alert { kind, subject: subject.to_owned(), message: line.take(MESSAGE_MAX).collect() }
 }
 
-fn because(reason: Option<&String>) -> String {
+fn reason_suffix(reason: Option<&String>) -> String {
     reason.map(|reason| format!(": {reason}")).unwrap_or_default()
 }
 
-fn of_host(node: &Node) -> impl Iterator<Item = Alert> {
+fn host_alerts(node: &Node) -> impl Iterator<Item = Alert> {
     let name = &node.name;
     let down = (node.liveness == Liveness::Dead).then_some((AlertKind::HostDown, "is down"));
     let disk = match (node.state_disk_failing, node.disk_full) {
@@ -103,15 +103,15 @@ fn of_host(node: &Node) -> impl Iterator<Item = Alert> {
         (false, false) => None,
     };
     let all = down.into_iter().chain(disk);
-    all.map(move |(kind, words)| alert(kind, name, &format!("host `{name}` {words}")))
+    all.map(move |(kind, message)| alert(kind, name, &format!("host `{name}` {message}")))
 }
 
-fn is_short(service: &ServiceView) -> bool {
+fn is_degraded(service: &ServiceView) -> bool {
     service.held.is_none() && service.ready.max(service.completed) < service.wanted
 }
 
 /// Reports services that lack ready replicas, unless those are starting for the first time or waiting for their turn.
-fn of_services(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
+fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
     let trouble = |replica: &ReplicaView| {
         let host = &replica.host;
         if nodes.iter().any(|node| node.name == *host && node.liveness == Liveness::Dead) {
@@ -128,7 +128,7 @@ fn of_services(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
                 replica.stuck
             }
         };
-        (is_bad && !replica.past.stopped_by_hand).then(|| because(replica.reason.as_ref()))
+        (is_bad && !replica.past.stopped_by_hand).then(|| reason_suffix(replica.reason.as_ref()))
     };
     let of_service = |service: &ServiceView| {
         let ServiceView { service: name, ready, wanted, .. } = service;
@@ -138,23 +138,24 @@ fn of_services(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
         let message = format!("service `{subject}` has {ready} of {wanted} replicas ready{why}");
         Some(alert(AlertKind::ServiceUnhealthy, &subject, &message))
     };
-    detail.services.iter().filter(|service| is_short(service)).filter_map(of_service).collect()
+    detail.services.iter().filter(|service| is_degraded(service)).filter_map(of_service).collect()
 }
 
-fn of_update(app: &AppName, service: &ServiceView) -> Option<Alert> {
+fn rollout_alert(app: &AppName, service: &ServiceView) -> Option<Alert> {
     let rollout = service.rollout.as_ref()?;
     let words = match rollout.stage {
         Stage::Paused | Stage::RollbackPaused => "was paused",
         Stage::RolledBack => "was rolled back",
         Stage::Rolling | Stage::Canary | Stage::RollingBack => return None,
     };
-    let (subject, why) = (format!("{app}/{}", service.service), because(rollout.reason.as_ref()));
+    let (subject, why) =
+        (format!("{app}/{}", service.service), reason_suffix(rollout.reason.as_ref()));
     let message = format!("the update of `{subject}` {words}{why}");
     Some(alert(AlertKind::UpdateFailed, &subject, &message))
 }
 
 /// Reports jobs with a failed scheduled run and no success since. Ignores failed manual runs, which the user has seen.
-fn of_jobs(plan: &Plan) -> impl Iterator<Item = Alert> {
+fn job_alerts(plan: &Plan) -> impl Iterator<Item = Alert> {
     plan.runs.iter().filter_map(|(job, runs)| {
         let mut newest_first = runs.runs.values().rev();
         let last = newest_first.find(|run| match run.state {
@@ -164,12 +165,12 @@ fn of_jobs(plan: &Plan) -> impl Iterator<Item = Alert> {
         });
         let failed = last.filter(|run| run.state == RunState::Failed)?;
         let subject = format!("{}/{job}", plan.app);
-        let message = format!("job `{subject}` failed{}", because(failed.reason.as_ref()));
+        let message = format!("job `{subject}` failed{}", reason_suffix(failed.reason.as_ref()));
         Some(alert(AlertKind::JobFailed, &subject, &message))
     })
 }
 
-fn of_backups(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
+fn backup_alerts(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
     let host = &report.host;
     let volumes = report.volumes.iter().filter_map(move |one| {
         let (volume, reason) = (&one.volume, one.failure.as_ref()?);
@@ -194,20 +195,20 @@ mod tests {
         let mut one = ReplicaView { ready: false, reason: None, ..replica("web", 1) };
         change(&mut one);
         let app = detail(vec![one], vec![ServiceView { ready: 0, ..service("web", 1) }]);
-        let found = of_services(&app, &[]).pop().map(|alert| alert.message);
+        let found = service_alerts(&app, &[]).pop().map(|alert| alert.message);
         let start = "service `shop/web` has 0 of 1 replicas ready";
         assert_eq!(found, expected.map(|why| format!("{start}{why}")));
     }
 
     #[test]
-    fn replicas_that_are_starting_are_no_problem() {
+    fn starting_replicas_do_not_alert() {
         check(|one| one.phase = Some(Phase::Pulling), None);
         check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Starting), None);
         check(|one| (one.phase, one.stuck) = (None, false), None);
     }
 
     #[test]
-    fn replicas_that_crash_fail_their_checks_or_have_no_host_are() {
+    fn crashing_unhealthy_or_unscheduled_replicas_alert() {
         let crashes = |one: &mut ReplicaView| {
             (one.phase, one.reason) =
                 (Some(Phase::Backoff), Some("exit\u{2028}code\u{202e}1\nagain".to_owned()));
@@ -220,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn an_update_is_a_problem_once_it_has_stopped() {
+    fn stopped_rollout_raises_an_alert() {
         let found = |stage| {
             let reason = Some("not healthy".to_owned());
             let rollout =
                 RolloutView { stage, from: None, updated: 0, total: 1, failed: 1, reason };
             let service = ServiceView { rollout: Some(rollout), ..service("web", 1) };
-            of_update(&"shop".into(), &service).map(|alert| alert.message)
+            rollout_alert(&"shop".into(), &service).map(|alert| alert.message)
         };
         assert_eq!(found(Stage::Canary), None);
         let message = "the update of `shop/web` was rolled back: not healthy";
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn each_volume_whose_backup_failed_is_a_problem() {
+    fn failed_backups_raise_one_alert_per_volume() {
         let volume = |name: &str, failure: Option<&str>| VolumeBackupView {
             volume: name.to_owned(),
             failure: failure.map(str::to_owned),
@@ -242,7 +243,7 @@ mod tests {
         };
         let volumes = vec![volume("good", None), volume("bad", Some("no space"))];
         let report = HostBackupsView { host: "h1".to_owned(), volumes, ..Default::default() };
-        let messages: Vec<String> = of_backups(&report).map(|alert| alert.message).collect();
+        let messages: Vec<String> = backup_alerts(&report).map(|alert| alert.message).collect();
         assert_eq!(messages, ["the backup of volume `bad` on `h1` failed: no space"]);
     }
 }

@@ -20,12 +20,12 @@ use crate::logic::core::Core;
 use crate::model::{Channel, HostId, Moment, StoredKind, StoredName};
 
 /// Polling interval.
-const ROUND: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 type Channels = BTreeMap<String, Channel>;
 
 /// Returns the channels and the open alerts.
-pub(super) fn stored(core: &Core) -> (Channels, OpenAlerts) {
+pub(super) fn load(core: &Core) -> (Channels, OpenAlerts) {
     (read_all(core.state(), StoredKind::Channel), read_all(core.state(), StoredKind::Alert))
 }
 
@@ -44,12 +44,12 @@ pub(super) fn message<E>(cluster: &Cluster<E>, notices: &[Notice]) -> Message {
 /// Runs until the agent stops, or this host is removed from the cluster.
 pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     cluster.await_members().await;
-    let mut sending = Sending::default();
+    let mut sending = AlertSender::default();
     loop {
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // To a host that was removed, all others seem to be down.
         let is_removed = *cluster.removed.borrow();
-        if is_removed || sending.round(&agent, &cluster).await.is_err() {
+        if is_removed || sending.tick(&agent, &cluster).await.is_err() {
             return;
         }
     }
@@ -57,7 +57,7 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
 
 /// State of the sender.
 #[derive(Debug, Default)]
-struct Sending {
+struct AlertSender {
     tracker: Tracker,
     crashes: Crashes,
     /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
@@ -66,22 +66,27 @@ struct Sending {
     retries: BTreeMap<String, (Channel, Moment)>,
 }
 
-impl Sending {
+impl AlertSender {
     /// Returns an error when the agent is stopping.
-    async fn round<E: Engine>(
+    async fn tick<E: Engine>(
         &mut self,
         agent: &Agent<E>,
         cluster: &Cluster<E>,
     ) -> Result<(), ApiError> {
         let now = cluster.core.now();
         let look = move |core: &Core| {
-            let (channels, open) = stored(core);
+            let (channels, open) = load(core);
             let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
             has_work.then(|| {
-                (channels, open, problems::of_cluster(core, now.wall), problems::restarted(core))
+                (
+                    channels,
+                    open,
+                    problems::cluster_alerts(core, now.wall),
+                    problems::restarted(core),
+                )
             })
         };
-        let Some((channels, saved, current, restarted)) = cluster.core.look(look).await? else {
+        let Some((channels, saved, current, restarted)) = cluster.core.query(look).await? else {
             *self = Self::default();
             cluster.failures.clear(|name| name.kind == StoredKind::Channel);
             return Ok(());
@@ -89,8 +94,8 @@ impl Sending {
         let looping = self.crashes.observe(now.moment, &restarted);
         // The last alert for a service wins, so crash loops go first.
         let mut found =
-            Vec::from_iter(looping.into_iter().map(problems::of_crash_loop).chain(current));
-        found.extend(problems::of_certificates(&certificates::view(cluster).await?));
+            Vec::from_iter(looping.into_iter().map(problems::crash_loop_alert).chain(current));
+        found.extend(problems::certificate_alerts(&certificates::view(cluster).await?));
         let mut open = self.unsaved.take().unwrap_or_else(|| saved.clone());
         alerts::retain_channels(&mut open, |name| channels.contains_key(name));
         self.tracker.observe(now, found, &open);

@@ -9,13 +9,13 @@ use url::Url;
 
 use super::markup;
 use super::message::Message;
-use crate::agent::outbound::{self, DELIVERY, Endpoint, SendError};
+use crate::agent::outbound::{self, DELIVERY_TIMEOUT, Endpoint, SendError};
 use crate::agent::programs;
 use crate::model::Receiver;
 
-const HTTP: &[&str] = &["https", "http"];
+const HTTP_SCHEMES: &[&str] = &["https", "http"];
 /// With STARTTLS, with TLS from the start, and without encryption.
-const SMTP: &[&str] = &["smtp", "smtps", "smtp+plain"];
+const SMTP_SCHEMES: &[&str] = &["smtp", "smtps", "smtp+plain"];
 
 type Smtp = AsyncSmtpTransport<Tokio1Executor>;
 
@@ -26,13 +26,13 @@ type Smtp = AsyncSmtpTransport<Tokio1Executor>;
 /// A message for users.
 pub(super) fn check(receiver: &Receiver) -> Result<(), String> {
     match receiver {
-        Receiver::Webhook { url } => outbound::parse(url, HTTP).map(drop),
-        Receiver::Ntfy { url } => match outbound::parse(url, HTTP)?.path() {
+        Receiver::Webhook { url } => outbound::parse(url, HTTP_SCHEMES).map(drop),
+        Receiver::Ntfy { url } => match outbound::parse(url, HTTP_SCHEMES)?.path() {
             "/" => Err("the URL has no topic: use one like `https://ntfy.sh/TOPIC`".to_owned()),
             _ => Ok(()),
         },
         Receiver::Email { smtp, from, to } => {
-            let url = outbound::parse(smtp, SMTP)?;
+            let url = outbound::parse(smtp, SMTP_SCHEMES)?;
             if url.scheme() == "smtp+plain" && outbound::credentials(&url).is_some() {
                 return Err("a password needs encryption: use `smtp://` or `smtps://`".to_owned());
             }
@@ -41,15 +41,15 @@ pub(super) fn check(receiver: &Receiver) -> Result<(), String> {
         Receiver::Command { program } if !program.starts_with('/') => {
             Err(format!("`{program}` is not an absolute path"))
         }
-        Receiver::Command { program } => programs::usable(program),
+        Receiver::Command { program } => programs::check_executable(program),
     }
 }
 
 /// Returns the type and the target of a receiver, without credentials.
 pub(super) fn describe(receiver: &Receiver) -> (&'static str, String) {
     match receiver {
-        Receiver::Webhook { url } => ("webhook", outbound::server(url)),
-        Receiver::Ntfy { url } => ("ntfy", outbound::server(url)),
+        Receiver::Webhook { url } => ("webhook", outbound::origin(url)),
+        Receiver::Ntfy { url } => ("ntfy", outbound::origin(url)),
         Receiver::Email { to, .. } => ("email", to.join(", ")),
         Receiver::Command { program } => ("command", program.clone()),
     }
@@ -61,23 +61,23 @@ pub(super) async fn send(receiver: &Receiver, message: &Message) -> Result<(), S
     let delivery = async {
         match receiver {
             Receiver::Webhook { url } => {
-                let endpoint = Endpoint::new(parse(url, HTTP)?)?;
+                let endpoint = Endpoint::new(parse(url, HTTP_SCHEMES)?)?;
                 endpoint.post("application/json", &[], message.json()).await
             }
-            Receiver::Ntfy { url } => publish(parse(url, HTTP)?, message).await,
+            Receiver::Ntfy { url } => publish(parse(url, HTTP_SCHEMES)?, message).await,
             Receiver::Email { smtp, from, to } => {
                 let email = email(from, to, &markup::header(&message.title), &message.plain);
                 let email = email.map_err(SendError::Failed)?;
                 // lettre's error messages already include their causes.
                 let failed =
                     |error: lettre::transport::smtp::Error| SendError::Failed(error.to_string());
-                let server = mail_server(&parse(smtp, SMTP)?).map_err(failed)?;
+                let server = mail_server(&parse(smtp, SMTP_SCHEMES)?).map_err(failed)?;
                 server.send(email).await.map(drop).map_err(failed)
             }
             Receiver::Command { program } => run(program, message).await.map_err(SendError::Failed),
         }
     };
-    outbound::bounded(delivery).await
+    outbound::with_timeout(delivery).await
 }
 
 /// Publishes to a topic of ntfy.
@@ -122,8 +122,8 @@ fn mail_server(url: &Url) -> Result<Smtp, lettre::transport::smtp::Error> {
 }
 
 async fn run(program: &str, message: &Message) -> Result<(), String> {
-    programs::usable(program)?;
-    let ended = programs::call(program, &[], &(message.json() + "\n"), DELIVERY).await?;
+    programs::check_executable(program)?;
+    let ended = programs::call(program, &[], &(message.json() + "\n"), DELIVERY_TIMEOUT).await?;
     let stderr = String::from_utf8_lossy(&ended.stderr);
     let last = stderr.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
     match ended.code {

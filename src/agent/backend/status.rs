@@ -1,15 +1,15 @@
 //! Identity and state of the agent, with or without a cluster.
 
-use crate::agent::ask::alive;
-use crate::agent::handle::{Agent, at_once};
+use crate::agent::ask::live_members;
+use crate::agent::handle::{Agent, with_short_timeout};
 use crate::agent::setup;
 use crate::api::{ApiError, Status};
 use crate::docker::Engine;
 use crate::version::Version;
 
 impl<E: Engine> Agent<E> {
-    pub(in crate::agent) async fn status_here(&self) -> Result<Status, ApiError> {
-        let info = at_once(self.engine.info()).await;
+    pub(in crate::agent) async fn local_status(&self) -> Result<Status, ApiError> {
+        let info = with_short_timeout(self.engine.info()).await;
         let engine_version = info.and_then(Result::ok).map(|info| info.version).unwrap_or_default();
         let Version { version, commit } = Version::own();
         let Ok(cluster) = self.cluster() else {
@@ -29,7 +29,8 @@ impl<E: Engine> Agent<E> {
                 removed_from: was,
             });
         };
-        let look = cluster.core.look(|core| (alive(core).len() as u32, core.facts().address));
+        let look =
+            cluster.core.query(|core| (live_members(core).len() as u32, core.facts().address));
         let (hosts_alive, address) = look.await?;
         Ok(Status {
             version,

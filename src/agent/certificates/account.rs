@@ -4,25 +4,25 @@ use data_encoding::{BASE64, BASE64URL_NOPAD};
 use instant_acme::{Account, Error, ExternalAccountKey, LetsEncrypt, NewAccount, Problem};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
-use super::acme::words;
-use super::client::Http;
-use super::stored::{self, Stored};
+use super::acme::error_message;
+use super::client::AcmeHttpClient;
+use super::stored::{self, StoredCertificates};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::programs::usable;
-use crate::api::{AcmeView, ApiError, Asker, ErrorKind, ExternalAccount, SetAcme};
+use crate::agent::programs::check_executable;
+use crate::api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
 use crate::docker::Engine;
 use crate::model::AcmeAccount;
 
 /// Type of the error of an authority whose customers need an account elsewhere.
-const NEEDS_EXTERNAL: &str = "urn:ietf:params:acme:error:externalAccountRequired";
+const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
 
 /// Returns the account for requests.
 ///
 /// # Errors
 ///
 /// The error message for users.
-pub(super) async fn open(settings: &AcmeAccount, http: &Http) -> Result<Account, String> {
+pub(super) async fn open(settings: &AcmeAccount, http: &AcmeHttpClient) -> Result<Account, String> {
     let key = BASE64.decode(settings.key.as_bytes());
     let key = PrivatePkcs8KeyDer::from(key.map_err(|error| error.to_string())?);
     let builder = Account::builder_with_http(Box::new(http.clone()));
@@ -31,7 +31,7 @@ pub(super) async fn open(settings: &AcmeAccount, http: &Http) -> Result<Account,
 }
 
 fn unreachable(settings: &AcmeAccount, error: &Error) -> String {
-    format!("cannot use `{}`: {}", settings.directory, words(error))
+    format!("cannot use `{}`: {}", settings.directory, error_message(error))
 }
 
 /// Returns the settings without keys.
@@ -45,25 +45,25 @@ pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
 
 impl<E: Engine> Agent<E> {
     /// Changes the settings. Registers an account if there is none with this authority.
-    pub(super) async fn set_acme_here(
+    pub(super) async fn update_acme(
         &self,
         cluster: &Cluster<E>,
-        asker: &Asker,
+        asker: &Principal,
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {
         check(asker, &request)?;
-        let before = Stored::of(cluster).await?.account;
+        let before = StoredCertificates::load(cluster).await?.account;
         if request.off {
             self.write_stored(cluster, stored::account(), None::<&()>, |_| true).await?;
             return Ok(AcmeView::default());
         }
         let external = request.external.clone();
-        let mut next = next(before.clone(), request)?;
+        let mut next = next_settings(before.clone(), request)?;
         next.changed = cluster.core.now().wall;
         let is_same = |old: &&AcmeAccount| old.directory == next.directory && external.is_none();
         match before.as_ref().filter(is_same) {
             Some(old) if old.email == next.email => {}
-            Some(_) => rename(&next).await?,
+            Some(_) => update_contact(&next).await?,
             None => (next.url, next.key) = register(&next, external).await?,
         }
         self.write_stored(cluster, stored::account(), Some(&next), |_| true).await?;
@@ -71,12 +71,12 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-fn check(asker: &Asker, request: &SetAcme) -> Result<(), ApiError> {
+fn check(asker: &Principal, request: &SetAcme) -> Result<(), ApiError> {
     let Some(program) = request.dns_command.as_deref().filter(|program| !program.is_empty()) else {
         return Ok(());
     };
     // Agents run it as root.
-    if matches!(asker, Asker::Operator(_)) {
+    if matches!(asker, Principal::Operator(_)) {
         let message = "the program for DNS records can only be set on a host of the cluster";
         let hint = Some("run the command there".to_owned());
         return Err(ApiError { kind: ErrorKind::Forbidden, message: message.to_owned(), hint });
@@ -85,7 +85,7 @@ fn check(asker: &Asker, request: &SetAcme) -> Result<(), ApiError> {
         let words = format!("`{program}` is not an absolute path");
         return Err(ApiError::user(words).hint("name the program as in `/etc/muster/dns`"));
     }
-    usable(program).map_err(|reason| {
+    check_executable(program).map_err(|reason| {
         ApiError::user(reason).hint("install it on this host and the others, writable by root only")
     })
 }
@@ -95,14 +95,14 @@ fn check(asker: &Asker, request: &SetAcme) -> Result<(), ApiError> {
 /// # Errors
 ///
 /// If they are incomplete.
-fn next(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAccount, ApiError> {
+fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAccount, ApiError> {
     let SetAcme { email, directory, directory_ca, external: _, dns_command, off: _ } = request;
     let directory = directory
         .or_else(|| before.as_ref().map(|before| before.directory.clone()))
         .unwrap_or_else(|| LetsEncrypt::Production.url().to_owned());
     if !directory.starts_with("https://") {
-        let words = format!("`{directory}` is not the address of an ACME directory");
-        return Err(ApiError::user(words).hint("use an address that starts with `https://`"));
+        let message = format!("`{directory}` is not the address of an ACME directory");
+        return Err(ApiError::user(message).hint("use an address that starts with `https://`"));
     }
     let email = email.or_else(|| before.as_ref().map(|before| before.email.clone()));
     let email = email.ok_or_else(|| {
@@ -141,7 +141,7 @@ pub(super) async fn register(
         })
     });
     let external = external.transpose()?;
-    let http = Http::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
     let contact = format!("mailto:{}", settings.email);
     let account = NewAccount {
         contact: &[&contact],
@@ -150,31 +150,31 @@ pub(super) async fn register(
     };
     let builder = Account::builder_with_http(Box::new(http));
     let created = builder.create(&account, settings.directory.clone(), external.as_ref()).await;
-    let (account, credentials) = created.map_err(|error| refused(settings, &error))?;
+    let (account, credentials) = created.map_err(|error| api_error(settings, &error))?;
     let key = BASE64.encode(credentials.private_key().secret_pkcs8_der());
     Ok((account.id().to_owned(), key))
 }
 
 /// Tells the authority the new email address.
-async fn rename(settings: &AcmeAccount) -> Result<(), ApiError> {
-    let http = Http::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
+async fn update_contact(settings: &AcmeAccount) -> Result<(), ApiError> {
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
     let account = open(settings, &http).await.map_err(ApiError::cluster)?;
     let contact = format!("mailto:{}", settings.email);
-    account.update_contacts(&[&contact]).await.map_err(|error| refused(settings, &error))
+    account.update_contacts(&[&contact]).await.map_err(|error| api_error(settings, &error))
 }
 
-fn refused(settings: &AcmeAccount, error: &Error) -> ApiError {
-    let words = unreachable(settings, error);
+fn api_error(settings: &AcmeAccount, error: &Error) -> ApiError {
+    let message = unreachable(settings, error);
     match error {
-        Error::Api(Problem { r#type: Some(kind), .. }) if kind == NEEDS_EXTERNAL => {
-            ApiError::user(words).hint(
+        Error::Api(Problem { r#type: Some(kind), .. }) if kind == EXTERNAL_ACCOUNT_REQUIRED => {
+            ApiError::user(message).hint(
                 "create an account on the website of the authority, and use `--eab-key-id` and \
                  `--eab-key-file`",
             )
         }
-        Error::Api(_) => ApiError::user(words),
+        Error::Api(_) => ApiError::user(message),
         // The enum is from another crate: the server did not respond, or not as expected.
-        _ => ApiError::cluster(words).hint("check the address, and that this host can reach it"),
+        _ => ApiError::cluster(message).hint("check the address, and that this host can reach it"),
     }
 }
 
@@ -188,8 +188,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_stays_but_each_authority_has_its_own_account() {
-        let first = next(None, set(Some("anna@example.org"), None)).unwrap();
+    fn omitted_settings_are_kept_but_accounts_are_per_ca() {
+        let first = next_settings(None, set(Some("anna@example.org"), None)).unwrap();
         assert_eq!(first.directory, LetsEncrypt::Production.url());
         let first = AcmeAccount {
             url: "https://ca.example/1".to_owned(),
@@ -197,8 +197,9 @@ mod tests {
             dns_command: Some("/etc/muster/dns".to_owned()),
             ..first
         };
-        assert_eq!(next(Some(first.clone()), set(None, None)).unwrap(), first);
-        let other = next(Some(first.clone()), set(None, Some("https://other.example/dir")));
+        assert_eq!(next_settings(Some(first.clone()), set(None, None)).unwrap(), first);
+        let other =
+            next_settings(Some(first.clone()), set(None, Some("https://other.example/dir")));
         let other = other.unwrap();
         assert_eq!((other.url.as_str(), other.directory_ca), ("", None));
         assert_eq!(
@@ -206,12 +207,12 @@ mod tests {
             (first.email.clone(), first.dns_command.clone())
         );
         let no_program = SetAcme { dns_command: Some(String::new()), ..SetAcme::default() };
-        assert_eq!(next(Some(first), no_program).unwrap().dns_command, None);
+        assert_eq!(next_settings(Some(first), no_program).unwrap().dns_command, None);
     }
 
     #[test]
     fn incomplete_settings_are_refused() {
-        for (request, words) in [
+        for (request, message) in [
             (set(None, None), "need an email address"),
             (set(Some("anna"), None), "`anna` is not an email address"),
             (set(Some("a@example.org,b@example.org"), None), "is not an email address"),
@@ -220,8 +221,8 @@ mod tests {
                 "is not the address of an ACME",
             ),
         ] {
-            let error = next(None, request).unwrap_err();
-            assert!(error.message.contains(words) && error.hint.is_some(), "{error:?}");
+            let error = next_settings(None, request).unwrap_err();
+            assert!(error.message.contains(message) && error.hint.is_some(), "{error:?}");
         }
     }
 }

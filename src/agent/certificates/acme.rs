@@ -1,4 +1,4 @@
-//! Gets one certificate from an ACME authority (RFC 8555). Does not know the cluster: a [`Prover`] shows that it
+//! Gets one certificate from an ACME authority (RFC 8555). Does not know the cluster: a [`ChallengeSolver`] shows that it
 //! controls the name.
 
 use std::time::Duration;
@@ -14,17 +14,17 @@ use crate::model::{Challenge, KeyPair, Proof};
 use crate::telemetry::chain;
 
 /// How long to wait until the authority has checked a proof, and until it has issued a certificate.
-const POLL: RetryPolicy = RetryPolicy::new()
+const POLL_POLICY: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(250))
     .backoff(1.5)
     .timeout(Duration::from_secs(90));
 
 /// Type of the error of a server that has received too many requests.
-const LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
+const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
 
 /// What shows that the cluster controls a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Evidence {
+pub(super) enum ChallengeResponse {
     /// An answer of the ingress.
     Served(Challenge),
     /// A TXT record in the DNS.
@@ -38,11 +38,11 @@ pub(super) enum Evidence {
 
 /// Shows the authority that the cluster controls a name.
 #[async_trait]
-pub(super) trait Prover: Sync {
+pub(super) trait ChallengeSolver: Sync {
     /// Returns once the authority can see the evidence. The text says what may prevent that.
-    async fn present(&self, evidence: &Evidence) -> Result<Option<String>, String>;
+    async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String>;
     /// Removes the evidence.
-    async fn withdraw(&self, evidence: &Evidence);
+    async fn withdraw(&self, evidence: &ChallengeResponse);
 }
 
 /// Gets a certificate. Tells the authority which one it `replaces`.
@@ -54,7 +54,7 @@ pub(super) async fn obtain(
     account: &Account,
     order: &Order,
     replaces: Option<CertificateIdentifier<'static>>,
-    prover: &impl Prover,
+    prover: &impl ChallengeSolver,
 ) -> Result<(KeyPair, Proof), String> {
     let identifiers = [Identifier::Dns(order.host.clone())];
     let request = || NewOrder::new(&identifiers);
@@ -63,32 +63,33 @@ pub(super) async fn obtain(
         None => account.new_order(&request()).await,
     };
     // The authority may not know the old certificate any more.
-    if replaces.is_some() && begun.as_ref().is_err_and(|error| !is_limit(error)) {
+    if replaces.is_some() && begun.as_ref().is_err_and(|error| !is_rate_limit(error)) {
         begun = account.new_order(&request()).await;
     }
-    let mut begun = begun.map_err(|error| words(&error))?;
+    let mut begun = begun.map_err(|error| error_message(&error))?;
     let mut evidence = Vec::new();
-    let proven = prove(&mut begun, order, prover, &mut evidence).await;
+    let proven = authorize(&mut begun, order, prover, &mut evidence).await;
     for one in &evidence {
         prover.withdraw(one).await;
     }
     let proof = proven?;
-    let key = begun.finalize().await.map_err(|error| words(&error))?;
-    let chain = begun.poll_certificate(&POLL).await.map_err(|error| words(&error))?;
+    let key = begun.finalize().await.map_err(|error| error_message(&error))?;
+    let chain =
+        begun.poll_certificate(&POLL_POLICY).await.map_err(|error| error_message(&error))?;
     Ok((KeyPair { chain, key }, proof))
 }
 
 /// Proves that the cluster controls the name. Returns the proof that was used.
-async fn prove(
+async fn authorize(
     begun: &mut AcmeOrder,
     order: &Order,
-    prover: &impl Prover,
-    evidence: &mut Vec<Evidence>,
+    prover: &impl ChallengeSolver,
+    evidence: &mut Vec<ChallengeResponse>,
 ) -> Result<Proof, String> {
     let (mut proof, mut notes) = (order.proof, Vec::new());
     let mut authorizations = begun.authorizations();
     while let Some(authorization) = authorizations.next().await {
-        let mut authorization = authorization.map_err(|error| words(&error))?;
+        let mut authorization = authorization.map_err(|error| error_message(&error))?;
         // It may still know an earlier proof.
         if authorization.status == AuthorizationStatus::Valid {
             continue;
@@ -105,11 +106,11 @@ async fn prove(
         let Some(mut challenge) = authorization.challenge(kind(proof)) else { continue };
         let answer = challenge.key_authorization();
         let one = match proof {
-            Proof::Dns => Evidence::Record {
+            Proof::Dns => ChallengeResponse::Record {
                 name: format!("_acme-challenge.{}", order.host.trim_start_matches("*.")),
                 value: answer.dns_value(),
             },
-            Proof::Http | Proof::Tls => Evidence::Served(Challenge {
+            Proof::Http | Proof::Tls => ChallengeResponse::Served(Challenge {
                 host: order.host.clone(),
                 token: challenge.token.clone(),
                 answer: answer.as_str().to_owned(),
@@ -117,15 +118,15 @@ async fn prove(
         };
         evidence.push(one.clone());
         notes.extend(prover.present(&one).await?);
-        challenge.set_ready().await.map_err(|error| words(&error))?;
+        challenge.set_ready().await.map_err(|error| error_message(&error))?;
     }
-    let status = begun.poll_ready(&POLL).await;
+    let status = begun.poll_ready(&POLL_POLICY).await;
     if matches!(status, Ok(OrderStatus::Ready)) {
         return Ok(proof);
     }
-    let reason = match (refusal(begun).await, status) {
+    let reason = match (rejection_reason(begun).await, status) {
         (Some(reason), _) => reason,
-        (None, Err(error)) => words(&error),
+        (None, Err(error)) => error_message(&error),
         (None, Ok(_)) => "the authority refused the order without a reason".to_owned(),
     };
     Err(std::iter::once(reason).chain(notes).collect::<Vec<_>>().join("; "))
@@ -140,7 +141,7 @@ fn kind(proof: Proof) -> ChallengeType {
 }
 
 /// Returns why the authority did not accept a proof.
-async fn refusal(begun: &mut AcmeOrder) -> Option<String> {
+async fn rejection_reason(begun: &mut AcmeOrder) -> Option<String> {
     let mut authorizations = begun.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         let state = authorization.refresh().await.ok()?;
@@ -152,12 +153,12 @@ async fn refusal(begun: &mut AcmeOrder) -> Option<String> {
     None
 }
 
-fn is_limit(error: &Error) -> bool {
-    matches!(error, Error::Api(problem) if problem.r#type.as_deref() == Some(LIMITED))
+fn is_rate_limit(error: &Error) -> bool {
+    matches!(error, Error::Api(problem) if problem.r#type.as_deref() == Some(RATE_LIMITED))
 }
 
 /// Returns an error message for users.
-pub(super) fn words(error: &Error) -> String {
+pub(super) fn error_message(error: &Error) -> String {
     match error {
         Error::Api(problem) => explain(problem),
         Error::Timeout(_) => "the authority did not finish in time".to_owned(),

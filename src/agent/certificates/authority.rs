@@ -13,17 +13,17 @@ use crate::model::{self, Certificate, LocalAuthority, WallSeconds};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much, to tolerate clock differences.
-const BACKDATED: Duration = DAY;
+const BACKDATE_PERIOD: Duration = DAY;
 /// Lifetime of the authority's certificate. Users install it by hand, so it should outlast their devices.
-const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// A new authority replaces one that expires within this time.
-const AUTHORITY_REST: Duration = Duration::from_secs(30 * 24 * 3600);
+const CA_RENEWAL_WINDOW: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Lifetime of the certificates that it signs. They are renewed after half of it.
-const LIFE: Duration = Duration::from_secs(8 * 24 * 3600);
+const LEAF_LIFETIME: Duration = Duration::from_secs(8 * 24 * 3600);
 
 /// Returns true if there is no authority yet, or the current one expires soon.
 pub(super) fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bool {
-    authority.is_none_or(|authority| authority.ends.0 < now.0 + AUTHORITY_REST.as_secs())
+    authority.is_none_or(|authority| authority.ends.0 < now.0 + CA_RENEWAL_WINDOW.as_secs())
 }
 
 /// Creates an authority that is valid for servers with the names in `scope`.
@@ -42,7 +42,7 @@ pub(super) fn create(
     let (key, mut params) = (KeyPair::generate()?, authority_params(&subject));
     params.name_constraints = Some(constraints::encode(scope));
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let ends = set_validity(&mut params, now, AUTHORITY_LIFE);
+    let ends = set_validity(&mut params, now, CA_LIFETIME);
     let chain = params.self_signed(&key)?.pem();
     let pair = model::KeyPair { chain, key: key.serialize_pem() };
     Ok(LocalAuthority { subject, pair, ends })
@@ -59,7 +59,7 @@ pub(super) fn sign(
     now: WallSeconds,
 ) -> Result<Certificate, String> {
     let pair = sign_pair(authority, &[host.to_owned()], now).map_err(|error| error.to_string())?;
-    x509::read(pair, None)
+    x509::parse(pair, None)
 }
 
 /// Signs one certificate for those of several host names or addresses that the authority is valid for. If there are
@@ -78,12 +78,12 @@ pub(super) fn sign_pair(
     let hosts: Vec<_> = hosts.iter().map(|host| host.trim_matches(['[', ']']).to_owned()).collect();
     let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(hosts)?);
     // No common name: some clients check it against the constraints.
-    params.distinguished_name = named(DnType::OrganizationName, "muster");
+    params.distinguished_name = distinguished_name(DnType::OrganizationName, "muster");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     // Strict clients, such as Python 3.13, require it.
     params.use_authority_key_identifier_extension = true;
-    set_validity(&mut params, now, LIFE);
+    set_validity(&mut params, now, LEAF_LIFETIME);
     let chain = if is_self_signed {
         params.self_signed(&key)?.pem()
     } else {
@@ -96,13 +96,13 @@ pub(super) fn sign_pair(
 
 fn authority_params(subject: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = named(DnType::CommonName, subject);
+    params.distinguished_name = distinguished_name(DnType::CommonName, subject);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn named(kind: DnType, name: &str) -> DistinguishedName {
+fn distinguished_name(kind: DnType, name: &str) -> DistinguishedName {
     let mut all = DistinguishedName::new();
     all.push(kind, name);
     all
@@ -112,7 +112,7 @@ fn named(kind: DnType, name: &str) -> DistinguishedName {
 fn set_validity(params: &mut CertificateParams, now: WallSeconds, life: Duration) -> WallSeconds {
     let now = Duration::from_secs(now.0);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(BACKDATED);
+    params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
     params.not_after = epoch + now + life;
     WallSeconds((now + life).as_secs())
 }

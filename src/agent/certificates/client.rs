@@ -24,16 +24,16 @@ use tokio::time::timeout;
 use crate::telemetry::chain;
 
 /// Timeout for the headers of a response.
-const ANSWER: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for one authority.
 #[derive(Clone)]
-pub(super) struct Http {
+pub(super) struct AcmeHttpClient {
     client: Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>,
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
 
-impl Http {
+impl AcmeHttpClient {
     /// Creates a client that trusts the certificates of the system, or only those in `roots`.
     ///
     /// # Errors
@@ -49,7 +49,8 @@ impl Http {
                 let config = ClientConfig::builder_with_provider(provider.into())
                     .with_safe_default_protocol_versions()
                     .map_err(|error| error.to_string())?;
-                let config = config.with_root_certificates(trusted(roots)?).with_no_client_auth();
+                let config =
+                    config.with_root_certificates(parse_roots(roots)?).with_no_client_auth();
                 connector.with_tls_config(config)
             }
         };
@@ -65,7 +66,7 @@ impl Http {
 }
 
 /// Reads certificates in PEM.
-fn trusted(pem: &str) -> Result<RootCertStore, String> {
+fn parse_roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let certificate = certificate.map_err(|error| format!("invalid certificate: {error}"))?;
@@ -77,19 +78,19 @@ fn trusted(pem: &str) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>>;
 
-impl HttpClient for Http {
-    fn request(&self, request: Request<BodyWrapper<Bytes>>) -> Answer {
+impl HttpClient for AcmeHttpClient {
+    fn request(&self, request: Request<BodyWrapper<Bytes>>) -> ResponseFuture {
         let (sent, retry_after) = (self.client.request(request), Arc::clone(&self.retry_after));
         Box::pin(async move {
-            let answer = timeout(ANSWER, sent).await.map_err(|_| {
-                Error::Other(format!("no response within {} s", ANSWER.as_secs()).into())
+            let answer = timeout(RESPONSE_TIMEOUT, sent).await.map_err(|_| {
+                Error::Other(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs()).into())
             })?;
             let answer = answer.map_err(|error| Error::Other(Box::new(error)))?;
             let refuses = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE];
             if refuses.contains(&answer.status()) {
-                let pause = pause(answer.headers(), SystemTime::now());
+                let pause = parse_retry_after(answer.headers(), SystemTime::now());
                 *retry_after.lock().unwrap_or_else(PoisonError::into_inner) = pause;
             }
             Ok(BytesResponse::from(answer))
@@ -98,7 +99,7 @@ impl HttpClient for Http {
 }
 
 /// Reads `Retry-After`: a number of seconds, or a date.
-fn pause(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+fn parse_retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = value.parse() {
         return Some(Duration::from_secs(seconds));
@@ -112,11 +113,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_is_a_number_or_a_date() {
+    fn retry_after_accepts_seconds_or_a_date() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_445_412_400);
         let read = |value: &str| {
             let headers = HeaderMap::from_iter([(RETRY_AFTER, value.parse().unwrap())]);
-            pause(&headers, now).map(|pause| pause.as_secs())
+            parse_retry_after(&headers, now).map(|pause| pause.as_secs())
         };
         assert_eq!(read("120"), Some(120));
         assert_eq!(read("Wed, 21 Oct 2015 07:28:00 GMT"), Some(80));
@@ -127,9 +128,9 @@ mod tests {
 
     #[test]
     fn only_certificates_are_trusted() {
-        let none = Http::new(Some("PEM")).err().unwrap();
+        let none = AcmeHttpClient::new(Some("PEM")).err().unwrap();
         assert_eq!(none, "the file has no certificate in PEM");
         let pem = "-----BEGIN CERTIFICATE-----\naGVsbG8=\n-----END CERTIFICATE-----\n";
-        assert!(Http::new(Some(pem)).err().unwrap().contains("invalid certificate"));
+        assert!(AcmeHttpClient::new(Some(pem)).err().unwrap().contains("invalid certificate"));
     }
 }

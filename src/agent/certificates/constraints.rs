@@ -28,7 +28,7 @@ pub(super) fn encode(scope: &Scope) -> NameConstraints {
 
 /// Returns the scope of an authority, or `None` if it has no constraints.
 pub(super) fn decode(authority: &LocalAuthority) -> Option<Scope> {
-    let der = x509::first(&authority.pair.chain).ok()?;
+    let der = x509::leaf(&authority.pair.chain).ok()?;
     let fields = certificate::fields(&der).ok()?;
     let extensions::NameConstraints { permitted_subtrees, excluded_subtrees } =
         fields.name_constraints().ok()??.value;

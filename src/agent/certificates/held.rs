@@ -12,7 +12,7 @@ use crate::model::{Certificate, Challenge, NetworkIntent, Sites};
 
 /// Certificates in memory.
 #[derive(Debug)]
-pub(in crate::agent) struct Certificates {
+pub(in crate::agent) struct CertificateCache {
     intents: watch::Receiver<Option<NetworkIntent>>,
     /// Signed by the cluster's authority, by host name.
     local: Mutex<BTreeMap<String, Certificate>>,
@@ -23,7 +23,7 @@ pub(in crate::agent) struct Certificates {
     turn: Semaphore,
 }
 
-impl Certificates {
+impl CertificateCache {
     /// Follows the routes in the network configuration.
     pub(in crate::agent) fn new(intents: watch::Receiver<Option<NetworkIntent>>) -> Self {
         let (local, windows, challenges) = Default::default();
@@ -37,20 +37,20 @@ impl Certificates {
 
     /// Returns the certificates that this host has signed.
     pub(super) fn local(&self) -> BTreeMap<String, Certificate> {
-        locked(&self.local).clone()
+        lock(&self.local).clone()
     }
 
     pub(super) fn set_local(&self, all: BTreeMap<String, Certificate>) {
-        *locked(&self.local) = all;
+        *lock(&self.local) = all;
     }
 
     /// Returns when certificates should be renewed, by host name.
     pub(super) fn windows(&self) -> BTreeMap<String, Window> {
-        locked(&self.windows).clone()
+        lock(&self.windows).clone()
     }
 
     pub(super) fn set_window(&self, host: String, window: Window) {
-        locked(&self.windows).insert(host, window);
+        lock(&self.windows).insert(host, window);
     }
 
     /// Answers a challenge from now on, or no longer if it `is_over`. Returns once the ingress does.
@@ -58,7 +58,7 @@ impl Certificates {
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(in crate::agent) async fn answer(
+    pub(in crate::agent) async fn set_challenge(
         &self,
         ingress: &Ingress,
         challenge: Challenge,
@@ -66,7 +66,7 @@ impl Certificates {
     ) -> Result<(), String> {
         let _turn = self.turn.acquire().await.map_err(|error| error.to_string())?;
         let all = {
-            let mut all = locked(&self.challenges);
+            let mut all = lock(&self.challenges);
             if !is_over {
                 all.insert(challenge.host.clone(), challenge);
             } else if all.get(&challenge.host) == Some(&challenge) {
@@ -74,10 +74,10 @@ impl Certificates {
             }
             all.values().cloned().collect()
         };
-        ingress.answer(all).await
+        ingress.set_challenges(all).await
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

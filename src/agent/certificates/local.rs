@@ -1,7 +1,7 @@
 //! Creates and rotates the cluster's own authority, and signs certificates with it for servers other than the ingress.
 
 use super::authority;
-use super::stored::{self, Stored};
+use super::stored::{self, StoredCertificates};
 use crate::agent::cluster::Cluster;
 use crate::agent::dashboard::stored::Settings;
 use crate::agent::handle::Agent;
@@ -26,7 +26,7 @@ pub(super) struct Subjects {
 impl Subjects {
     pub(super) async fn of<E: Engine>(
         cluster: &Cluster<E>,
-        stored: &Stored,
+        stored: &StoredCertificates,
     ) -> Result<Self, ApiError> {
         let (account, now) = (stored.account.as_ref(), cluster.core.now().wall);
         let mut sites =
@@ -40,7 +40,7 @@ impl Subjects {
             let names = settings.iter().flat_map(|settings| settings.served.names.clone());
             (names.chain(hosts).collect(), settings.is_some())
         };
-        let (dashboard, has_dashboard) = cluster.core.look(look).await?;
+        let (dashboard, has_dashboard) = cluster.core.query(look).await?;
         Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
     }
 
@@ -57,7 +57,7 @@ pub(in crate::agent) async fn ensure_authority<E: Engine>(
     cluster: &Cluster<E>,
     names: &[String],
 ) -> Result<(), ApiError> {
-    let (stored, now) = (Stored::of(cluster).await?, cluster.core.now().wall);
+    let (stored, now) = (StoredCertificates::load(cluster).await?, cluster.core.now().wall);
     if stored.needs_authority(now) {
         let mut scope = Scope::local();
         scope.include(names);
@@ -88,7 +88,8 @@ pub(super) async fn rotate<E: Engine>(
             let message = "this host has just started and does not know the web addresses yet";
             return Err(ApiError::cluster(message).hint("try again in a few seconds"));
         }
-        scope = Subjects::of(cluster, &Stored::of(cluster).await?).await?.added_to(scope);
+        scope =
+            Subjects::of(cluster, &StoredCertificates::load(cluster).await?).await?.added_to(scope);
     }
     create(agent, cluster, &scope, |_| true).await
 }

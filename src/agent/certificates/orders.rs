@@ -5,29 +5,29 @@ use std::time::Duration;
 
 use instant_acme::CertificateIdentifier;
 
-use super::acme::{obtain, words};
-use super::client::Http;
-use super::proofs::Proofs;
+use super::acme::{error_message, obtain};
+use super::client::AcmeHttpClient;
+use super::proofs::ClusterSolver;
 use super::{account, stored, x509};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::api::{Happening, HappeningKind};
+use crate::api::{ClusterEvent, ClusterEventKind};
 use crate::docker::Engine;
 use crate::logic::certificates::{Order, Step, Window, failed};
 use crate::logic::state::State;
 use crate::model::{AcmeAccount, Certificate, CertificateEntry, Ordered, WallSeconds};
 
 /// Maximum time of an order, including the user's program for DNS.
-const ORDER: Duration = Duration::from_secs(900);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(900);
 /// Pause before a result is written again after the disk refused it.
-const WRITE_AGAIN: Duration = Duration::from_secs(10);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// When to ask again after an authority did not say when to renew, or did not respond.
-const ASK_AGAIN: Duration = Duration::from_secs(12 * 3600);
+const RENEWAL_INFO_RETRY_DELAY: Duration = Duration::from_secs(12 * 3600);
 /// How often an authority may be asked: a server that wants hourly questions gets them, but no more.
-const ASK_MIN: Duration = Duration::from_secs(3600);
+const RENEWAL_INFO_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
 /// Works on the certificate of one host name.
-pub(super) struct Orders<E> {
+pub(super) struct OrderWorker<E> {
     pub(super) agent: Agent<E>,
     pub(super) cluster: Arc<Cluster<E>>,
     pub(super) account: AcmeAccount,
@@ -35,21 +35,23 @@ pub(super) struct Orders<E> {
     pub(super) entry: CertificateEntry,
 }
 
-impl<E: Engine> Orders<E> {
-    pub(super) async fn carry_out(self, step: Step) {
+impl<E: Engine> OrderWorker<E> {
+    pub(super) async fn execute(self, step: Step) {
         match step {
             Step::Order(order) => self.order(&order).await,
-            Step::AskWindow(host) => self.ask_window(host).await,
+            Step::AskWindow(host) => self.refresh_window(host).await,
         }
     }
 
     async fn order(&self, order: &Order) {
         let host = &order.host;
         tracing::info!(host, proof = ?order.proof, "ordering a certificate");
-        let (result, retry_after) = match Http::new(self.account.directory_ca.as_deref()) {
+        let (result, retry_after) = match AcmeHttpClient::new(self.account.directory_ca.as_deref())
+        {
             Ok(http) => {
-                let obtained = tokio::time::timeout(ORDER, self.obtain(order, &http)).await;
-                let late = || Err(format!("not finished within {} min", ORDER.as_secs() / 60));
+                let obtained = tokio::time::timeout(ORDER_TIMEOUT, self.obtain(order, &http)).await;
+                let late =
+                    || Err(format!("not finished within {} min", ORDER_TIMEOUT.as_secs() / 60));
                 (obtained.unwrap_or_else(|_| late()), http.retry_after())
             }
             Err(reason) => (Err(reason), None),
@@ -58,8 +60,8 @@ impl<E: Engine> Orders<E> {
         let (entry, kind, message) = match result {
             Ok(certificate) => {
                 let (kind, verb) = match order.renews {
-                    true => (HappeningKind::CertificateRenewed, "renewed"),
-                    false => (HappeningKind::CertificateObtained, "obtained"),
+                    true => (ClusterEventKind::CertificateRenewed, "renewed"),
+                    false => (ClusterEventKind::CertificateObtained, "obtained"),
                 };
                 let message =
                     format!("{verb} a certificate for `{host}` from {}", certificate.issuer);
@@ -70,12 +72,12 @@ impl<E: Engine> Orders<E> {
                 let failure = failed(self.entry.failure.as_ref(), now, reason, retry_after);
                 let certificate = self.entry.certificate.clone();
                 let entry = CertificateEntry { certificate, failure: Some(failure) };
-                (entry, HappeningKind::CertificateFailed, message)
+                (entry, ClusterEventKind::CertificateFailed, message)
             }
         };
-        self.keep(host, &entry, now).await;
+        self.store(host, &entry, now).await;
         tracing::info!("{message}");
-        self.cluster.events.report(Happening {
+        self.cluster.events.report(ClusterEvent {
             at: now.0,
             host: self.cluster.settings.name.clone(),
             kind,
@@ -85,18 +87,18 @@ impl<E: Engine> Orders<E> {
         });
     }
 
-    async fn obtain(&self, order: &Order, http: &Http) -> Result<Certificate, String> {
+    async fn obtain(&self, order: &Order, http: &AcmeHttpClient) -> Result<Certificate, String> {
         let Self { agent, cluster, account: settings, entry } = self;
         let account = account::open(settings, http).await?;
         let known = entry.certificate.as_ref().filter(|_| order.renews);
         let replaces = known.and_then(identifier);
-        let proofs = Proofs { agent, cluster, program: settings.dns_command.as_deref() };
+        let proofs = ClusterSolver { agent, cluster, program: settings.dns_command.as_deref() };
         let (pair, proof) = obtain(&account, order, replaces, &proofs).await?;
-        x509::read(pair, Some(Ordered { directory: settings.directory.clone(), proof }))
+        x509::parse(pair, Some(Ordered { directory: settings.directory.clone(), proof }))
     }
 
     /// Stores the result. Repeats this until it works: without the result, the certificate would be ordered again.
-    async fn keep(&self, host: &str, entry: &CertificateEntry, now: WallSeconds) {
+    async fn store(&self, host: &str, entry: &CertificateEntry, now: WallSeconds) {
         loop {
             let name = stored::certificate(host);
             // A user may have added a certificate in the meantime.
@@ -112,19 +114,22 @@ impl<E: Engine> Orders<E> {
                 Ok(_) => return,
                 Err(error) => tracing::error!(host, %error, "cannot store a certificate"),
             }
-            tokio::time::sleep(WRITE_AGAIN).await;
+            tokio::time::sleep(WRITE_RETRY_DELAY).await;
         }
     }
 
     /// Asks the authority when the certificate should be renewed.
-    async fn ask_window(&self, host: String) {
+    async fn refresh_window(&self, host: String) {
         let Some(certificate) = &self.entry.certificate else { return };
         let now = self.cluster.core.now().wall;
         let (suggested, pause) = match window(&self.account, certificate).await {
-            Ok((start, end, pause)) => (Some((start, end)), pause.clamp(ASK_MIN, ASK_AGAIN)),
+            Ok((start, end, pause)) => (
+                Some((start, end)),
+                pause.clamp(RENEWAL_INFO_INTERVAL_MIN, RENEWAL_INFO_RETRY_DELAY),
+            ),
             Err(reason) => {
                 tracing::debug!(host, reason, "the authority does not say when to renew");
-                (None, ASK_AGAIN)
+                (None, RENEWAL_INFO_RETRY_DELAY)
             }
         };
         let until = WallSeconds(now.0 + pause.as_secs());
@@ -139,11 +144,11 @@ pub(super) async fn window(
     settings: &AcmeAccount,
     certificate: &Certificate,
 ) -> Result<(WallSeconds, WallSeconds, Duration), String> {
-    let http = Http::new(settings.directory_ca.as_deref())?;
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref())?;
     let account = account::open(settings, &http).await?;
     let identifier = identifier(certificate).ok_or("the certificate has no identifier")?;
     let asked = account.renewal_info(&identifier).await;
-    let (info, pause) = asked.map_err(|error| words(&error))?;
+    let (info, pause) = asked.map_err(|error| error_message(&error))?;
     let seconds = |time: i64| WallSeconds(u64::try_from(time).unwrap_or(0));
     let window = info.suggested_window;
     let (start, end) = (window.start.unix_timestamp(), window.end.unix_timestamp());
@@ -152,6 +157,6 @@ pub(super) async fn window(
 
 /// Returns what identifies a certificate for its authority (RFC 9773).
 pub(super) fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
-    let first = x509::first(&certificate.pair.chain).ok()?;
+    let first = x509::leaf(&certificate.pair.chain).ok()?;
     CertificateIdentifier::try_from(&first).ok().map(CertificateIdentifier::into_owned)
 }

@@ -12,13 +12,13 @@ use crate::model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSecon
 
 impl<E: Engine> Agent<E> {
     /// Checks a certificate and stores it for all hosts.
-    pub(super) async fn add_certificate_here(
+    pub(super) async fn store_certificate(
         &self,
         cluster: &Cluster<E>,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let AddCertificate { certificate, key } = request;
-        let certificate = checked(KeyPair { chain: certificate, key }, cluster.core.now().wall)?;
+        let certificate = validate(KeyPair { chain: certificate, key }, cluster.core.now().wall)?;
         let certificate_view = name_of(&certificate).map(|name| view(name, &certificate))?;
         let name = stored::certificate(&certificate_view.name);
         let entry = CertificateEntry { certificate: Some(certificate), failure: None };
@@ -27,13 +27,13 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes a certificate that a user has added.
-    pub(super) async fn remove_certificate_here(
+    pub(super) async fn delete_certificate(
         &self,
         cluster: &Cluster<E>,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let RemoveCertificate { name } = request;
-        let all = all(&stored::Stored::of(cluster).await?);
+        let all = all(&stored::StoredCertificates::load(cluster).await?);
         if !all.iter().any(|one| one.name == name) {
             let known = all.iter().map(|one| one.name.as_str());
             return Err(ApiError {
@@ -47,7 +47,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns all certificates that users have added.
-pub(super) fn all(stored: &stored::Stored) -> Vec<OwnCertificateView> {
+pub(super) fn all(stored: &stored::StoredCertificates) -> Vec<OwnCertificateView> {
     let all = stored.entries.iter().filter_map(|(name, entry)| {
         let certificate = entry.certificate.as_ref().filter(|one| one.ordered.is_none())?;
         Some(view(name, certificate))
@@ -80,15 +80,15 @@ fn name_of(certificate: &Certificate) -> Result<&str, ApiError> {
 /// # Errors
 ///
 /// If clients would not accept it.
-fn checked(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
+fn validate(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
     let (size, max) = (pair.chain.len() + pair.key.len(), StoredKind::Certificate.kib_max());
     if size > max * 1024 {
-        let words = format!("the certificate and its key are larger than {max} KiB");
-        return Err(ApiError::user(words)
+        let message = format!("the certificate and its key are larger than {max} KiB");
+        return Err(ApiError::user(message)
             .hint("store only the certificate of the server and those of its authorities"));
     }
-    let certificate = x509::read(pair, None).map_err(|words| {
-        ApiError::user(words).hint(
+    let certificate = x509::parse(pair, None).map_err(|message| {
+        ApiError::user(message).hint(
             "use files in PEM: the certificate followed by those of its authorities, and the key",
         )
     })?;
@@ -97,7 +97,7 @@ fn checked(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
         time.map_or_else(|_| seconds.0.to_string(), |time| time.to_string())
     };
     let (begins, ends) = (certificate.begins, certificate.ends);
-    let refused = |words: String| Err(ApiError::user(words).hint("request a new one"));
+    let refused = |message: String| Err(ApiError::user(message).hint("request a new one"));
     if ends <= now {
         return refused(format!("the certificate expired at {}", time(ends)));
     }
@@ -116,7 +116,7 @@ mod tests {
     const NOW: WallSeconds = WallSeconds(1_800_000_000);
 
     /// Returns a certificate that is valid for these years.
-    fn made(names: &[&str], years: [i32; 2]) -> KeyPair {
+    fn generate(names: &[&str], years: [i32; 2]) -> KeyPair {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let (key, mut params) = (Key::generate().unwrap(), CertificateParams::new(names).unwrap());
         params.not_before = rcgen::date_time_ymd(years[0], 1, 1);
@@ -126,9 +126,9 @@ mod tests {
     }
 
     #[test]
-    fn a_good_certificate_is_stored_under_its_first_host_name() {
-        let pair = made(&["WWW.example.org", "*.example.org", "192.0.2.1"], [2026, 2030]);
-        let certificate = checked(pair, NOW).unwrap();
+    fn valid_certificate_is_stored_under_its_first_host_name() {
+        let pair = generate(&["WWW.example.org", "*.example.org", "192.0.2.1"], [2026, 2030]);
+        let certificate = validate(pair, NOW).unwrap();
         let names: Vec<&str> = certificate.names.iter().map(String::as_str).collect();
         assert_eq!(names, ["*.example.org", "192.0.2.1", "www.example.org"]);
         assert_eq!(name_of(&certificate).unwrap(), "*.example.org");
@@ -136,24 +136,27 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_would_refuse_is_refused() {
-        let good = made(&["a.example.org"], [2026, 2030]);
-        let other = made(&["a.example.org"], [2026, 2030]);
+    fn invalid_certificates_are_rejected() {
+        let good = generate(&["a.example.org"], [2026, 2030]);
+        let other = generate(&["a.example.org"], [2026, 2030]);
         let with =
             |chain: &str, key: &str| KeyPair { chain: chain.to_owned(), key: key.to_owned() };
         let large = "x".repeat(64 * 1024);
-        for (pair, words) in [
-            (made(&["a.example.org"], [2020, 2021]), "expired at 2021-01-01T00:00:00Z"),
-            (made(&["a.example.org"], [2029, 2030]), "is only valid from 2029-01-01T00:00:00Z"),
-            (made(&[], [2026, 2030]), "has no host names"),
+        for (pair, message) in [
+            (generate(&["a.example.org"], [2020, 2021]), "expired at 2021-01-01T00:00:00Z"),
+            (generate(&["a.example.org"], [2029, 2030]), "is only valid from 2029-01-01T00:00:00Z"),
+            (generate(&[], [2026, 2030]), "has no host names"),
             (with(&good.chain, &other.key), "does not belong to the first certificate"),
             (with(&good.key, &good.key), "there is no certificate"),
             (with(&good.chain, &good.chain), "there is no private key"),
             (with("", ""), "there is no certificate"),
             (with(&good.chain, &large), "larger than 64 KiB"),
         ] {
-            let error = checked(pair, NOW).unwrap_err();
-            assert!(error.message.contains(words) && error.hint.is_some(), "{words}: {error:?}");
+            let error = validate(pair, NOW).unwrap_err();
+            assert!(
+                error.message.contains(message) && error.hint.is_some(),
+                "{message}: {error:?}"
+            );
         }
     }
 }

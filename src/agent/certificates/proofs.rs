@@ -6,10 +6,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
-use super::acme::{Evidence, Prover};
+use super::acme::{ChallengeResponse, ChallengeSolver};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::programs::{call, usable};
+use crate::agent::programs::{call, check_executable};
 use crate::agent::rpc::Request;
 use crate::api::ApiError;
 use crate::docker::Engine;
@@ -17,34 +17,36 @@ use crate::logic::core::Core;
 use crate::model::{Challenge, HostId, Liveness};
 
 /// Timeout for another host, whose ingress has to apply the change.
-const HOST: Duration = Duration::from_secs(15);
+const HOST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for the program, which may wait until all DNS servers have the record.
-const PROGRAM: Duration = Duration::from_secs(300);
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum length of the program's error output in an error message, in characters.
-const WORDS_MAX: usize = 300;
+const STDERR_MAX: usize = 300;
 
 /// Uses the hosts of this cluster, or the program.
-pub(super) struct Proofs<'a, E> {
+pub(super) struct ClusterSolver<'a, E> {
     pub(super) agent: &'a Agent<E>,
     pub(super) cluster: &'a Cluster<E>,
     pub(super) program: Option<&'a str>,
 }
 
 #[async_trait]
-impl<E: Engine> Prover for Proofs<'_, E> {
-    async fn present(&self, evidence: &Evidence) -> Result<Option<String>, String> {
+impl<E: Engine> ChallengeSolver for ClusterSolver<'_, E> {
+    async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String> {
         match evidence {
-            Evidence::Served(challenge) => Ok(self.serve(challenge, false).await),
-            Evidence::Record { name, value } => {
+            ChallengeResponse::Served(challenge) => Ok(self.serve(challenge, false).await),
+            ChallengeResponse::Record { name, value } => {
                 self.run("present", name, value).await.map(|()| None)
             }
         }
     }
 
-    async fn withdraw(&self, evidence: &Evidence) {
+    async fn withdraw(&self, evidence: &ChallengeResponse) {
         let problem = match evidence {
-            Evidence::Served(challenge) => self.serve(challenge, true).await,
-            Evidence::Record { name, value } => self.run("cleanup", name, value).await.err(),
+            ChallengeResponse::Served(challenge) => self.serve(challenge, true).await,
+            ChallengeResponse::Record { name, value } => {
+                self.run("cleanup", name, value).await.err()
+            }
         };
         if let Some(problem) = problem {
             tracing::warn!(problem, "cannot withdraw a proof for a certificate authority");
@@ -52,18 +54,18 @@ impl<E: Engine> Prover for Proofs<'_, E> {
     }
 }
 
-impl<E: Engine> Proofs<'_, E> {
+impl<E: Engine> ClusterSolver<'_, E> {
     /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others may
     /// suffice.
     async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {
         let Self { agent, cluster, program: _ } = self;
-        let others = cluster.core.look(others).await.unwrap_or_default();
+        let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
         let request = &Request::Challenge { challenge: challenge.clone(), is_over };
         let there = others.into_iter().map(|(host, name)| async move {
-            let answer = agent.ask(cluster, &host, request, HOST).await;
+            let answer = agent.call(cluster, &host, request, HOST_TIMEOUT).await;
             answer.err().map(|error| (name, ApiError::from(error).message))
         });
-        let here = cluster.certificates.answer(&cluster.ingress, challenge.clone(), is_over);
+        let here = cluster.certificates.set_challenge(&cluster.ingress, challenge.clone(), is_over);
         let (here, there) = tokio::join!(here, join_all(there));
         let here = here.err().map(|reason| (cluster.settings.name.clone(), reason));
         let silent = here.into_iter().chain(there.into_iter().flatten());
@@ -74,13 +76,13 @@ impl<E: Engine> Proofs<'_, E> {
 
     async fn run(&self, verb: &str, name: &str, value: &str) -> Result<(), String> {
         let program = self.program.ok_or("no program for DNS records is set")?;
-        usable(program)?;
-        let ended = call(program, &[verb, name, value], "", PROGRAM).await?;
+        check_executable(program)?;
+        let ended = call(program, &[verb, name, value], "", PROGRAM_TIMEOUT).await?;
         if ended.code == Some(0) {
             return Ok(());
         }
         let said = String::from_utf8_lossy(&ended.stderr);
-        let said: String = said.trim().chars().take(WORDS_MAX).collect();
+        let said: String = said.trim().chars().take(STDERR_MAX).collect();
         let code = ended.code.map_or_else(|| "a signal".to_owned(), |code| format!("code {code}"));
         Err(format!(
             "`{program} {verb}` on `{}` ended with {code}: {said}",
@@ -90,7 +92,7 @@ impl<E: Engine> Proofs<'_, E> {
 }
 
 /// Returns all other live hosts that serve web addresses, with their names.
-fn others(core: &Core) -> Vec<(HostId, String)> {
+fn ingress_peers(core: &Core) -> Vec<(HostId, String)> {
     let view = core.view();
     let others = view.hosts.iter().filter(|(id, host)| {
         **id != core.me() && host.liveness == Liveness::Alive && host.facts.ingress

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::orders::Orders;
-use super::stored::{self, Stored, Texts, texts};
+use super::orders::OrderWorker;
+use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
 use super::{authority, local};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
@@ -22,26 +22,26 @@ use crate::logic::core::Core;
 use crate::model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
 
 /// Interval between checks for new routes and certificates.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks for what is due, in seconds.
-const DUE: u64 = 10;
+const DUE_CHECK_SECONDS: u64 = 10;
 /// Maximum number of simultaneous orders, as authorities limit requests.
 const ORDERS_MAX: usize = 4;
 /// How long a host must have been the one that orders before it does so: it may have just joined, and not know all
 /// certificates yet.
-const SETTLED: Duration = Duration::from_secs(10);
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
 
 /// Gives the ingress its certificates until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
-    let mut rounds = Rounds::new(agent, cluster);
-    let mut look = tokio::time::interval(LOOK);
+    let mut rounds = Reconciler::new(agent, cluster);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut told = None;
     loop {
         look.tick().await;
-        let problem = rounds.round().await.err().map(|error| error.to_string());
+        let problem = rounds.reconcile().await.err().map(|error| error.to_string());
         if let Some(problem) = problem.as_ref().filter(|_| problem != told) {
             tracing::warn!(problem, "certificates of web addresses are not up to date");
         }
@@ -60,13 +60,13 @@ struct Input {
     time: u64,
 }
 
-struct Rounds<E> {
+struct Reconciler<E> {
     agent: Agent<E>,
     cluster: Arc<Cluster<E>>,
     /// Number of changes of the core's state and membership that were seen.
     seen: Option<(u64, u64)>,
-    texts: Texts,
-    stored: Stored,
+    texts: EncodedObjects,
+    stored: StoredCertificates,
     version: u64,
     /// Since when this host orders certificates, and whether it is alone in the cluster.
     orders: Option<(Instant, bool)>,
@@ -79,14 +79,14 @@ struct Rounds<E> {
     tasks: BTreeMap<String, JoinHandle<()>>,
 }
 
-impl<E: Engine> Rounds<E> {
+impl<E: Engine> Reconciler<E> {
     fn new(agent: Agent<E>, cluster: Arc<Cluster<E>>) -> Self {
         Self {
             agent,
             cluster,
             seen: None,
-            texts: Texts::new(),
-            stored: Stored::default(),
+            texts: EncodedObjects::new(),
+            stored: StoredCertificates::default(),
             version: 0,
             orders: None,
             done: None,
@@ -96,56 +96,58 @@ impl<E: Engine> Rounds<E> {
         }
     }
 
-    async fn round(&mut self) -> Result<(), ApiError> {
+    async fn reconcile(&mut self) -> Result<(), ApiError> {
         // Before the state is read, so that it includes what these tasks have stored.
         self.tasks.retain(|_, task| !task.is_finished());
-        self.look().await?;
+        self.refresh().await?;
         let account = self.stored.account.as_ref();
         let needed = self.cluster.certificates.sites(|sites| needed_with(sites, account));
         let Some(needed) = needed else { return Ok(()) };
         let now = self.cluster.core.now().wall;
-        let orders =
-            self.orders.is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLED);
-        let input = Input { needed, version: self.version, orders, time: now.0 / DUE };
+        let orders = self
+            .orders
+            .is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLE_DELAY);
+        let input =
+            Input { needed, version: self.version, orders, time: now.0 / DUE_CHECK_SECONDS };
         if self.done.as_ref() == Some(&input) {
             return Ok(());
         }
         let needed = &input.needed;
         if orders {
-            self.order(needed, now);
+            self.start_orders(needed, now);
         }
-        self.certify(needed, orders, now).await?;
+        self.update_ingress(needed, orders, now).await?;
         if orders {
-            self.clean(needed, now).await?;
+            self.prune(needed, now).await?;
         }
         self.done = Some(input);
         Ok(())
     }
 
     /// Reads what has changed since the last round.
-    async fn look(&mut self) -> Result<(), ApiError> {
+    async fn refresh(&mut self) -> Result<(), ApiError> {
         let seen = self.seen;
         let look = move |core: &Core| {
             let now = (core.state().changes(), core.membership().changes());
             let orders = || orderer(&core.view()) == Some(core.me());
             let is_alone = core.membership().members().is_empty();
-            (seen != Some(now)).then(|| (now, texts(core.state()), orders(), is_alone))
+            (seen != Some(now)).then(|| (now, encoded_objects(core.state()), orders(), is_alone))
         };
-        let Some((seen, texts, orders, is_alone)) = self.cluster.core.look(look).await? else {
+        let Some((seen, texts, orders, is_alone)) = self.cluster.core.query(look).await? else {
             return Ok(());
         };
         self.seen = Some(seen);
         let since = self.orders.map_or_else(Instant::now, |(since, _)| since);
         self.orders = orders.then_some((since, is_alone));
         if texts != self.texts {
-            (self.stored, self.texts) = (Stored::read(&texts), texts);
+            (self.stored, self.texts) = (StoredCertificates::read(&texts), texts);
             self.version += 1;
         }
         Ok(())
     }
 
     /// Starts orders that are due.
-    fn order(&mut self, needed: &BTreeMap<String, Visibility>, now: WallSeconds) {
+    fn start_orders(&mut self, needed: &BTreeMap<String, Visibility>, now: WallSeconds) {
         let Some(account) = &self.stored.account else { return };
         let (entries, windows) = (&self.stored.entries, self.cluster.certificates.windows());
         for step in steps(account, needed, entries, &windows, now) {
@@ -158,7 +160,7 @@ impl<E: Engine> Rounds<E> {
             if is_missing || self.tasks.contains_key(&name) {
                 continue;
             }
-            let orders = Orders {
+            let orders = OrderWorker {
                 agent: self.agent.clone(),
                 cluster: Arc::clone(&self.cluster),
                 account: account.clone(),
@@ -169,7 +171,7 @@ impl<E: Engine> Rounds<E> {
                 // The next agent starts again from the beginning.
                 tokio::select! {
                     () = stop.cancelled() => {}
-                    () = orders.carry_out(step) => {}
+                    () = orders.execute(step) => {}
                 }
             });
             self.tasks.insert(name, task);
@@ -177,7 +179,7 @@ impl<E: Engine> Rounds<E> {
     }
 
     /// Deletes what nobody needs any more.
-    async fn clean(
+    async fn prune(
         &self,
         needed: &BTreeMap<String, Visibility>,
         now: WallSeconds,
@@ -190,7 +192,7 @@ impl<E: Engine> Rounds<E> {
     }
 
     /// Gives the ingress one certificate for each name.
-    async fn certify(
+    async fn update_ingress(
         &mut self,
         needed: &BTreeMap<String, Visibility>,
         orders: bool,
@@ -216,7 +218,7 @@ impl<E: Engine> Rounds<E> {
         let all: Vec<KeyPair> = all.filter(|pair| known.insert(&pair.chain)).cloned().collect();
         self.cluster.certificates.set_local(local);
         if all != self.served {
-            self.cluster.ingress.certify(all.clone()).await.map_err(ApiError::cluster)?;
+            self.cluster.ingress.set_certificates(all.clone()).await.map_err(ApiError::cluster)?;
             self.served = all;
         }
         Ok(())

@@ -19,11 +19,11 @@ const ACCOUNT: &str = "acme";
 const AUTHORITY: &str = "authority";
 
 /// Contents in Base64; `None` while a part has not arrived yet.
-pub(super) type Texts = Vec<(StoredName, Option<String>)>;
+pub(super) type EncodedObjects = Vec<(StoredName, Option<String>)>;
 
 /// What the cluster stores.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct StoredCertificates {
     pub(super) account: Option<AcmeAccount>,
     pub(super) authority: Option<LocalAuthority>,
     pub(super) entries: Entries,
@@ -32,7 +32,7 @@ pub(super) struct Stored {
 }
 
 /// Returns the contents, to be read outside the core's task.
-pub(super) fn texts(state: &State) -> Texts {
+pub(super) fn encoded_objects(state: &State) -> EncodedObjects {
     let is_ours =
         |name: &&StoredName| matches!(name.kind, StoredKind::Ingress | StoredKind::Certificate);
     let names = state.stored().map(|(name, _)| name).filter(is_ours);
@@ -54,9 +54,9 @@ pub(super) fn certificate(host: &str) -> StoredName {
     StoredName { kind: StoredKind::Certificate, name: host.to_owned() }
 }
 
-impl Stored {
+impl StoredCertificates {
     /// Reads contents.
-    pub(super) fn read(texts: &Texts) -> Self {
+    pub(super) fn read(texts: &EncodedObjects) -> Self {
         let mut stored = Self::default();
         for (name, text) in texts {
             let Some(text) = text else {
@@ -82,8 +82,8 @@ impl Stored {
     }
 
     /// Reads everything that a host knows.
-    pub(super) async fn of<E: Engine>(cluster: &Cluster<E>) -> Result<Self, ApiError> {
-        Ok(Self::read(&cluster.core.look(|core| texts(core.state())).await?))
+    pub(super) async fn load<E: Engine>(cluster: &Cluster<E>) -> Result<Self, ApiError> {
+        Ok(Self::read(&cluster.core.query(|core| encoded_objects(core.state())).await?))
     }
 }
 

@@ -12,8 +12,8 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use sha2::{Digest, Sha256};
 
-use super::acme::{Evidence, Prover, obtain};
-use super::client::Http;
+use super::acme::{ChallengeResponse, ChallengeSolver, obtain};
+use super::client::AcmeHttpClient;
 use super::orders::{identifier, window};
 use super::{account, authority, constraints, x509};
 use crate::api::{ApiError, ExternalAccount};
@@ -42,7 +42,7 @@ impl Server {
         let server = Self { challenge: Arc::default(), records, lies: false };
         let dns = serve_names(Ipv4Addr::LOCALHOST, server.records.path());
         let http = listen(Arc::clone(&server.challenge), |stream, challenge| {
-            let head = head_of(stream);
+            let head = read_head(stream);
             let path = format!("GET /.well-known/acme-challenge/{} ", challenge.token);
             let (status, body) = match head.starts_with(&path) {
                 true => ("200 OK", challenge.answer.as_str()),
@@ -89,7 +89,7 @@ fn listen(challenge: Arc<Mutex<Option<Challenge>>>, answer: fn(&mut TcpStream, C
 }
 
 /// Reads the head of a request.
-fn head_of(stream: &mut impl Read) -> String {
+fn read_head(stream: &mut impl Read) -> String {
     let (mut head, mut byte) = (Vec::new(), [0]);
     while !head.ends_with(b"\r\n\r\n") && stream.read(&mut byte).unwrap() > 0 {
         head.push(byte[0]);
@@ -111,26 +111,26 @@ fn private(key: &Key) -> PrivateKeyDer<'static> {
 }
 
 #[async_trait]
-impl Prover for Server {
-    async fn present(&self, evidence: &Evidence) -> Result<Option<String>, String> {
+impl ChallengeSolver for Server {
+    async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String> {
         match evidence.clone() {
-            Evidence::Served(mut challenge) => {
+            ChallengeResponse::Served(mut challenge) => {
                 if self.lies {
                     challenge.answer = "something else".to_owned();
                 }
                 *self.challenge.lock().unwrap() = Some(challenge);
             }
-            Evidence::Record { name, value } => {
+            ChallengeResponse::Record { name, value } => {
                 std::fs::write(self.records.path().join(name), value).unwrap();
             }
         }
         Ok(self.lies.then(|| "`h2` cannot answer it: no reason".to_owned()))
     }
 
-    async fn withdraw(&self, evidence: &Evidence) {
+    async fn withdraw(&self, evidence: &ChallengeResponse) {
         match evidence {
-            Evidence::Served(_) => *self.challenge.lock().unwrap() = None,
-            Evidence::Record { name, .. } => {
+            ChallengeResponse::Served(_) => *self.challenge.lock().unwrap() = None,
+            ChallengeResponse::Record { name, .. } => {
                 std::fs::remove_file(self.records.path().join(name)).unwrap();
             }
         }
@@ -164,15 +164,15 @@ async fn order(
     proof: Proof,
     server: &Server,
 ) -> Result<Certificate, String> {
-    let http = Http::new(settings.directory_ca.as_deref())?;
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref())?;
     let account = account::open(settings, &http).await?;
     let order = Order { host: host.to_owned(), proof, renews: false };
     let (pair, proof) = obtain(&account, &order, None, server).await?;
-    x509::read(pair, Some(Ordered { directory: settings.directory.clone(), proof }))
+    x509::parse(pair, Some(Ordered { directory: settings.directory.clone(), proof }))
 }
 
 #[tokio::test]
-async fn an_authority_accepts_every_proof() {
+async fn ca_accepts_every_challenge_type() {
     let (server, checks) = Server::start();
     let pebble = Pebble::start(&checks);
     let settings = registered(&pebble, None).await.unwrap();
@@ -190,7 +190,7 @@ async fn an_authority_accepts_every_proof() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_what_the_authority_has_seen() {
+async fn failed_challenge_reports_the_ca_error() {
     let (mut server, checks) = Server::start();
     let pebble = Pebble::start(&checks);
     let settings = registered(&pebble, None).await.unwrap();
@@ -204,7 +204,7 @@ async fn a_refusal_says_what_the_authority_has_seen() {
 }
 
 #[tokio::test]
-async fn an_authority_can_require_an_external_account() {
+async fn ca_can_require_external_account_binding() {
     // The key in Base64.
     let (id, key) = ("kid-1", "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W");
     let pebble = Pebble::start(&Checks { external: Some((id, key)), ..Checks::default() });
@@ -216,7 +216,7 @@ async fn an_authority_can_require_an_external_account() {
 }
 
 /// Starts an authority that has received too many orders. Returns its URL and certificate.
-fn busy_authority() -> (String, String) {
+fn rate_limited_ca() -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
@@ -226,7 +226,7 @@ fn busy_authority() -> (String, String) {
         for stream in listener.incoming() {
             let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
             let mut stream = StreamOwned::new(connection, stream.unwrap());
-            let head = head_of(&mut stream);
+            let head = read_head(&mut stream);
             let (status, more, body) = match head.split(' ').nth(1).unwrap_or_default() {
                 "/dir" => {
                     let at = |path: &str| format!("{own}/{path}");
@@ -258,8 +258,8 @@ fn busy_authority() -> (String, String) {
 }
 
 #[tokio::test]
-async fn an_authority_says_when_to_renew_and_how_long_to_wait() {
-    let (directory, ca) = busy_authority();
+async fn ca_provides_renewal_window_and_retry_after() {
+    let (directory, ca) = rate_limited_ca();
     let (_, key) = instant_acme::Key::generate_pkcs8().unwrap();
     let key = data_encoding::BASE64.encode(key.secret_pkcs8_der());
     let settings = AcmeAccount { key, ..settings(directory, ca) };
@@ -269,7 +269,7 @@ async fn an_authority_says_when_to_renew_and_how_long_to_wait() {
     let (start, end, again) = window(&settings, &certificate).await.unwrap();
     assert_eq!((start.0, end.0, again.as_secs().div_ceil(60)), (1_800_000_000, 1_800_086_400, 360));
 
-    let http = Http::new(settings.directory_ca.as_deref()).unwrap();
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).unwrap();
     let account = account::open(&settings, &http).await.unwrap();
     let (server, _) = Server::start();
     let order = Order { host: HOST.to_owned(), proof: Proof::Http, renews: true };
@@ -279,7 +279,7 @@ async fn an_authority_says_when_to_renew_and_how_long_to_wait() {
 }
 
 #[test]
-fn the_cluster_signs_names_and_addresses_that_clients_verify() {
+fn clients_verify_certificates_from_the_cluster_ca() {
     let now = WallSeconds(1_790_000_000);
     let mut scope = Scope::local();
     scope.include(&["*.example.org", "192.0.2.1", "shop"].map(str::to_owned));
@@ -289,7 +289,7 @@ fn the_cluster_signs_names_and_addresses_that_clients_verify() {
     assert!(authority::is_due(Some(&own), own.ends));
     let roots = {
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(x509::first(&own.pair.chain).unwrap()).unwrap();
+        roots.add(x509::leaf(&own.pair.chain).unwrap()).unwrap();
         Arc::new(roots)
     };
     let provider = rustls::crypto::ring::default_provider().into();
@@ -303,7 +303,7 @@ fn the_cluster_signs_names_and_addresses_that_clients_verify() {
         ("shop", "shop"),
     ] {
         let certificate = authority::sign(&own, host, now).unwrap();
-        let leaf = x509::first(&certificate.pair.chain).unwrap();
+        let leaf = x509::leaf(&certificate.pair.chain).unwrap();
         let name = rustls::pki_types::ServerName::try_from(asked).unwrap();
         let time = std::time::Duration::from_secs(now.0 + 7 * 24 * 3600);
         let time = rustls::pki_types::UnixTime::since_unix_epoch(time);
@@ -337,14 +337,15 @@ fn openssl(trusted: &LocalAuthority, signer: &LocalAuthority, hosts: &str) -> St
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("ca.pem"), &trusted.pair.chain).unwrap();
     std::fs::write(folder.path().join("site.pem"), pair.chain).unwrap();
-    let words = "verify -x509_strict -purpose sslserver -attime 1790000000 -CAfile ca.pem site.pem";
+    let message =
+        "verify -x509_strict -purpose sslserver -attime 1790000000 -CAfile ca.pem site.pem";
     let mut command = std::process::Command::new("openssl");
-    let output = command.args(words.split(' ')).current_dir(&folder).output().unwrap();
+    let output = command.args(message.split(' ')).current_dir(&folder).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
 #[test]
-fn clients_reject_foreign_names_that_are_signed_with_the_key_of_the_authority() {
+fn clients_reject_names_outside_the_ca_constraints() {
     let mut scope = Scope::local();
     scope.include(&["photos.example.org", "shop"].map(str::to_owned));
     let own = authority::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
@@ -359,14 +360,14 @@ fn clients_reject_foreign_names_that_are_signed_with_the_key_of_the_authority() 
 }
 
 #[test]
-fn the_cluster_never_signs_a_name_outside_the_constraints() {
+fn cluster_ca_never_signs_outside_its_constraints() {
     let own = authority::create("c1", &Scope::local(), WallSeconds(1_790_000_000)).unwrap();
     assert!(openssl(&own, &own, "example.org").contains("self-signed certificate"));
     assert_eq!(openssl(&own, &own, "10.1.2.3 example.org"), "site.pem: OK\n");
 }
 
 #[test]
-fn an_authority_without_constraints_signs_every_name() {
+fn unconstrained_ca_signs_any_name() {
     let old = unconstrained("old", &Key::generate().unwrap().serialize_pem());
     assert_eq!(constraints::decode(&old), None);
     let signed = authority::sign(&old, "example.org", WallSeconds(1_790_000_000)).unwrap();
@@ -374,7 +375,7 @@ fn an_authority_without_constraints_signs_every_name() {
 }
 
 #[test]
-fn the_largest_authority_can_be_stored() {
+fn largest_ca_fits_in_the_store() {
     let long = |n| format!("{0}.{0}.{0}.{n:057}.org", "a".repeat(63));
     let mut scope = Scope::loopback();
     scope.include(&(0..1000).map(long).collect::<Vec<_>>());

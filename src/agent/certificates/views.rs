@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::local::Subjects;
-use super::stored::Stored;
+use super::stored::StoredCertificates;
 use super::{account, constraints, own};
 use crate::agent::cluster::Cluster;
 use crate::agent::ingress::with_reasons;
@@ -24,7 +24,7 @@ use crate::model::{
 pub(in crate::agent) async fn view<E: Engine>(
     cluster: &Cluster<E>,
 ) -> Result<WebAddressesView, ApiError> {
-    let stored = Stored::of(cluster).await?;
+    let stored = StoredCertificates::load(cluster).await?;
     let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
     let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);
     let problems = |core: &Core| {
@@ -34,9 +34,9 @@ pub(in crate::agent) async fn view<E: Engine>(
     };
     let views = site_views(&sites, &stored, &local, now);
     Ok(WebAddressesView {
-        problems: cluster.core.look(problems).await?,
+        problems: cluster.core.query(problems).await?,
         acme: stored.account.as_ref().map(account::view),
-        sites: cluster.core.look(move |core| with_reasons(views, &sites, &core.view())).await?,
+        sites: cluster.core.query(move |core| with_reasons(views, &sites, &core.view())).await?,
         certificates: own::all(&stored),
     })
 }
@@ -45,7 +45,7 @@ pub(in crate::agent) async fn view<E: Engine>(
 pub(super) async fn authority<E: Engine>(
     cluster: &Cluster<E>,
 ) -> Result<LocalAuthorityView, ApiError> {
-    let authority = Stored::of(cluster).await?.authority.ok_or_else(|| ApiError {
+    let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: "the cluster has no authority for web addresses yet".to_owned(),
         hint: Some("it is created with the first web address that needs a certificate".to_owned()),
@@ -60,7 +60,7 @@ pub(super) async fn authority_view<E: Engine>(
 ) -> Result<LocalAuthorityView, ApiError> {
     let scope = constraints::decode(&authority);
     let Subjects { sites, dashboard, has_dashboard } =
-        Subjects::of(cluster, &Stored::of(cluster).await?).await?;
+        Subjects::of(cluster, &StoredCertificates::load(cluster).await?).await?;
     let used = sites.into_iter().chain(dashboard.into_iter().filter(|_| has_dashboard));
     let uncovered = used.filter(|name| scope.as_ref().is_some_and(|scope| !scope.covers(name)));
     let uncovered = Vec::from_iter(uncovered.collect::<BTreeSet<_>>());
@@ -76,7 +76,7 @@ pub(super) async fn authority_view<E: Engine>(
 /// Returns a line for each host name and service.
 fn site_views(
     sites: &Sites,
-    stored: &Stored,
+    stored: &StoredCertificates,
     local: &BTreeMap<String, Certificate>,
     now: WallSeconds,
 ) -> Vec<SiteView> {
@@ -122,7 +122,7 @@ fn site_views(
 fn with_certificate(
     view: SiteView,
     visibility: Visibility,
-    (stored, local, scope): (&Stored, &BTreeMap<String, Certificate>, Option<&Scope>),
+    (stored, local, scope): (&StoredCertificates, &BTreeMap<String, Certificate>, Option<&Scope>),
     needed: &BTreeMap<String, Visibility>,
     now: WallSeconds,
 ) -> SiteView {

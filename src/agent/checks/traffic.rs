@@ -20,13 +20,13 @@ use crate::agent::cluster::Cluster;
 use crate::agent::{processes, question};
 use crate::api::{Finding, Verdict};
 use crate::logic::addresses::resolver_address;
-use crate::swarm::knock;
+use crate::swarm::tcp_probe;
 
 /// Allows for two SYN retransmissions.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns no finding for a path that no replica uses.
-pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
+pub(super) async fn check_traffic<E>(cluster: &Cluster<E>) -> Vec<Finding> {
     let has_ingress = cluster.ingress.report().await.is_some();
     let targets = cluster.core.on_snapshot(move |core| Targets::of(&core.view(), has_ingress));
     let Targets { sources, replicas, peer, failing } = match targets.await {
@@ -37,7 +37,7 @@ pub(super) async fn examine<E>(cluster: &Cluster<E>) -> Vec<Finding> {
         if sources.is_empty() {
             return Vec::from_iter(failing.map(no_ready_replica));
         }
-        let containers = Containers(processes::of_containers().await);
+        let containers = Containers(processes::by_container().await);
         if sources.iter().all(|source| containers.open(source, TcpSocket::new_v4).is_err()) {
             return vec![unchecked("the agent cannot enter the network of its containers")];
         }
@@ -145,7 +145,7 @@ async fn ports(host: &Peer) -> Vec<Finding> {
 
 async fn probe_agent_port(Peer { name, address, .. }: &Peer) -> Finding {
     let port = address.port();
-    match knock(*address).await {
+    match tcp_probe(*address).await {
         true => Finding::ok("failover", format!("`{name}` answers on {port}/tcp")),
         false => Finding::warning(
             "failover",

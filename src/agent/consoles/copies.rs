@@ -11,17 +11,17 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{Begun, containers, refused};
+use super::{StartedOperation, api_error, containers};
 use crate::agent::core_handle::CoreHandle;
-use crate::api::{ApiError, CopyStep, Frame, Frames, Looked};
+use crate::api::{ApiError, CopyStep, Frame, Frames, StatResponse};
 use crate::docker::{BoxStream, Engine, EngineError};
 use crate::model::{Container, ContainerState, ReplicaId};
 
 /// Interval of keep-alive frames, which detect disconnected users.
-pub(super) const ALIVE: Duration = Duration::from_secs(10);
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A file copy.
-pub(super) enum Copying {
+pub(super) enum CopyOperation {
     /// From a container.
     Out(BoxStream<Result<Bytes, EngineError>>),
     /// Into a folder of a container.
@@ -29,9 +29,9 @@ pub(super) enum Copying {
 }
 
 /// A file copy and its user.
-pub(super) struct Carry<E> {
+pub(super) struct CopySession<E> {
     pub(super) engine: Arc<E>,
-    pub(super) copy: Copying,
+    pub(super) copy: CopyOperation,
     /// The archive to extract. It must end with [`Frame::InputEnd`]; otherwise the sender has disconnected.
     pub(super) input: Frames,
     /// The output. Closed when the user has disconnected.
@@ -41,7 +41,7 @@ pub(super) struct Carry<E> {
 }
 
 /// Returns the description for the audit log, or `None` for read-only requests.
-pub(super) fn what(step: &CopyStep, app: &str, replica: &str) -> Option<String> {
+pub(super) fn audit_description(step: &CopyStep, app: &str, replica: &str) -> Option<String> {
     match step {
         CopyStep::Look { path: _ } => None,
         CopyStep::Read { path } => Some(format!("copy from {app} {replica}:{path}")),
@@ -50,41 +50,45 @@ pub(super) fn what(step: &CopyStep, app: &str, replica: &str) -> Option<String> 
 }
 
 /// Starts an operation in the container of a replica on this host.
-pub(super) async fn begin<E: Engine>(
+pub(super) async fn start<E: Engine>(
     engine: &E,
     core: &CoreHandle,
     host: &str,
     (replica, step): (&ReplicaId, &CopyStep),
-) -> Result<Begun, ApiError> {
+) -> Result<StartedOperation, ApiError> {
     // A host with another version may have sent this.
     step.check()?;
     let ReplicaId { service, index, .. } = replica;
-    let container = chosen(containers(core, replica).await?).ok_or_else(|| {
-        let words = format!("replica {index} of `{service}` has no container on `{host}`");
-        ApiError::user(words).hint(format!("run `muster ps {service}` to see where it is"))
+    let container = select_container(containers(core, replica).await?).ok_or_else(|| {
+        let message = format!("replica {index} of `{service}` has no container on `{host}`");
+        ApiError::user(message).hint(format!("run `muster ps {service}` to see where it is"))
     })?;
     match step {
         CopyStep::Look { path } => {
-            let found = engine.path_stat(&container, path).await.map_err(refused)?;
-            let looked = Looked { index: *index, host: host.to_owned(), found };
+            let found = engine.path_stat(&container, path).await.map_err(api_error)?;
+            let looked = StatResponse { index: *index, host: host.to_owned(), found };
             let json = serde_json::to_vec(&looked).expect("it contains only strings and numbers");
-            Ok(Begun::Said(vec![Frame::Begun, Frame::Output(json.into()), Frame::Ended(0)]))
+            Ok(StartedOperation::Said(vec![
+                Frame::Begun,
+                Frame::Output(json.into()),
+                Frame::Ended(0),
+            ]))
         }
         CopyStep::Read { path } => {
             let mut tar = engine.read_path(&container, path);
             // Report a missing path before any data is transferred.
-            let first = tar.next().await.transpose().map_err(refused)?;
+            let first = tar.next().await.transpose().map_err(api_error)?;
             let tar = futures_util::stream::iter(first.map(Ok)).chain(tar);
-            Ok(Begun::Copy(Copying::Out(Box::pin(tar))))
+            Ok(StartedOperation::Copy(CopyOperation::Out(Box::pin(tar))))
         }
         CopyStep::Write { folder } => {
-            Ok(Begun::Copy(Copying::Into { container, folder: folder.clone() }))
+            Ok(StartedOperation::Copy(CopyOperation::Into { container, folder: folder.clone() }))
         }
     }
 }
 
 /// Returns the newest running container of a replica, or else the newest.
-fn chosen(mut all: Vec<Container>) -> Option<String> {
+fn select_container(mut all: Vec<Container>) -> Option<String> {
     all.retain(|one| one.step.is_none());
     let running = all.iter().position(|one| one.state == ContainerState::Running);
     let at = running.unwrap_or_default();
@@ -92,16 +96,16 @@ fn chosen(mut all: Vec<Container>) -> Option<String> {
 }
 
 /// Copies until everything is transferred, the user disconnects, or the agent stops.
-pub(super) async fn carry<E: Engine>(carry: Carry<E>) {
-    let Carry { engine, copy, input, output, stop } = carry;
+pub(super) async fn run<E: Engine>(carry: CopySession<E>) {
+    let CopySession { engine, copy, input, output, stop } = carry;
     let last = {
         let work = async {
             output.send(Ok(Frame::Begun)).await.ok()?;
             match copy {
-                Copying::Out(tar) => hand_out(tar, input, &output).await,
-                Copying::Into { container, folder } => {
-                    let taken = engine.write_folder(&container, &folder, packed(input));
-                    take_in(taken, &output).await
+                CopyOperation::Out(tar) => download(tar, input, &output).await,
+                CopyOperation::Into { container, folder } => {
+                    let taken = engine.write_folder(&container, &folder, archive_stream(input));
+                    upload(taken, &output).await
                 }
             }
         };
@@ -123,17 +127,17 @@ pub(super) async fn carry<E: Engine>(carry: Carry<E>) {
 }
 
 /// Returns `None` if the user has disconnected.
-async fn hand_out(
+async fn download(
     mut tar: BoxStream<Result<Bytes, EngineError>>,
     mut input: Frames,
     output: &mpsc::Sender<Result<Frame, ApiError>>,
 ) -> Option<Frame> {
     let told = async {
         loop {
-            let frame = match timeout(ALIVE, tar.next()).await {
+            let frame = match timeout(KEEPALIVE_INTERVAL, tar.next()).await {
                 Ok(None) => return Some(Frame::Ended(0)),
                 Ok(Some(Ok(piece))) => Frame::Output(piece),
-                Ok(Some(Err(error))) => return Some(Frame::Failed(refused(error))),
+                Ok(Some(Err(error))) => return Some(Frame::Failed(api_error(error))),
                 // Cancel-safe: dropping `next` loses no item.
                 Err(_) => Frame::Alive,
             };
@@ -149,22 +153,22 @@ async fn hand_out(
 }
 
 /// Returns `None` if the user has disconnected.
-async fn take_in(
+async fn upload(
     taken: impl Future<Output = Result<(), EngineError>>,
     output: &mpsc::Sender<Result<Frame, ApiError>>,
 ) -> Option<Frame> {
     let mut taken = std::pin::pin!(taken);
     loop {
-        match timeout(ALIVE, &mut taken).await {
+        match timeout(KEEPALIVE_INTERVAL, &mut taken).await {
             Ok(Ok(())) => return Some(Frame::Ended(0)),
-            Ok(Err(error)) => return Some(Frame::Failed(refused(error))),
+            Ok(Err(error)) => return Some(Frame::Failed(api_error(error))),
             Err(_) => output.send(Ok(Frame::Alive)).await.ok()?,
         }
     }
 }
 
 /// Returns the user's archive. A stream without an explicit end results in an error.
-pub(super) fn packed(input: Frames) -> BoxStream<io::Result<Bytes>> {
+pub(super) fn archive_stream(input: Frames) -> BoxStream<io::Result<Bytes>> {
     Box::pin(futures_util::stream::unfold(Some(input), |state| async {
         let mut input = state?;
         loop {
@@ -197,7 +201,7 @@ mod tests {
     use crate::supervisor::Supervisor;
 
     /// A user who copies files.
-    struct Seat {
+    struct TestClient {
         engine: Arc<FakeEngine>,
         container: String,
         sent: mpsc::Sender<Result<Frame, ApiError>>,
@@ -206,7 +210,7 @@ mod tests {
         tasks: Supervisor,
     }
 
-    async fn sit(copy: impl FnOnce(&FakeEngine, &str) -> Copying) -> Seat {
+    async fn connect(copy: impl FnOnce(&FakeEngine, &str) -> CopyOperation) -> TestClient {
         let engine = Arc::new(FakeEngine::default());
         engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
         let container = engine.run(&web()).await.unwrap();
@@ -214,19 +218,19 @@ mod tests {
         let (sent, input) = mpsc::channel(1);
         let (output, heard) = mpsc::channel(1);
         let (stop, tasks) = (CancellationToken::new(), Supervisor::new());
-        let carried = Carry {
+        let carried = CopySession {
             engine: Arc::clone(&engine),
             copy,
             input: stream_of(input),
             output,
             stop: stop.clone(),
         };
-        tasks.spawn("copy", carry(carried));
-        Seat { engine, container, sent, heard, stop, tasks }
+        tasks.spawn("copy", run(carried));
+        TestClient { engine, container, sent, heard, stop, tasks }
     }
 
-    fn into(_: &FakeEngine, id: &str) -> Copying {
-        Copying::Into { container: id.to_owned(), folder: "/tmp".to_owned() }
+    fn into(_: &FakeEngine, id: &str) -> CopyOperation {
+        CopyOperation::Into { container: id.to_owned(), folder: "/tmp".to_owned() }
     }
 
     fn archive() -> Bytes {
@@ -240,8 +244,8 @@ mod tests {
         tar.into_inner().unwrap().into()
     }
 
-    impl Seat {
-        async fn hears(&mut self) -> Option<Frame> {
+    impl TestClient {
+        async fn recv(&mut self) -> Option<Frame> {
             self.heard.recv().await.map(Result::unwrap)
         }
 
@@ -254,31 +258,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_sent_is_unpacked_at_its_end() {
-        let mut seat = sit(into).await;
-        assert_eq!(seat.hears().await, Some(Frame::Begun));
+    async fn upload_is_unpacked_at_end_of_input() {
+        let mut seat = connect(into).await;
+        assert_eq!(seat.recv().await, Some(Frame::Begun));
         for piece in archive().chunks(100) {
             let frame = Frame::Input(Bytes::copy_from_slice(piece));
             seat.sent.send(Ok(frame)).await.unwrap();
         }
         assert_eq!(seat.file(), None);
         seat.sent.send(Ok(Frame::InputEnd)).await.unwrap();
-        assert_eq!(seat.hears().await, Some(Frame::Ended(0)));
+        assert_eq!(seat.recv().await, Some(Frame::Ended(0)));
         assert_eq!(seat.file(), Some(FakeNode::File(Bytes::from_static(b"text"))));
         seat.tasks.stop().await;
     }
 
     #[tokio::test]
-    async fn what_breaks_off_is_no_copy() {
+    async fn interrupted_upload_fails() {
         for broken in [None, Some(ApiError::cluster("the connection broke"))] {
-            let mut seat = sit(into).await;
-            assert_eq!(seat.hears().await, Some(Frame::Begun));
+            let mut seat = connect(into).await;
+            assert_eq!(seat.recv().await, Some(Frame::Begun));
             // The data is complete, but not marked as such.
             seat.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
             if let Some(error) = broken {
                 seat.sent.send(Err(error)).await.unwrap();
             }
-            let Seat { sent, mut heard, tasks, .. } = seat;
+            let TestClient { sent, mut heard, tasks, .. } = seat;
             drop(sent);
             let last = heard.recv().await.unwrap().unwrap();
             assert!(matches!(last, Frame::Failed(_)), "{last:?}");
@@ -287,65 +291,65 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_told_and_ends_it() {
-        let nowhere = |_: &FakeEngine, id: &str| Copying::Into {
+    async fn refusal_is_reported_and_ends_the_copy() {
+        let nowhere = |_: &FakeEngine, id: &str| CopyOperation::Into {
             container: id.to_owned(),
             folder: "/nowhere".to_owned(),
         };
-        let mut seat = sit(nowhere).await;
-        assert_eq!(seat.hears().await, Some(Frame::Begun));
+        let mut seat = connect(nowhere).await;
+        assert_eq!(seat.recv().await, Some(Frame::Begun));
         seat.sent.send(Ok(Frame::Input(archive()))).await.unwrap();
         seat.sent.send(Ok(Frame::InputEnd)).await.unwrap();
-        let Some(Frame::Failed(error)) = seat.hears().await else { panic!("it is refused") };
+        let Some(Frame::Failed(error)) = seat.recv().await else { panic!("it is refused") };
         assert!(error.message.contains("Could not find the file /nowhere"), "{error}");
         seat.tasks.stop().await;
     }
 
     #[tokio::test]
-    async fn whoever_goes_ends_what_comes_out() {
+    async fn disconnect_ends_the_download() {
         let much = |engine: &FakeEngine, id: &str| {
             engine.with_files(id, |files| {
                 files.put("/much", FakeNode::File(vec![7; 1 << 20].into()), 0o644);
             });
-            Copying::Out(engine.read_path(id, "/much"))
+            CopyOperation::Out(engine.read_path(id, "/much"))
         };
-        let mut seat = sit(much).await;
-        assert_eq!(seat.hears().await, Some(Frame::Begun));
-        assert!(matches!(seat.hears().await, Some(Frame::Output(_))));
+        let mut seat = connect(much).await;
+        assert_eq!(seat.recv().await, Some(Frame::Begun));
+        assert!(matches!(seat.recv().await, Some(Frame::Output(_))));
         // The user still reads, but has stopped sending.
-        let Seat { sent, mut heard, tasks, .. } = seat;
+        let TestClient { sent, mut heard, tasks, .. } = seat;
         drop(sent);
         while heard.recv().await.is_some() {}
         tasks.stop().await;
-        let seat = sit(much).await;
+        let seat = connect(much).await;
         drop(seat.heard);
         seat.tasks.stop().await;
     }
 
     #[tokio::test]
-    async fn an_agent_that_stops_says_so() {
-        let mut seat = sit(into).await;
-        assert_eq!(seat.hears().await, Some(Frame::Begun));
+    async fn agent_shutdown_is_reported() {
+        let mut seat = connect(into).await;
+        assert_eq!(seat.recv().await, Some(Frame::Begun));
         seat.stop.cancel();
         let last = Frame::Failed(ApiError::cluster("the agent is stopping"));
-        assert_eq!(seat.hears().await, Some(last));
-        assert_eq!(seat.hears().await, None);
+        assert_eq!(seat.recv().await, Some(last));
+        assert_eq!(seat.recv().await, None);
         seat.tasks.stop().await;
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_waits_is_told_that_nothing_happens() {
-        let mut seat = sit(into).await;
-        assert_eq!(seat.hears().await, Some(Frame::Begun));
-        assert_eq!(seat.hears().await, Some(Frame::Alive));
+    async fn idle_copy_sends_keepalives() {
+        let mut seat = connect(into).await;
+        assert_eq!(seat.recv().await, Some(Frame::Begun));
+        assert_eq!(seat.recv().await, Some(Frame::Alive));
         drop(seat.heard);
         seat.tasks.stop().await;
     }
 
     #[test]
-    fn what_only_looks_is_not_noted() {
+    fn read_only_requests_are_not_audited() {
         let path = || "/etc".to_owned();
-        let noted = |step: CopyStep| what(&step, "shop", "web/1");
+        let noted = |step: CopyStep| audit_description(&step, "shop", "web/1");
         assert_eq!(noted(CopyStep::Look { path: path() }), None);
         let out = noted(CopyStep::Read { path: path() });
         assert_eq!(out.as_deref(), Some("copy from shop web/1:/etc"));

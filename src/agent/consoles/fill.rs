@@ -12,14 +12,14 @@ use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
 
-use super::copies::{ALIVE, packed};
+use super::copies::{KEEPALIVE_INTERVAL, archive_stream};
 use crate::agent::volumes::Mover;
 use crate::api::{ApiError, FillVolume, Frame, Frames};
 use crate::docker::{CreateVolume, Engine};
 use crate::model::VolumeSpec;
 
 /// A new volume and its user.
-pub(super) struct Filling<E> {
+pub(super) struct FillSession<E> {
     pub(super) mover: Arc<Mover<E>>,
     pub(super) request: FillVolume,
     /// The archive to extract. Ends when the user disconnects.
@@ -30,19 +30,19 @@ pub(super) struct Filling<E> {
 }
 
 /// Creates the volume once the archive is complete.
-pub(super) async fn fill<E: Engine>(filling: Filling<E>) {
-    let Filling { mover, request, input, output, stop } = filling;
+pub(super) async fn fill<E: Engine>(filling: FillSession<E>) {
+    let FillSession { mover, request, input, output, stop } = filling;
     if output.send(Ok(Frame::Begun)).await.is_err() {
         return;
     }
     let spec = VolumeSpec { name: request.name.clone(), ..VolumeSpec::default() };
     let volume = CreateVolume { app: request.app.to_string(), key: request.key.clone(), spec };
-    let archive = SyncIoBridge::new(StreamReader::new(packed(input)));
+    let archive = SyncIoBridge::new(StreamReader::new(archive_stream(input)));
     let mut filled =
         std::pin::pin!(mover.fill(&volume, move |folder| extract(archive, folder, &request)));
     let last = loop {
         let filled = tokio::select! {
-            filled = timeout(ALIVE, &mut filled) => filled,
+            filled = timeout(KEEPALIVE_INTERVAL, &mut filled) => filled,
             () = stop.cancelled() => return,
         };
         match filled {

@@ -18,12 +18,12 @@ use crate::logic::view::ClusterView;
 use crate::model::{Phase, ReplicaId, ReplicaStatus};
 
 /// Timeout for connecting to a container of this host.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval of keep-alive frames, which detect disconnected users.
-const ALIVE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A session that forwards connections.
-pub(super) struct Forwarding {
+pub(super) struct ForwardSession {
     pub(super) core: CoreHandle,
     pub(super) replica: ReplicaId,
     /// Whether new connections need a ready replica, not just a running one.
@@ -37,15 +37,15 @@ pub(super) struct Forwarding {
 }
 
 /// Forwards connections until the user disconnects or the agent stops.
-pub(super) async fn forward(forwarding: Forwarding) {
-    let Forwarding { core, replica, ready, input, output, stop } = forwarding;
+pub(super) async fn forward(forwarding: ForwardSession) {
+    let ForwardSession { core, replica, ready, input, output, stop } = forwarding;
     if output.send(Ok(Frame::Begun)).await.is_err() {
         return;
     }
     let session = bytes_over(input, output.clone(), |bytes| Ok(Frame::Output(bytes)));
     let alive = async {
         loop {
-            sleep(ALIVE).await;
+            sleep(KEEPALIVE_INTERVAL).await;
             if output.send(Ok(Frame::Alive)).await.is_err() {
                 return;
             }
@@ -70,21 +70,21 @@ async fn connect(
     port: u16,
 ) -> Result<TcpStream, ApiError> {
     let wanted = replica.clone();
-    let address = core.look(move |core: &Core| address(&core.view(), &wanted, ready)).await??;
+    let address = core.query(move |core: &Core| address(&core.view(), &wanted, ready)).await??;
     let ReplicaId { service, index, .. } = replica;
     let failed = |why: String| {
-        let words = format!("cannot connect to port {port} of `{service}/{index}`: {why}");
-        ApiError::user(words)
+        let message = format!("cannot connect to port {port} of `{service}/{index}`: {why}");
+        ApiError::user(message)
             .hint("check that the program listens on this port, and not only on 127.0.0.1")
     };
-    match timeout(CONNECT, TcpStream::connect((address, port))).await {
+    match timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await {
         Ok(Ok(tcp)) => {
             // Send small packets immediately, for interactive protocols.
             let _ = tcp.set_nodelay(true);
             Ok(tcp)
         }
         Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(_) => Err(failed(format!("no response within {} s", CONNECT.as_secs()))),
+        Err(_) => Err(failed(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()))),
     }
 }
 
@@ -102,8 +102,8 @@ fn address(view: &ClusterView<'_>, replica: &ReplicaId, ready: bool) -> Result<I
     };
     let status = here(replica).ok_or_else(|| {
         let lacks = if ready { "ready" } else { "running" };
-        let words = format!("replica {index} of `{service}` is not {lacks}");
-        not_found(words, format!("run `muster ps {service}` to see its state"))
+        let message = format!("replica {index} of `{service}` is not {lacks}");
+        not_found(message, format!("run `muster ps {service}` to see its state"))
     })?;
     let revision = view.state.winner(app);
     let deployment = revision.and_then(|revision| revision.deployment(service));

@@ -7,14 +7,14 @@ use crate::model::{AppName, Assignment, HostId, Liveness, Phase, Plan, ReplicaId
 
 /// Location of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ReplicaLocation {
     pub(super) replica: ReplicaId,
     pub(super) host: HostId,
     /// The host's name.
     pub(super) name: String,
 }
 
-impl Place {
+impl ReplicaLocation {
     /// # Errors
     ///
     /// If that host is dead.
@@ -22,22 +22,22 @@ impl Place {
         let Assignment { replica, host, .. } = assignment;
         let name = view.host_name(host);
         if host != view.me && view.liveness(host) == Liveness::Dead {
-            return Err(silent(&name, replica));
+            return Err(unreachable_error(&name, replica));
         }
         Ok(Self { replica: replica.clone(), host: host.clone(), name })
     }
 }
 
 /// Returns the error for a host that does not respond.
-pub(super) fn silent(name: &str, replica: &ReplicaId) -> ApiError {
+pub(super) fn unreachable_error(name: &str, replica: &ReplicaId) -> ApiError {
     let ReplicaId { service, index, .. } = replica;
-    let words = format!("no response from host `{name}`, which runs `{service}/{index}`");
-    ApiError::cluster(words).hint("run `muster nodes` to see its state")
+    let message = format!("no response from host `{name}`, which runs `{service}/{index}`");
+    ApiError::cluster(message).hint("run `muster nodes` to see its state")
 }
 
 /// The required state of the container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum RequiredState {
     /// It has to be ready.
     Ready,
     /// It has to be running.
@@ -48,13 +48,13 @@ pub(super) enum Need {
 
 /// Describes the requested replica.
 #[derive(Debug, Clone)]
-pub(super) struct Sought {
+pub(super) struct ReplicaSelector {
     pub(super) app: AppName,
     pub(super) service: ServiceName,
     pub(super) index: Option<u32>,
     /// Prefer a replica on this host if no number is given.
     pub(super) is_near: bool,
-    pub(super) need: Need,
+    pub(super) need: RequiredState,
 }
 
 /// Returns the replica in which to run a command or copy files.
@@ -62,13 +62,16 @@ pub(super) struct Sought {
 /// # Errors
 ///
 /// If there is no suitable replica.
-pub(super) fn of_replica(view: &ClusterView<'_>, sought: &Sought) -> Result<Place, ApiError> {
-    let Sought { app, service, index, is_near, need } = sought;
+pub(super) fn find_replica(
+    view: &ClusterView<'_>,
+    sought: &ReplicaSelector,
+) -> Result<ReplicaLocation, ApiError> {
+    let ReplicaSelector { app, service, index, is_near, need } = sought;
     let revision = running(view.state, app)?;
     if revision.deployment(service).is_none() && runs_of(view.state, app, service).is_none() {
         let known = revision.deployments.keys().map(ServiceName::as_str);
-        let words = format!("app `{app}` has no service `{service}`");
-        return Err(not_found(words, one_of(service.as_str(), known)));
+        let message = format!("app `{app}` has no service `{service}`");
+        return Err(not_found(message, one_of(service.as_str(), known)));
     }
     let plan = view.state.plan(app);
     let all = plan.map(|plan| plan.of_service(service)).unwrap_or_default();
@@ -76,9 +79,9 @@ pub(super) fn of_replica(view: &ClusterView<'_>, sought: &Sought) -> Result<Plac
     let all: Vec<&Assignment> = all.collect();
     let phase = |one: &Assignment| view.status(one).map(|status| status.phase);
     let will_do = |one: &&&Assignment| match need {
-        Need::Ready => view.status(one).is_some_and(|status| status.ready),
-        Need::Running => phase(one) == Some(Phase::Running),
-        Need::Container => phase(one).is_some_and(has_container),
+        RequiredState::Ready => view.status(one).is_some_and(|status| status.ready),
+        RequiredState::Running => phase(one) == Some(Phase::Running),
+        RequiredState::Container => phase(one).is_some_and(has_container),
     };
     // During a move, prefer the old copy, since the new one may not be up yet.
     let order = |one: &&&Assignment| {
@@ -86,23 +89,23 @@ pub(super) fn of_replica(view: &ClusterView<'_>, sought: &Sought) -> Result<Plac
         (phase(one) != Some(Phase::Running), is_far, one.replica.index, one.outgoing)
     };
     if let Some(found) = all.iter().filter(will_do).min_by_key(order) {
-        return Place::of(view, found);
+        return ReplicaLocation::of(view, found);
     }
     if let Some(lost) = all.iter().find(|one| view.liveness(&one.host) == Liveness::Dead) {
-        Place::of(view, lost)?;
+        ReplicaLocation::of(view, lost)?;
     }
     Err(match *index {
         Some(index) => no_replica(view, plan, (app, service, index), (*need, &all)),
         None => {
-            let why = all.iter().find_map(|one| why_not(view, one));
-            let why = why.or_else(|| waits(plan?, app, service, None));
+            let why = all.iter().find_map(|one| not_running_reason(view, one));
+            let why = why.or_else(|| pending_reason(plan?, app, service, None));
             let lacks = match need {
-                Need::Ready => "is ready",
-                Need::Running => "is running",
-                Need::Container => "has a container",
+                RequiredState::Ready => "is ready",
+                RequiredState::Running => "is running",
+                RequiredState::Container => "has a container",
             };
-            let words = format!("no replica of `{service}` {lacks}{}", told(why));
-            ApiError::user(words).hint(format!("run `muster ps {service}` to see their state"))
+            let message = format!("no replica of `{service}` {lacks}{}", reason_suffix(why));
+            ApiError::user(message).hint(format!("run `muster ps {service}` to see their state"))
         }
     })
 }
@@ -124,18 +127,18 @@ fn no_replica(
     view: &ClusterView<'_>,
     plan: Option<&Plan>,
     (app, service, index): (&AppName, &ServiceName, u32),
-    (need, found): (Need, &[&Assignment]),
+    (need, found): (RequiredState, &[&Assignment]),
 ) -> ApiError {
-    let why = found.iter().find_map(|one| why_not(view, one));
-    let why = why.or_else(|| waits(plan?, app, service, Some(index)));
+    let why = found.iter().find_map(|one| not_running_reason(view, one));
+    let why = why.or_else(|| pending_reason(plan?, app, service, Some(index)));
     if !found.is_empty() || why.is_some() {
         let lacks = match need {
-            Need::Ready => "is not ready",
-            Need::Running => "is not running",
-            Need::Container => "has no container",
+            RequiredState::Ready => "is not ready",
+            RequiredState::Running => "is not running",
+            RequiredState::Container => "has no container",
         };
-        let words = format!("replica {index} of `{service}` {lacks}{}", told(why));
-        return ApiError::user(words).hint(format!("run `muster ps {service}` to see its state"));
+        let message = format!("replica {index} of `{service}` {lacks}{}", reason_suffix(why));
+        return ApiError::user(message).hint(format!("run `muster ps {service}` to see its state"));
     }
     let known = plan.map(|plan| plan.of_service(service)).unwrap_or_default();
     let mut known: Vec<String> = known.iter().map(|one| one.replica.index.to_string()).collect();
@@ -147,12 +150,12 @@ fn no_replica(
     )
 }
 
-fn told(why: Option<String>) -> String {
+fn reason_suffix(why: Option<String>) -> String {
     why.map(|why| format!(": {why}")).unwrap_or_default()
 }
 
 /// Returns why a replica is not running, as reported by its host.
-fn why_not(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String> {
+fn not_running_reason(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String> {
     let status = view.status(assignment)?;
     Some(status.reason.clone().unwrap_or_else(|| {
         let phase = match status.phase {
@@ -170,7 +173,12 @@ fn why_not(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String> {
 }
 
 /// Returns why a replica has no host yet.
-fn waits(plan: &Plan, app: &AppName, service: &ServiceName, index: Option<u32>) -> Option<String> {
+fn pending_reason(
+    plan: &Plan,
+    app: &AppName,
+    service: &ServiceName,
+    index: Option<u32>,
+) -> Option<String> {
     let prefix = format!("{app}/{service}/");
     let is_it = |name: &str| {
         let rest = name.strip_prefix(&prefix).and_then(|rest| rest.parse::<u32>().ok());
@@ -189,12 +197,12 @@ pub(super) fn on_host(
     view: &ClusterView<'_>,
     name: &str,
     replica: ReplicaId,
-) -> Result<Place, ApiError> {
+) -> Result<ReplicaLocation, ApiError> {
     let host = view.hosts.keys().find(|host| view.host_name(host) == name).ok_or_else(|| {
         let hint = "run `muster nodes` to see all hosts".to_owned();
         not_found(format!("no host `{name}` in this cluster"), hint)
     })?;
-    Ok(Place { replica, host: (*host).clone(), name: name.to_owned() })
+    Ok(ReplicaLocation { replica, host: (*host).clone(), name: name.to_owned() })
 }
 
 /// Returns the container of a run to attach to.
@@ -202,7 +210,10 @@ pub(super) fn on_host(
 /// # Errors
 ///
 /// If there is none.
-pub(super) fn of_run(view: &ClusterView<'_>, request: &AttachRequest) -> Result<Place, ApiError> {
+pub(super) fn find_run(
+    view: &ClusterView<'_>,
+    request: &AttachRequest,
+) -> Result<ReplicaLocation, ApiError> {
     let AttachRequest { app, name, run } = request;
     running(view.state, app)?;
     let plan = view.state.plan(app);
@@ -210,10 +221,10 @@ pub(super) fn of_run(view: &ClusterView<'_>, request: &AttachRequest) -> Result<
     let found = all.iter().filter(|one| one.replica.index == *run && !one.outgoing);
     let found = found.max_by_key(|one| one.generation);
     let found = found.ok_or_else(|| {
-        let words = format!("run {run} of `{name}` has not started yet or was deleted");
-        not_found(words, "run `muster job ls` to see all runs".to_owned())
+        let message = format!("run {run} of `{name}` has not started yet or was deleted");
+        not_found(message, "run `muster job ls` to see all runs".to_owned())
     })?;
-    Place::of(view, found)
+    ReplicaLocation::of(view, found)
 }
 
 #[cfg(test)]
@@ -231,9 +242,16 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_for(cluster: &Cluster, need: Need, service: &str, index: Option<u32>, expected: &str) {
-        let sought = |is_near| Sought { app: app(), service: service.into(), index, is_near, need };
-        let found = |is_near| match cluster.look(|view| of_replica(view, &sought(is_near))) {
+    fn check_for(
+        cluster: &Cluster,
+        need: RequiredState,
+        service: &str,
+        index: Option<u32>,
+        expected: &str,
+    ) {
+        let sought =
+            |is_near| ReplicaSelector { app: app(), service: service.into(), index, is_near, need };
+        let found = |is_near| match cluster.look(|view| find_replica(view, &sought(is_near))) {
             Ok(place) => format!("{} on {}", place.replica.index, place.name),
             Err(error) => error.to_string(),
         };
@@ -242,7 +260,7 @@ mod tests {
 
     #[track_caller]
     fn check(cluster: &Cluster, service: &str, index: Option<u32>, expected: &str) {
-        check_for(cluster, Need::Running, service, index, expected);
+        check_for(cluster, RequiredState::Running, service, index, expected);
     }
 
     /// Returns the host of replica `index` of `web`.
@@ -253,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_this_host_is_preferred_where_none_is_named() {
+    fn local_replica_is_preferred_by_default() {
         let cluster = cluster();
         let near = (1..=3)
             .find(|index| cluster.look(|view| view.host_name(view.me)) == name(&cluster, *index));
@@ -268,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_run_is_passed_over_or_said_with_its_reason() {
+    fn non_running_replica_is_skipped_or_fails_with_the_reason() {
         let mut cluster = cluster();
         cluster.report(|status| {
             if status.replica.index < 3 {
@@ -278,11 +296,11 @@ mod tests {
         });
         let third = format!("3 on {}", name(&cluster, 3));
         check(&cluster, "web", None, &format!("{third}; {third}"));
-        let words = "replica 2 of `web` is not running: exited with code 1";
-        check(&cluster, "web", Some(2), &format!("{words}; {words}"));
+        let message = "replica 2 of `web` is not running: exited with code 1";
+        check(&cluster, "web", Some(2), &format!("{message}; {message}"));
         cluster.report(|status| status.phase = Phase::Starting);
-        let words = "no replica of `web` is running: it is starting";
-        check(&cluster, "web", None, &format!("{words}; {words}"));
+        let message = "no replica of `web` is running: it is starting";
+        check(&cluster, "web", None, &format!("{message}; {message}"));
     }
 
     #[test]
@@ -290,17 +308,17 @@ mod tests {
         let mut cluster = cluster();
         cluster.report(|status| status.ready = status.replica.index == 2);
         let second = format!("2 on {}", name(&cluster, 2));
-        check_for(&cluster, Need::Ready, "web", None, &format!("{second}; {second}"));
+        check_for(&cluster, RequiredState::Ready, "web", None, &format!("{second}; {second}"));
         cluster.report(|status| status.ready = false);
-        let words = "no replica of `web` is ready: it runs";
-        check_for(&cluster, Need::Ready, "web", None, &format!("{words}; {words}"));
+        let message = "no replica of `web` is ready: it runs";
+        check_for(&cluster, RequiredState::Ready, "web", None, &format!("{message}; {message}"));
     }
 
     #[test]
-    fn files_are_copied_from_what_has_ended_where_nothing_runs() {
+    fn copy_falls_back_to_an_exited_container() {
         let mut cluster = cluster();
         let copies = |cluster: &Cluster, index, expected: &str| {
-            check_for(cluster, Need::Container, "web", index, expected);
+            check_for(cluster, RequiredState::Container, "web", index, expected);
         };
         cluster.report(|status| {
             if status.replica.index < 3 {
@@ -312,26 +330,26 @@ mod tests {
         let second = format!("2 on {}", name(&cluster, 2));
         copies(&cluster, Some(2), &format!("{second}; {second}"));
         cluster.report(|status| status.phase = Phase::Pulling);
-        let words = "replica 2 of `web` has no container: its image is being pulled";
-        copies(&cluster, Some(2), &format!("{words}; {words}"));
-        let words = "no replica of `web` has a container: its image is being pulled";
-        copies(&cluster, None, &format!("{words}; {words}"));
+        let message = "replica 2 of `web` has no container: its image is being pulled";
+        copies(&cluster, Some(2), &format!("{message}; {message}"));
+        let message = "no replica of `web` has a container: its image is being pulled";
+        copies(&cluster, None, &format!("{message}; {message}"));
     }
 
     #[test]
-    fn what_there_is_not_is_said() {
+    fn unknown_target_is_reported() {
         let cluster = cluster();
-        for (service, index, words) in [
+        for (service, index, message) in [
             ("web", Some(9), "service `web` has no replica 9"),
             ("idle", None, "no replica of `idle` is running"),
             ("nothing", None, "app `shop` has no service `nothing`"),
         ] {
-            check(&cluster, service, index, &format!("{words}; {words}"));
+            check(&cluster, service, index, &format!("{message}; {message}"));
         }
     }
 
     #[test]
-    fn a_host_that_is_dead_is_said_to_be() {
+    fn dead_host_is_reported() {
         let mut cluster = cluster();
         let plan = cluster.current();
         let me = cluster.look(|view| view.me.clone());
@@ -339,10 +357,10 @@ mod tests {
         let n = (1..=3).find(|n| host(*n) == lost.host).expect("it is one of them");
         cluster.kill(n);
         let (index, name) = (lost.replica.index, name(&cluster, lost.replica.index));
-        let words = format!("no response from host `{name}`, which runs `web/{index}`");
-        check(&cluster, "web", Some(index), &format!("{words}; {words}"));
+        let message = format!("no response from host `{name}`, which runs `web/{index}`");
+        check(&cluster, "web", Some(index), &format!("{message}; {message}"));
         let run = AttachRequest { app: app(), name: "web-run".into(), run: 1 };
-        let error = cluster.look(|view| of_run(view, &run)).expect_err("it was never run");
+        let error = cluster.look(|view| find_run(view, &run)).expect_err("it was never run");
         assert_eq!(error.kind, crate::api::ErrorKind::NotFound);
     }
 }

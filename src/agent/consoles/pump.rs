@@ -10,12 +10,12 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{ApiError, Frame, Frames};
-use crate::docker::{Console, ConsoleOf, Engine, Said};
+use crate::docker::{Console, ConsoleTarget, Engine, ExecOutput};
 
 /// Interval of keep-alive frames. Without them, a dead connection is not noticed while there is no input or output.
-const ALIVE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for sending a hangup to a terminal.
-const HANGING_UP: Duration = Duration::from_secs(5);
+const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session between a user and a program.
 pub(super) struct Pump<E> {
@@ -29,7 +29,7 @@ pub(super) struct Pump<E> {
     pub(super) stop: CancellationToken,
 }
 
-enum End {
+enum EndReason {
     /// The program has exited.
     Program,
     /// The user has disconnected.
@@ -43,17 +43,17 @@ pub(super) async fn pump<E: Engine>(pump: Pump<E>) {
     let Pump { engine, console, input, output, stop } = pump;
     let Console { of, terminal, input: typed, output: mut said } = console;
     let end = {
-        let feed = feed(&*engine, &of, typed, input);
+        let feed = forward_input(&*engine, &of, typed, input);
         let tell = async {
             if output.send(Ok(Frame::Begun)).await.is_err() {
-                return End::Gone;
+                return EndReason::Gone;
             }
             loop {
-                let frame = match timeout(ALIVE, said.next()).await {
-                    Ok(Some(Ok(Said::Output(bytes)))) => Frame::Output(bytes),
-                    Ok(Some(Ok(Said::Errors(bytes)))) => Frame::Errors(bytes),
-                    Ok(Some(Ok(Said::Ended(code)))) => Frame::Ended(code),
-                    Ok(Some(Err(error))) => Frame::Failed(super::refused(error)),
+                let frame = match timeout(KEEPALIVE_INTERVAL, said.next()).await {
+                    Ok(Some(Ok(ExecOutput::Output(bytes)))) => Frame::Output(bytes),
+                    Ok(Some(Ok(ExecOutput::Errors(bytes)))) => Frame::Errors(bytes),
+                    Ok(Some(Ok(ExecOutput::Ended(code)))) => Frame::Ended(code),
+                    Ok(Some(Err(error))) => Frame::Failed(super::api_error(error)),
                     Ok(None) => Frame::Failed(ApiError::cluster(
                         "bug: the output of a program ended without an exit code",
                     )),
@@ -62,29 +62,29 @@ pub(super) async fn pump<E: Engine>(pump: Pump<E>) {
                 };
                 let is_last = frame.is_last();
                 match output.send(Ok(frame)).await {
-                    Ok(()) if is_last => return End::Program,
+                    Ok(()) if is_last => return EndReason::Program,
                     Ok(()) => {}
-                    Err(_) => return End::Gone,
+                    Err(_) => return EndReason::Gone,
                 }
             }
         };
         tokio::select! {
             end = tell => end,
-            () = feed => End::Gone,
-            () = output.closed() => End::Gone,
-            () = stop.cancelled() => End::Stopped,
+            () = feed => EndReason::Gone,
+            () = output.closed() => EndReason::Gone,
+            () = stop.cancelled() => EndReason::Stopped,
         }
     };
     match end {
-        End::Program => return,
-        End::Gone => {}
-        End::Stopped => {
+        EndReason::Program => return,
+        EndReason::Gone => {}
+        EndReason::Stopped => {
             // A slow client learns it when the connection closes.
             let _ = output.try_send(Ok(Frame::Failed(ApiError::cluster("the agent is stopping"))));
         }
     }
     if terminal {
-        let told = timeout(HANGING_UP, engine.hang_up(&of)).await;
+        let told = timeout(HANGUP_TIMEOUT, engine.hang_up(&of)).await;
         if !matches!(told, Ok(Ok(()))) {
             tracing::warn!(?of, ?told, "cannot send a hangup to a terminal");
         }
@@ -92,9 +92,9 @@ pub(super) async fn pump<E: Engine>(pump: Pump<E>) {
 }
 
 /// Forwards input until the user disconnects.
-async fn feed<E: Engine>(
+async fn forward_input<E: Engine>(
     engine: &E,
-    of: &ConsoleOf,
+    of: &ConsoleTarget,
     typed: impl tokio::io::AsyncWrite + Send,
     mut input: Frames,
 ) {

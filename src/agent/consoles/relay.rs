@@ -10,52 +10,52 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
-use super::place::{Place, silent};
-use super::{begin, copies, name_of};
-use crate::agent::audit::Changed;
+use super::place::{ReplicaLocation, unreachable_error};
+use super::{copies, program_name, start_operation};
+use crate::agent::audit::AuditChange;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Header, Order, Wish, encode};
+use crate::agent::rpc::{ExecOperation, RemoteExec, StreamHeader, encode};
 use crate::api::console::decode_frames;
 use crate::api::{ApiError, Frame, Frames};
 use crate::docker::Engine;
 use crate::model::{HostId, ReplicaId};
-use crate::swarm::{By, RecvStream, SendStream};
+use crate::swarm::{Actor, RecvStream, SendStream};
 use crate::telemetry::chain;
 
 /// Timeout for starting a program, which may be slow if the engine is busy.
-const BEGIN: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Read buffer size.
-const PIECE: usize = 64 * 1024;
+const CHUNK_SIZE: usize = 64 * 1024;
 
 impl<E: Engine> Agent<E> {
     /// Starts a session through the agent of another host, and relays it to the user.
-    pub(super) async fn sit_there(
+    pub(super) async fn open_remote_session(
         &self,
         cluster: &Arc<Cluster<E>>,
-        Place { replica, host, name }: &Place,
-        order: &Order,
+        ReplicaLocation { replica, host, name }: &ReplicaLocation,
+        order: &RemoteExec,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let seat = self.seats.away()?;
+        let seat = self.seats.acquire_remote()?;
         let asked = host.clone();
-        let address = cluster.core.look(move |core| core.membership().address(&asked)).await?;
-        let address = address.ok_or_else(|| silent(name, replica))?;
-        let header = encode(&Header::Console(Box::new(order.clone())));
+        let address = cluster.core.query(move |core| core.membership().address(&asked)).await?;
+        let address = address.ok_or_else(|| unreachable_error(name, replica))?;
+        let header = encode(&StreamHeader::Console(Box::new(order.clone())));
         let opened = cluster.transport.open(host, address, header).await;
         let (to, from) = opened.map_err(|error| {
             tracing::info!(%host, error = chain(&error), "cannot connect to a host");
-            silent(name, replica)
+            unreachable_error(name, replica)
         })?;
-        let mut frames = decode_frames(pieces(from));
+        let mut frames = decode_frames(read_chunks(from));
         let broke_off = || {
             ApiError::cluster(format!("host `{name}` closed the connection"))
                 .hint("check that its agent is running and has the same version")
         };
-        let first = timeout(BEGIN, frames.next()).await.map_err(|_| {
+        let first = timeout(START_TIMEOUT, frames.next()).await.map_err(|_| {
             ApiError::cluster(format!(
                 "host `{name}` did not start the program within {} s",
-                BEGIN.as_secs()
+                START_TIMEOUT.as_secs()
             ))
         })?;
         match first {
@@ -63,8 +63,8 @@ impl<E: Engine> Agent<E> {
             Some(Ok(Frame::Failed(error))) => return Err(error),
             Some(_) | None => return Err(broke_off()),
         }
-        cluster.supervisor.spawn_until_stop("console-typed", typed(input, to));
-        Ok(said(frames, name.clone(), seat))
+        cluster.supervisor.spawn_until_stop("console-typed", forward_input(input, to));
+        Ok(read_output(frames, name.clone(), seat))
     }
 
     /// Connects a user of another agent to a program on this host.
@@ -72,49 +72,54 @@ impl<E: Engine> Agent<E> {
         self,
         cluster: Arc<Cluster<E>>,
         from: HostId,
-        order: Order,
+        order: RemoteExec,
         (send, receive): (SendStream, RecvStream),
     ) {
         let by = match &order.by {
             Some(by) => by.clone().via(&from),
-            None => By::host(&from),
+            None => Actor::host(&from),
         };
         let ReplicaId { app, service, index } = &order.replica;
         let what = match &order.wish {
-            Wish::Exec { hook, .. } => {
-                Some(format!("exec {app} {service}/{index} {}", name_of(hook)))
+            ExecOperation::Exec { hook, .. } => {
+                Some(format!("exec {app} {service}/{index} {}", program_name(hook)))
             }
-            Wish::Attach => Some(format!("attach {app} {service}/{index}")),
-            Wish::Copy(step) => copies::what(step, app.as_str(), &format!("{service}/{index}")),
-            Wish::Fill(request) => Some(format!("create volume {}", request.name)),
-            Wish::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),
+            ExecOperation::Attach => Some(format!("attach {app} {service}/{index}")),
+            ExecOperation::Copy(step) => {
+                copies::audit_description(step, app.as_str(), &format!("{service}/{index}"))
+            }
+            ExecOperation::Fill(request) => Some(format!("create volume {}", request.name)),
+            ExecOperation::Forward { ready: _ } => Some(format!("forward {app} {service}/{index}")),
         };
-        let begun = match self.seats.here() {
-            Ok(seat) => begin(&cluster, &order).await.map(|begun| (begun, seat)),
+        let begun = match self.seats.acquire_local() {
+            Ok(seat) => start_operation(&cluster, &order).await.map(|begun| (begun, seat)),
             Err(error) => Err(error),
         };
         if let Some(what) = what {
             let new = cluster.settings.name.clone();
             let result = begun.as_ref().map(|_| ()).map_err(Clone::clone);
-            self.note(&by, Changed { what, new, ..Changed::default() }, &result).await;
+            self.audit_change(&by, AuditChange { what, new, ..AuditChange::default() }, &result)
+                .await;
         }
         match begun {
             Ok(begun) => {
-                let input = decode_frames(pieces(receive));
-                tell(self.go_on(&cluster, begun, input), send).await;
+                let input = decode_frames(read_chunks(receive));
+                forward_output(self.run_session(&cluster, begun, input), send).await;
             }
-            Err(error) => last_words(send, Frame::Failed(error)).await,
+            Err(error) => send_final_frame(send, Frame::Failed(error)).await,
         }
     }
 }
 
-fn pieces(from: RecvStream) -> impl Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
-    let pieces = ReaderStream::with_capacity(from, PIECE);
+fn read_chunks(
+    from: RecvStream,
+) -> impl Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
+    let pieces = ReaderStream::with_capacity(from, CHUNK_SIZE);
     pieces.map(|piece| piece.map_err(|error| chain(&error)))
 }
 
 /// Forwards input. Dropping the stream tells the other side that the user has disconnected.
-async fn typed(mut input: Frames, mut to: SendStream) {
+async fn forward_input(mut input: Frames, mut to: SendStream) {
     loop {
         // Both branches are cancel-safe: dropping `next` loses no item.
         let frame = tokio::select! {
@@ -129,7 +134,7 @@ async fn typed(mut input: Frames, mut to: SendStream) {
 }
 
 /// Returns the output of the other side, and always ends with an exit code or error.
-fn said(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Frames {
+fn read_output(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Frames {
     let begun = futures_util::stream::iter([Ok(Frame::Begun)]);
     let state = Some((frames, name, seat));
     let rest = futures_util::stream::unfold(state, |state| async {
@@ -137,8 +142,8 @@ fn said(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Frames {
         let frame = match frames.next().await {
             Some(Ok(frame)) => frame,
             Some(Err(error)) => {
-                let words = format!("lost the connection to host `{name}`: {error}");
-                Frame::Failed(ApiError::cluster(words))
+                let message = format!("lost the connection to host `{name}`: {error}");
+                Frame::Failed(ApiError::cluster(message))
             }
             None => {
                 Frame::Failed(ApiError::cluster(format!("host `{name}` closed the connection")))
@@ -151,7 +156,7 @@ fn said(frames: Frames, name: String, seat: OwnedSemaphorePermit) -> Frames {
 }
 
 /// Forwards output until it ends or the user disconnects.
-async fn tell(mut inbox: mpsc::Receiver<Result<Frame, ApiError>>, mut send: SendStream) {
+async fn forward_output(mut inbox: mpsc::Receiver<Result<Frame, ApiError>>, mut send: SendStream) {
     loop {
         let frame = tokio::select! {
             frame = inbox.recv() => frame,
@@ -169,7 +174,7 @@ async fn tell(mut inbox: mpsc::Receiver<Result<Frame, ApiError>>, mut send: Send
     let _ = send.shutdown().await;
 }
 
-async fn last_words(mut send: SendStream, frame: Frame) {
+async fn send_final_frame(mut send: SendStream, frame: Frame) {
     // The reader may have disconnected.
     if send.write_all(&frame.encode()).await.is_ok() {
         let _ = send.shutdown().await;

@@ -7,43 +7,46 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::api::ApiError;
 
 /// Maximum number of sessions with programs on this host.
-const HERE_MAX: usize = 64;
+const LOCAL_MAX: usize = 64;
 /// Maximum number of sessions from here with programs on other hosts. Lower than the stream limit between hosts, so
 /// that images and logs are not blocked.
-const AWAY_MAX: usize = 16;
+const REMOTE_MAX: usize = 16;
 
 /// Limits the number of sessions.
 #[derive(Debug)]
-pub(in crate::agent) struct Seats {
+pub(in crate::agent) struct ExecLimiter {
     here: Arc<Semaphore>,
     away: Arc<Semaphore>,
 }
 
-impl Default for Seats {
+impl Default for ExecLimiter {
     fn default() -> Self {
-        Self { here: Arc::new(Semaphore::new(HERE_MAX)), away: Arc::new(Semaphore::new(AWAY_MAX)) }
+        Self {
+            here: Arc::new(Semaphore::new(LOCAL_MAX)),
+            away: Arc::new(Semaphore::new(REMOTE_MAX)),
+        }
     }
 }
 
-impl Seats {
+impl ExecLimiter {
     /// Returns the number of sessions with programs on this host, and from here with those on other hosts.
-    pub(in crate::agent) fn taken(&self) -> [usize; 2] {
-        [HERE_MAX - self.here.available_permits(), AWAY_MAX - self.away.available_permits()]
+    pub(in crate::agent) fn in_use(&self) -> [usize; 2] {
+        [LOCAL_MAX - self.here.available_permits(), REMOTE_MAX - self.away.available_permits()]
     }
 
     /// Reserves a session with a program on this host.
-    pub(super) fn here(&self) -> Result<OwnedSemaphorePermit, ApiError> {
+    pub(super) fn acquire_local(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let words =
-            || format!("this host has reached the limit of {HERE_MAX} interactive sessions");
+            || format!("this host has reached the limit of {LOCAL_MAX} interactive sessions");
         let seat = Arc::clone(&self.here).try_acquire_owned();
         seat.map_err(|_| ApiError::user(words()).hint("end another session, then try again"))
     }
 
     /// Reserves a session with a program on another host.
-    pub(super) fn away(&self) -> Result<OwnedSemaphorePermit, ApiError> {
+    pub(super) fn acquire_remote(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let words = || {
             format!(
-                "this host has reached the limit of {AWAY_MAX} interactive sessions with other \
+                "this host has reached the limit of {REMOTE_MAX} interactive sessions with other \
                  hosts"
             )
         };
@@ -59,13 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_than_so_many_sit_in_front_of_programs() {
-        let seats = Seats::default();
-        let here: Vec<_> = (0..HERE_MAX).map(|_| seats.here().unwrap()).collect();
-        let away: Vec<_> = (0..AWAY_MAX).map(|_| seats.away().unwrap()).collect();
-        assert!(seats.here().unwrap_err().hint.is_some());
-        assert!(seats.away().unwrap_err().hint.is_some());
+    fn concurrent_sessions_are_limited() {
+        let seats = ExecLimiter::default();
+        let here: Vec<_> = (0..LOCAL_MAX).map(|_| seats.acquire_local().unwrap()).collect();
+        let away: Vec<_> = (0..REMOTE_MAX).map(|_| seats.acquire_remote().unwrap()).collect();
+        assert!(seats.acquire_local().unwrap_err().hint.is_some());
+        assert!(seats.acquire_remote().unwrap_err().hint.is_some());
         drop((here, away));
-        assert!(seats.here().is_ok() && seats.away().is_ok());
+        assert!(seats.acquire_local().is_ok() && seats.acquire_remote().is_ok());
     }
 }

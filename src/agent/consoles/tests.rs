@@ -9,7 +9,7 @@ use crate::model::TerminalSize;
 use crate::supervisor::Supervisor;
 
 /// A user of a program.
-struct Seat {
+struct TestClient {
     engine: Arc<FakeEngine>,
     typed: Option<mpsc::Sender<Result<Frame, ApiError>>>,
     said: mpsc::Receiver<Result<Frame, ApiError>>,
@@ -17,7 +17,7 @@ struct Seat {
     tasks: Supervisor,
 }
 
-async fn sit(command: &str, terminal: Option<TerminalSize>) -> Seat {
+async fn connect(command: &str, terminal: Option<TerminalSize>) -> TestClient {
     let engine = Arc::new(FakeEngine::default());
     let mut image = FakeImage::new(Behaviour::default());
     let sleeps = FakeExec { takes: Duration::from_secs(3600), ..FakeExec::default() };
@@ -32,20 +32,20 @@ async fn sit(command: &str, terminal: Option<TerminalSize>) -> Seat {
     let input = stream_of(input);
     let pumped = Pump { engine: Arc::clone(&engine), console, input, output, stop: stop.clone() };
     tasks.spawn("console", pump(pumped));
-    Seat { engine, typed: Some(typed), said, stop, tasks }
+    TestClient { engine, typed: Some(typed), said, stop, tasks }
 }
 
-impl Seat {
-    async fn types(&self, frame: Frame) {
+impl TestClient {
+    async fn send(&self, frame: Frame) {
         self.typed.as_ref().unwrap().send(Ok(frame)).await.unwrap();
     }
 
-    async fn hears(&mut self) -> Frame {
+    async fn recv(&mut self) -> Frame {
         self.said.recv().await.unwrap().unwrap()
     }
 
     /// Waits until the session has ended, and returns how often a terminal was hung up.
-    async fn leaves(mut self) -> usize {
+    async fn await_end(mut self) -> usize {
         self.said.close();
         drop(self.typed.take());
         // It ends by itself, because nothing stops it here.
@@ -60,42 +60,42 @@ impl Seat {
 const SIZE: Option<TerminalSize> = Some(TerminalSize { columns: 80, rows: 24 });
 
 #[tokio::test]
-async fn what_is_typed_gets_there_and_what_is_said_gets_back() {
-    let mut seat = sit("cat", None).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn input_and_output_are_forwarded() {
+    let mut seat = connect("cat", None).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     for word in ["one", "two"] {
-        seat.types(Frame::Input(Bytes::from(word))).await;
-        assert_eq!(seat.hears().await, Frame::Output(Bytes::from(word)));
+        seat.send(Frame::Input(Bytes::from(word))).await;
+        assert_eq!(seat.recv().await, Frame::Output(Bytes::from(word)));
     }
-    seat.types(Frame::InputEnd).await;
-    assert_eq!(seat.hears().await, Frame::Ended(0));
-    assert_eq!(seat.leaves().await, 0);
+    seat.send(Frame::InputEnd).await;
+    assert_eq!(seat.recv().await, Frame::Ended(0));
+    assert_eq!(seat.await_end().await, 0);
 }
 
 #[tokio::test]
-async fn a_terminal_is_told_its_size() {
-    let mut seat = sit("stty size", SIZE).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
-    seat.types(Frame::Resize(TerminalSize { columns: 132, rows: 43 })).await;
-    seat.types(Frame::Input(Bytes::from("go\r"))).await;
-    assert_eq!(seat.hears().await, Frame::Output(Bytes::from("43 132\r\n")));
-    assert_eq!(seat.hears().await, Frame::Ended(0));
-    assert_eq!(seat.leaves().await, 0);
+async fn terminal_size_is_forwarded() {
+    let mut seat = connect("stty size", SIZE).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
+    seat.send(Frame::Resize(TerminalSize { columns: 132, rows: 43 })).await;
+    seat.send(Frame::Input(Bytes::from("go\r"))).await;
+    assert_eq!(seat.recv().await, Frame::Output(Bytes::from("43 132\r\n")));
+    assert_eq!(seat.recv().await, Frame::Ended(0));
+    assert_eq!(seat.await_end().await, 0);
 }
 
 #[tokio::test]
-async fn a_terminal_hangs_up_when_whoever_typed_has_gone() {
-    let mut seat = sit("sleep", SIZE).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn terminal_hangs_up_when_input_disconnects() {
+    let mut seat = connect("sleep", SIZE).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     drop(seat.typed.take());
     assert_eq!(seat.said.recv().await, None);
-    assert_eq!(seat.leaves().await, 1);
+    assert_eq!(seat.await_end().await, 1);
 }
 
 #[tokio::test]
-async fn a_terminal_hangs_up_when_nobody_listens_any_more() {
-    let mut seat = sit("sleep", SIZE).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn terminal_hangs_up_when_output_disconnects() {
+    let mut seat = connect("sleep", SIZE).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     // The connection is broken, but input still arrives.
     let typed = seat.typed.take();
     seat.said.close();
@@ -107,40 +107,40 @@ async fn a_terminal_hangs_up_when_nobody_listens_any_more() {
 }
 
 #[tokio::test]
-async fn without_a_terminal_the_end_of_the_input_is_all_that_is_told() {
-    let mut seat = sit("cat", None).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn session_without_terminal_only_closes_stdin() {
+    let mut seat = connect("cat", None).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     drop(seat.typed.take());
     assert_eq!(seat.said.recv().await, None);
-    assert_eq!(seat.leaves().await, 0);
+    assert_eq!(seat.await_end().await, 0);
 }
 
 #[tokio::test]
-async fn an_agent_that_stops_says_so_and_hangs_up() {
-    let mut seat = sit("sleep", SIZE).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn agent_shutdown_is_reported_and_hangs_up() {
+    let mut seat = connect("sleep", SIZE).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     seat.stop.cancel();
-    let last = seat.hears().await;
+    let last = seat.recv().await;
     assert_eq!(last, Frame::Failed(ApiError::cluster("the agent is stopping")));
-    assert_eq!(seat.leaves().await, 1);
+    assert_eq!(seat.await_end().await, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_hears_nothing_is_told_that_nothing_happens() {
-    let mut seat = sit("sleep", None).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn idle_session_sends_keepalives() {
+    let mut seat = connect("sleep", None).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     let began = tokio::time::Instant::now();
-    assert_eq!(seat.hears().await, Frame::Alive);
+    assert_eq!(seat.recv().await, Frame::Alive);
     assert!(began.elapsed() < Duration::from_secs(11), "{:?}", began.elapsed());
     // A reader that does not read blocks the program after a few frames.
     tokio::time::sleep(Duration::from_secs(1800)).await;
-    assert_eq!(seat.leaves().await, 0);
+    assert_eq!(seat.await_end().await, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_is_slow_is_waited_for() {
-    let mut seat = sit("cat", None).await;
-    assert_eq!(seat.hears().await, Frame::Begun);
+async fn slow_reader_applies_backpressure() {
+    let mut seat = connect("cat", None).await;
+    assert_eq!(seat.recv().await, Frame::Begun);
     let piece = Bytes::from(vec![7; 64 * 1024]);
     let mut n_typed = 0;
     // Nobody reads the output, so the input eventually blocks.
@@ -156,23 +156,23 @@ async fn a_reader_that_is_slow_is_waited_for() {
     let typed = seat.typed.take().unwrap();
     let mut n_heard = 0;
     while n_heard < n_typed * piece.len() {
-        match seat.hears().await {
+        match seat.recv().await {
             Frame::Output(bytes) => n_heard += bytes.len(),
             other => panic!("{other:?}"),
         }
     }
     typed.send(Ok(Frame::InputEnd)).await.unwrap();
-    assert_eq!(seat.hears().await, Frame::Ended(0));
-    assert_eq!(seat.leaves().await, 0);
+    assert_eq!(seat.recv().await, Frame::Ended(0));
+    assert_eq!(seat.await_end().await, 0);
 }
 
 #[test]
-fn of_a_command_only_the_first_word_is_noted() {
+fn only_the_program_name_is_audited() {
     let hook = |word: &str| Hook {
         command: vec![word.to_owned(), "--password=secret".to_owned()],
         ..Hook::default()
     };
-    assert_eq!(name_of(&hook("psql")), "psql");
-    assert_eq!(name_of(&hook(&"ü".repeat(100))), "ü".repeat(32));
-    assert_eq!(name_of(&Hook::default()), "");
+    assert_eq!(program_name(&hook("psql")), "psql");
+    assert_eq!(program_name(&hook(&"ü".repeat(100))), "ü".repeat(32));
+    assert_eq!(program_name(&Hook::default()), "");
 }

@@ -6,16 +6,16 @@ use super::stored::{self, Session, Settings};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::{hosts, operators};
-use crate::api::{ApiError, Asker, Link, LinkRequest, forbidden};
+use crate::api::{ApiError, Link, LinkRequest, Principal, forbidden};
 use crate::dashboard::secret;
 use crate::docker::Engine;
 use crate::logic::core::Core;
 use crate::model::{HostId, Role, WallSeconds};
 
 /// Maximum number of links and sessions that one host creates.
-const SLOTS: usize = 200;
+const SLOTS_MAX: usize = 200;
 /// Maximum number of links and sessions of one person.
-const SESSIONS_OF_ONE: usize = 20;
+const SESSIONS_PER_USER_MAX: usize = 20;
 /// Maximum lifetime of a link or session in days.
 const DAYS_MAX: u64 = 90;
 
@@ -23,16 +23,16 @@ const DAYS_MAX: u64 = 90;
 pub(super) async fn create<E: Engine>(
     agent: &Agent<E>,
     cluster: &Cluster<E>,
-    asker: &Asker,
+    asker: &Principal,
     request: LinkRequest,
 ) -> Result<Link, ApiError> {
     let is_valid = |seconds| (1..=DAYS_MAX * 24 * 3600).contains(seconds);
     if !is_valid(&request.ttl_seconds) || !is_valid(&request.session_seconds) {
-        let words = format!("a link or session must last between 1 second and {DAYS_MAX} days");
-        return Err(ApiError::user(words));
+        let message = format!("a link or session must last between 1 second and {DAYS_MAX} days");
+        return Err(ApiError::user(message));
     }
     let (asker, now) = (asker.clone(), cluster.core.now().wall);
-    let drafted = cluster.core.look(move |core| draft(core, &asker, request, now)).await?;
+    let drafted = cluster.core.query(move |core| draft(core, &asker, request, now)).await?;
     let (slot, session, url) = drafted?;
     let name = stored::name(&slot);
     let is_free = move |state: &_| Session::at(state, &slot, now).is_none();
@@ -47,7 +47,7 @@ pub(super) async fn create<E: Engine>(
 /// Returns a free slot, its content, and the URL.
 fn draft(
     core: &Core,
-    asker: &Asker,
+    asker: &Principal,
     request: LinkRequest,
     now: WallSeconds,
 ) -> Result<(String, Session, String), ApiError> {
@@ -57,15 +57,17 @@ fn draft(
             "run `muster dashboard enable` first, or open it on this machine with `muster dashboard`",
         )
     })?;
-    let (name, role, operators) = person(core, asker, name, role)?;
+    let (name, role, operators) = session_owner(core, asker, name, role)?;
     let all = Session::all(core.state(), now);
-    if all.values().filter(|session| session.name == name).count() >= SESSIONS_OF_ONE {
-        return Err(ApiError::user(format!("`{name}` has {SESSIONS_OF_ONE} sessions and links"))
-            .hint(format!("end them with `muster dashboard revoke {name}`")));
+    if all.values().filter(|session| session.name == name).count() >= SESSIONS_PER_USER_MAX {
+        return Err(ApiError::user(format!(
+            "`{name}` has {SESSIONS_PER_USER_MAX} sessions and links"
+        ))
+        .hint(format!("end them with `muster dashboard revoke {name}`")));
     }
-    let mut slots = (0..SLOTS).map(|n| stored::slot(core.me(), n));
+    let mut slots = (0..SLOTS_MAX).map(|n| stored::slot(core.me(), n));
     let slot = slots.find(|slot| !all.contains_key(slot)).ok_or_else(|| {
-        ApiError::user(format!("this host has created {SLOTS} sessions and links"))
+        ApiError::user(format!("this host has created {SLOTS_MAX} sessions and links"))
             .hint("end some with `muster dashboard revoke NAME`")
     })?;
     let view = core.view();
@@ -89,20 +91,20 @@ fn draft(
 }
 
 /// Returns the name and role of the session, and the operators that it depends on.
-fn person(
+fn session_owner(
     core: &Core,
-    asker: &Asker,
+    asker: &Principal,
     name: Option<String>,
     role: Option<Role>,
 ) -> Result<(String, Role, Vec<HostId>), ApiError> {
     let known = core.state().operators();
     let (own_name, own_role, own_id) = match asker {
-        Asker::Local => ("local", Role::Operator, None),
-        Asker::Operator(caller) if known.contains_key(&caller.id) => {
+        Principal::Local => ("local", Role::Operator, None),
+        Principal::Operator(caller) if known.contains_key(&caller.id) => {
             (caller.name.as_str(), caller.role, Some(caller.id.clone()))
         }
         // Otherwise, a session could renew itself forever.
-        Asker::Operator(_) => {
+        Principal::Operator(_) => {
             return Err(forbidden("a browser session cannot create links")
                 .hint("run `muster dashboard link` on the command line"));
         }

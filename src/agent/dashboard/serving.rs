@@ -20,11 +20,11 @@ use crate::model::LocalAuthority;
 use crate::supervisor::Supervisor;
 
 /// Interval between checks of the settings.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of such intervals within which a server that is no longer wanted has stopped.
 const PORT_RETRIES: u32 = 3;
 /// The certificate is renewed this often, in seconds. It is valid for much longer.
-const RENEWAL: u64 = 24 * 3600;
+const RENEWAL_SECONDS: u64 = 24 * 3600;
 
 /// Follows the settings until the host leaves its cluster.
 pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
@@ -37,7 +37,7 @@ pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster
                 tracing::warn!(problem, "cannot serve the dashboard");
             }
             logged = problem;
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
 }
@@ -48,7 +48,7 @@ pub(super) async fn await_port(port: u16) -> Result<(), ApiError> {
         if listen(port).is_ok() {
             return Ok(());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     listen(port).map(drop)
 }
@@ -88,15 +88,15 @@ async fn reconcile<E: Engine>(
     server: &mut Option<Server>,
 ) -> Result<(), ApiError> {
     let read = |core: &Core| Some((Settings::of(core.state())?.served, core.facts().address.ip()));
-    let wanted = cluster.core.look(read).await?;
+    let wanted = cluster.core.query(read).await?;
     let port = wanted.as_ref().map(|(settings, _)| settings.port);
     if let Some(old) = server.take_if(|old| Some(old.port) != port) {
         old.tasks.stop().await;
     }
     let Some((settings, address)) = wanted else { return Ok(()) };
     let names = [vec![address.to_string(), cluster.settings.name.clone()], settings.names].concat();
-    let authority = cluster.core.look(|core| local::current(core.state())).await?;
-    let subject = Subject { names, authority, day: cluster.core.now().wall.0 / RENEWAL };
+    let authority = cluster.core.query(|core| local::current(core.state())).await?;
+    let subject = Subject { names, authority, day: cluster.core.now().wall.0 / RENEWAL_SECONDS };
     let certify = || {
         let pair = local::sign(cluster, subject.authority.as_ref(), &subject.names)?;
         Tls::new(&pair).map_err(ApiError::cluster)

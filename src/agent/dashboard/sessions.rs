@@ -6,29 +6,32 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::stored::{self, Session};
-use crate::agent::audit::Changed;
+use crate::agent::audit::AuditChange;
 use crate::agent::handle::Agent;
 use crate::api::client::{Client, ClientError, Connect, Duplex};
-use crate::api::server::Calls;
-use crate::api::{ApiError, Asker, SignedIn, forbidden};
+use crate::api::server::OperatorServer;
+use crate::api::{ApiError, Principal, SignedIn, forbidden};
 use crate::dashboard::{Sessions, invalid_link, secret};
 use crate::docker::Engine;
 use crate::model::WallSeconds;
 use crate::swarm::Caller;
 
 /// Size of the buffer between the dashboard's server and the API, in bytes.
-const BUFFER: usize = 64 * 1024;
+const BUFFER_SIZE: usize = 64 * 1024;
 
 /// The sessions that the cluster stores.
 pub(super) struct StoredSessions<E> {
     agent: Agent<E>,
     /// Limits requests of browsers separately, so that they cannot lock out the command line.
-    calls: Calls,
+    calls: OperatorServer,
 }
 
 impl<E: Engine> StoredSessions<E> {
     pub(super) fn new(agent: &Agent<E>) -> Self {
-        Self { agent: agent.clone(), calls: Calls::new(Arc::new(agent.clone()), &agent.supervisor) }
+        Self {
+            agent: agent.clone(),
+            calls: OperatorServer::new(Arc::new(agent.clone()), &agent.supervisor),
+        }
     }
 
     /// Returns the link of a code, or with `is_token` the session of a token.
@@ -36,7 +39,7 @@ impl<E: Engine> StoredSessions<E> {
         let cluster = self.agent.cluster()?;
         let (secret, now) = (secret.to_owned(), cluster.core.now().wall);
         let found =
-            cluster.core.look(move |core| Session::find(core.state(), &secret, now)).await?;
+            cluster.core.query(move |core| Session::find(core.state(), &secret, now)).await?;
         Ok(found.filter(|session| session.from.is_some() == is_token))
     }
 
@@ -55,8 +58,8 @@ impl<E: Engine> StoredSessions<E> {
         let result = self.agent.write_stored(&cluster, name, new, is_there).await;
         if !result.as_ref().is_ok_and(|written| !written.changed) {
             let what = if new.is_some() { "dashboard sign-in" } else { "dashboard sign-out" };
-            let changed = Changed { what: what.to_owned(), ..Changed::default() };
-            self.agent.note(&Asker::Operator(caller).by(), changed, &result).await;
+            let changed = AuditChange { what: what.to_owned(), ..AuditChange::default() };
+            self.agent.audit_change(&Principal::Operator(caller).by(), changed, &result).await;
         }
         Ok(result?.changed)
     }
@@ -101,7 +104,7 @@ impl<E: Engine> Sessions for StoredSessions<E> {
 /// Connects to the API of this agent.
 #[derive(Debug)]
 struct InProcess {
-    calls: Calls,
+    calls: OperatorServer,
     caller: Caller,
 }
 
@@ -112,7 +115,7 @@ impl Connect for InProcess {
     }
 
     async fn connect(&self) -> Result<Box<dyn Duplex>, ClientError> {
-        let (ours, theirs) = tokio::io::duplex(BUFFER);
+        let (ours, theirs) = tokio::io::duplex(BUFFER_SIZE);
         self.calls.answer(self.caller.clone(), theirs);
         Ok(Box::new(ours))
     }

@@ -14,7 +14,7 @@ use crate::dashboard::secret;
 use crate::docker::Engine;
 use crate::logic::state::State;
 use crate::model::{HostId, Role, StoredKind, StoredName, WallSeconds};
-use crate::swarm::{BROWSER, By, Caller};
+use crate::swarm::{Actor, Caller, DASHBOARD_ID};
 
 /// Name of the settings. All other objects of their kind are sessions.
 const SETTINGS: &str = "settings";
@@ -68,7 +68,7 @@ pub(in crate::agent) async fn end_sessions<E: Engine>(
     person: &str,
 ) -> Result<Option<StoredChanged>, ApiError> {
     let now = cluster.core.now().wall;
-    let sessions = cluster.core.look(move |core| Session::all(core.state(), now)).await?;
+    let sessions = cluster.core.query(move |core| Session::all(core.state(), now)).await?;
     let mut last = None;
     for (slot, _) in sessions.iter().filter(|(_, session)| session.name == person) {
         last = Some(agent.write_stored(cluster, name(slot), None::<&()>, |_| true).await?);
@@ -110,7 +110,8 @@ impl Session {
         let session: Self = decode(&state.stored_text(&name(slot))?)?;
         let operators = state.operators();
         // A link from a host's socket was created by whoever controls that host.
-        let is_orphaned = session.invited_by == By::local().who && state.is_removed(&host_of(slot));
+        let is_orphaned =
+            session.invited_by == Actor::local().who && state.is_removed(&host_of(slot));
         let is_valid = now.0 < session.expires.0
             && !is_orphaned
             && Settings::of(state)?.epoch == session.epoch
@@ -133,12 +134,18 @@ impl Session {
     pub(super) fn caller(&self, address: SocketAddr) -> Caller {
         let hash = HEXLOWER.decode(self.hash.as_bytes()).ok();
         let public_key = hash.and_then(|hash| hash.try_into().ok()).unwrap_or_default();
-        Caller { id: BROWSER.into(), public_key, name: self.name.clone(), role: self.role, address }
+        Caller {
+            id: DASHBOARD_ID.into(),
+            public_key,
+            name: self.name.clone(),
+            role: self.role,
+            address,
+        }
     }
 
     /// Returns the hash of a client's session, or `None` if it has a certificate.
     pub(in crate::agent) fn hash_of(caller: &Caller) -> Option<String> {
-        (caller.id.as_str() == BROWSER).then(|| HEXLOWER.encode(&caller.public_key))
+        (caller.id.as_str() == DASHBOARD_ID).then(|| HEXLOWER.encode(&caller.public_key))
     }
 
     /// Returns all valid links and sessions by slot.

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use muster_sync::{below, path_of};
+use muster_sync::{open_beneath, path_of};
 use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat};
 
 use crate::agent::shares::share;
@@ -28,7 +28,11 @@ const PLACEHOLDERS: &[&str] = &[".gitignore", ".gitkeep", ".keep", "lost+found"]
 /// # Errors
 ///
 /// If the path cannot be read.
-pub(super) fn at_path(path: &str, mounts: &str, until: Instant) -> io::Result<Option<DataCopy>> {
+pub(super) fn inspect_path(
+    path: &str,
+    mounts: &str,
+    until: Instant,
+) -> io::Result<Option<DataCopy>> {
     let path = clean_path(path);
     if let Some(share) = share(&path, mounts) {
         // Do not access network file systems, which would block if the server is down.
@@ -38,11 +42,11 @@ pub(super) fn at_path(path: &str, mounts: &str, until: Instant) -> io::Result<Op
             ..DataCopy::default()
         }));
     }
-    let Some(found) = found(Path::new(&path))? else { return Ok(None) };
+    let Some(found) = metadata_if_exists(Path::new(&path))? else { return Ok(None) };
     if is_os_path(&path) || is_special(found.file_type()) {
         return Ok(Some(DataCopy { system: true, ..DataCopy::default() }));
     }
-    Walk::new(until).look(Path::new(&path), &found).map(Some)
+    Walk::new(until).inspect(Path::new(&path), &found).map(Some)
 }
 
 /// Inspects the folder of a volume. Returns `None` if there is no such folder.
@@ -50,12 +54,12 @@ pub(super) fn at_path(path: &str, mounts: &str, until: Instant) -> io::Result<Op
 /// # Errors
 ///
 /// If the folder cannot be read.
-pub(super) fn in_folder(folder: &Path, until: Instant) -> io::Result<Option<DataCopy>> {
-    let Some(found) = found(folder)? else { return Ok(None) };
-    Walk::new(until).look(folder, &found).map(Some)
+pub(super) fn inspect_volume(folder: &Path, until: Instant) -> io::Result<Option<DataCopy>> {
+    let Some(found) = metadata_if_exists(folder)? else { return Ok(None) };
+    Walk::new(until).inspect(folder, &found).map(Some)
 }
 
-fn found(path: &Path) -> io::Result<Option<Metadata>> {
+fn metadata_if_exists(path: &Path) -> io::Result<Option<Metadata>> {
     match fs::metadata(path) {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -94,13 +98,13 @@ impl Walk {
         }
     }
 
-    fn look(mut self, path: &Path, found: &Metadata) -> io::Result<DataCopy> {
+    fn inspect(mut self, path: &Path, found: &Metadata) -> io::Result<DataCopy> {
         // Bind mounts resolve links in their source, so do the same.
         let root = File::from(openat(CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
         if found.is_dir() {
-            self.folder(&root)?;
+            self.visit_folder(&root)?;
         } else {
-            self.file(&root, "")?;
+            self.visit_file(&root, "")?;
         }
         let changed = self.changed.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
         Ok(DataCopy {
@@ -112,11 +116,11 @@ impl Walk {
         })
     }
 
-    fn folder(&mut self, root: &File) -> io::Result<()> {
+    fn visit_folder(&mut self, root: &File) -> io::Result<()> {
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
             let mut names: Vec<PathBuf> = Vec::new();
-            for entry in fs::read_dir(path_of(&below(root, &folder)?))? {
+            for entry in fs::read_dir(path_of(&open_beneath(root, &folder)?))? {
                 let name = entry?.file_name();
                 if PLACEHOLDERS.iter().any(|placeholder| name == *placeholder) {
                     continue;
@@ -130,7 +134,7 @@ impl Walk {
             }
             names.sort();
             for name in names {
-                let found = match below(root, &name) {
+                let found = match open_beneath(root, &name) {
                     // It was deleted in the meantime.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                     found => found?,
@@ -139,14 +143,14 @@ impl Walk {
                     self.lines.push_str(&format!("folder {}\n", name.display()));
                     folders.push(name);
                 } else {
-                    self.file(&found, &name.to_string_lossy())?;
+                    self.visit_file(&found, &name.to_string_lossy())?;
                 }
             }
         }
         Ok(())
     }
 
-    fn file(&mut self, file: &File, name: &str) -> io::Result<()> {
+    fn visit_file(&mut self, file: &File, name: &str) -> io::Result<()> {
         let found = file.metadata()?;
         let changed = found.modified().ok();
         self.changed = self.changed.max(changed);
@@ -189,13 +193,13 @@ mod tests {
 42 40 8:2 / /mnt/nas/local rw shared:9 - ext4 /dev/sdb1 rw
 ";
 
-    fn look(path: &Path) -> Option<DataCopy> {
+    fn inspect(path: &Path) -> Option<DataCopy> {
         let until = Instant::now() + Duration::from_secs(60);
-        at_path(path.to_str().unwrap(), MOUNTS, until).unwrap()
+        inspect_path(path.to_str().unwrap(), MOUNTS, until).unwrap()
     }
 
     #[test]
-    fn a_path_on_a_file_server_is_the_same_on_every_host() {
+    fn network_share_path_is_the_same_on_every_host() {
         for (path, expected) in [
             ("/mnt/nas", Some("nfs4 10.0.0.5:/export")),
             ("/mnt/nas/media", Some("nfs4 10.0.0.5:/export/media")),
@@ -206,12 +210,12 @@ mod tests {
         ] {
             assert_eq!(share(path, MOUNTS).as_deref(), expected, "{path}");
         }
-        let found = look(Path::new("/mnt/nas/media")).unwrap();
+        let found = inspect(Path::new("/mnt/nas/media")).unwrap();
         assert!(!found.empty && found.fingerprint.is_some(), "without a look: {found:?}");
     }
 
     #[test]
-    fn parts_of_the_system_are_told_from_data() {
+    fn system_paths_are_distinguished_from_data() {
         for path in ["/", "/proc", "/run/docker.sock", "/var/log/syslog", "/etc/localtime", "/etc"]
         {
             assert!(is_os_path(path), "{path}");
@@ -224,8 +228,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("db.sock");
         let _listener = UnixListener::bind(&socket).unwrap();
-        assert!(look(&socket).unwrap().system);
-        assert_eq!(look(&folder.path().join("nothing")), None);
+        assert!(inspect(&socket).unwrap().system);
+        assert_eq!(inspect(&folder.path().join("nothing")), None);
     }
 
     #[test]
@@ -237,44 +241,44 @@ mod tests {
                 fs::write(folder.path().join("deep").join(name), name).unwrap();
             }
         }
-        let fingerprint = |folder: &tempfile::TempDir| look(folder.path()).unwrap().fingerprint;
+        let fingerprint = |folder: &tempfile::TempDir| inspect(folder.path()).unwrap().fingerprint;
         assert_eq!(fingerprint(&one), fingerprint(&other));
         fs::write(other.path().join("deep/a"), "c").unwrap();
         assert_ne!(fingerprint(&one), fingerprint(&other), "of the same size");
-        assert!(look(one.path()).unwrap().changed.is_some());
+        assert!(inspect(one.path()).unwrap().changed.is_some());
         let large = one.path().join("deep/large");
         fs::File::create(&large).unwrap().set_len(BYTES_MAX + 1).unwrap();
         assert_eq!(fingerprint(&one), None, "too large to compare");
-        assert!(!look(one.path()).unwrap().empty);
+        assert!(!inspect(one.path()).unwrap().empty);
     }
 
     #[test]
-    fn a_folder_without_content_is_empty() {
+    fn folder_without_content_counts_as_empty() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(look(folder.path()).unwrap().empty);
+        assert!(inspect(folder.path()).unwrap().empty);
         fs::create_dir_all(folder.path().join("uploads/thumbs")).unwrap();
         fs::write(folder.path().join("uploads/.gitkeep"), "keep").unwrap();
         fs::write(folder.path().join("acme.json"), "").unwrap();
-        assert!(look(folder.path()).unwrap().empty, "nobody has written anything yet");
-        assert!(look(&folder.path().join("acme.json")).unwrap().empty);
+        assert!(inspect(folder.path()).unwrap().empty, "nobody has written anything yet");
+        assert!(inspect(&folder.path().join("acme.json")).unwrap().empty);
         fs::write(folder.path().join("acme.json"), "{}").unwrap();
-        assert!(!look(folder.path()).unwrap().empty);
+        assert!(!inspect(folder.path()).unwrap().empty);
     }
 
     #[test]
-    fn row_41_a_link_in_a_volume_does_not_lead_out_of_it() {
+    fn row_41_symlink_cannot_escape_its_volume() {
         let [volume, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let secret = outside.path().join("secret");
         fs::write(&secret, "secret").unwrap();
         fs::write(volume.path().join("file"), "own").unwrap();
         symlink(outside.path(), volume.path().join("folder")).unwrap();
         let root = File::open(volume.path()).unwrap();
-        assert!(below(&root, Path::new("folder/secret")).is_err());
-        let before = look(volume.path()).unwrap().fingerprint;
+        assert!(open_beneath(&root, Path::new("folder/secret")).is_err());
+        let before = inspect(volume.path()).unwrap().fingerprint;
         fs::write(&secret, "changed").unwrap();
-        assert_eq!(look(volume.path()).unwrap().fingerprint, before);
+        assert_eq!(inspect(volume.path()).unwrap().fingerprint, before);
 
-        let file = below(&root, Path::new("file")).unwrap();
+        let file = open_beneath(&root, Path::new("file")).unwrap();
         fs::remove_file(volume.path().join("file")).unwrap();
         symlink(&secret, volume.path().join("file")).unwrap();
         assert_eq!(
@@ -282,6 +286,6 @@ mod tests {
             "own",
             "replaced after it was found"
         );
-        assert!(below(&root, Path::new("file")).unwrap().metadata().unwrap().is_symlink());
+        assert!(open_beneath(&root, Path::new("file")).unwrap().metadata().unwrap().is_symlink());
     }
 }

@@ -41,7 +41,7 @@ fn ids(devices: &[HostDevice]) -> Vec<&str> {
 }
 
 /// Returns the request to Docker if all devices are assigned to one container.
-fn handed(devices: &[HostDevice]) -> Value {
+fn docker_request(devices: &[HostDevice]) -> Value {
     let request = DeviceRequest {
         share: DeviceShare::All,
         capabilities: BTreeSet::from(["gpu".to_owned(), "utility".to_owned()]),
@@ -52,7 +52,7 @@ fn handed(devices: &[HostDevice]) -> Value {
 }
 
 #[test]
-fn nvidia_s_gpus_are_found_where_docker_can_hand_them_over() {
+fn nvidia_gpus_are_found_if_docker_can_assign_them() {
     let root = two_nvidia();
     assert_eq!(find(root.path(), &Offers::default()), []);
     let found = find(root.path(), &with_runtime());
@@ -61,7 +61,7 @@ fn nvidia_s_gpus_are_found_where_docker_can_hand_them_over() {
     for word in ["GPU-1f8b", "1", "0000:01:00.0"] {
         assert!(found[1].is_called(word) && !found[0].is_called(word), "{word}");
     }
-    let asked = handed(&found);
+    let asked = docker_request(&found);
     assert_eq!(
         asked["DeviceRequests"],
         serde_json::json!([{
@@ -72,14 +72,14 @@ fn nvidia_s_gpus_are_found_where_docker_can_hand_them_over() {
         }])
     );
     fs::create_dir_all(root.path().join("usr/bin")).unwrap();
-    fs::write(root.path().join(HOOKS[0]), "").unwrap();
+    fs::write(root.path().join(NVIDIA_HOOKS[0]), "").unwrap();
     assert_eq!(find(root.path(), &Offers::default()), found, "the hook alone is enough");
 }
 
 #[test]
 fn gpu_indexes_follow_pci_addresses() {
     let root = two_nvidia();
-    let gpus = root.path().join(NVIDIA);
+    let gpus = root.path().join(NVIDIA_FOLDER);
     fs::rename(gpus.join("0000:00:00.0"), gpus.join("0000:a1:00.0")).unwrap();
     let found = find(root.path(), &with_runtime());
     assert_eq!(ids(&found), ["GPU-1f8b", "GPU-0f8b"]);
@@ -87,14 +87,14 @@ fn gpu_indexes_follow_pci_addresses() {
 }
 
 #[test]
-fn a_gpu_whose_node_is_gone_is_not_there() {
+fn gpu_without_device_node_is_skipped() {
     let root = two_nvidia();
     fs::remove_file(root.path().join("dev/nvidia0")).unwrap();
     assert_eq!(ids(&find(root.path(), &with_runtime())), ["GPU-1f8b"]);
 }
 
 #[test]
-fn cdi_hands_over_where_docker_takes_it() {
+fn cdi_is_used_if_docker_supports_it() {
     let root = two_nvidia();
     let spec = "cdiVersion: 0.5.0\nkind: nvidia.com/gpu\ndevices:\n- name: \"0\"\n\
                 - name: GPU-1f8b\n- name: all\n";
@@ -111,7 +111,7 @@ fn cdi_hands_over_where_docker_takes_it() {
     assert_eq!(ids(&found), ["GPU-0f8b", "GPU-1f8b", "acme.com/nic=port0"]);
     assert_eq!((found[2].driver.as_str(), found[2].class.as_str()), ("acme", "nic"));
     assert_eq!(
-        handed(&found)["DeviceRequests"],
+        docker_request(&found)["DeviceRequests"],
         serde_json::json!([{
             "Driver": "cdi",
             "DeviceIDs": ["nvidia.com/gpu=0", "nvidia.com/gpu=GPU-1f8b", "acme.com/nic=port0"],
@@ -123,7 +123,7 @@ fn cdi_hands_over_where_docker_takes_it() {
 }
 
 #[test]
-fn other_gpus_are_handed_over_by_their_nodes() {
+fn other_gpus_are_assigned_by_device_node() {
     let root = tree(&[
         ("dev/dri/card1", ""),
         ("dev/dri/renderD128", ""),
@@ -145,7 +145,7 @@ fn other_gpus_are_handed_over_by_their_nodes() {
             "PathOnHost": path, "PathInContainer": path, "CgroupPermissions": "rwm"
         })
     };
-    let asked = handed(&found[..1]);
+    let asked = docker_request(&found[..1]);
     let nodes = ["/dev/dri/renderD128", "/dev/dri/card1", "/dev/kfd"].map(node);
     assert_eq!(asked["Devices"], Value::from(nodes.to_vec()));
     assert_eq!(asked["DeviceRequests"], Value::Null);
@@ -156,7 +156,7 @@ fn other_gpus_are_handed_over_by_their_nodes() {
 }
 
 #[test]
-fn a_host_without_any_has_none() {
+fn host_without_devices_reports_none() {
     let root = tree(&[("etc/cdi/broken.yaml", "kind: [")]);
     let offers = Offers { cdi_folders: vec!["/etc/cdi".into()], ..Offers::default() };
     assert_eq!(find(root.path(), &offers), []);

@@ -1,14 +1,14 @@
 //! Which events are kept, and in which order they are sent.
 
-use crate::api::HappeningKind;
+use crate::api::ClusterEventKind;
 use crate::logic::core::{Event, Now, Start};
 use crate::logic::testing::{deployment, facts, host, revision};
 use crate::model::{Availability, HostWanted, Moment, SealedRevision};
 
 use super::*;
 
-fn at(seconds: u64, kind: HappeningKind) -> Happening {
-    Happening {
+fn at(seconds: u64, kind: ClusterEventKind) -> ClusterEvent {
+    ClusterEvent {
         at: seconds,
         host: "alpha".to_owned(),
         kind,
@@ -18,13 +18,13 @@ fn at(seconds: u64, kind: HappeningKind) -> Happening {
     }
 }
 
-fn ready(seconds: u64) -> Happening {
-    at(seconds, HappeningKind::ReplicaReady)
+fn ready(seconds: u64) -> ClusterEvent {
+    at(seconds, ClusterEventKind::ReplicaReady)
 }
 
 async fn all(events: &Events, query: EventsQuery) -> Vec<String> {
-    let (items, mut inbox) = mpsc::channel(KEPT + 1);
-    tell(events.clone(), query, items).await;
+    let (items, mut inbox) = mpsc::channel(HISTORY_SIZE + 1);
+    send_to(events.clone(), query, items).await;
     let mut lines = Vec::new();
     while let Ok(Ok(item)) = inbox.try_recv() {
         lines.push(match item {
@@ -37,20 +37,23 @@ async fn all(events: &Events, query: EventsQuery) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_oldest_is_forgotten_and_only_what_is_asked_for_is_told() {
+async fn oldest_events_are_evicted_and_queries_filter() {
     let events = Events::new();
-    events.add((0..KEPT as u64 + 3).map(ready).collect());
+    events.add((0..HISTORY_SIZE as u64 + 3).map(ready).collect());
     let lines = all(&events, EventsQuery::default()).await;
-    assert_eq!(lines.len(), KEPT + 1);
+    assert_eq!(lines.len(), HISTORY_SIZE + 1);
     assert_eq!(lines[0], "at 3");
-    let since = EventsQuery { since: Some(KEPT as u64 + 2), ..EventsQuery::default() };
-    assert_eq!(all(&events, since).await, [format!("at {}", KEPT + 2), "caught up".to_owned()]);
+    let since = EventsQuery { since: Some(HISTORY_SIZE as u64 + 2), ..EventsQuery::default() };
+    assert_eq!(
+        all(&events, since).await,
+        [format!("at {}", HISTORY_SIZE + 2), "caught up".to_owned()]
+    );
     let other = EventsQuery { app: Some("blog".into()), ..EventsQuery::default() };
     assert_eq!(all(&events, other).await, ["caught up"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_is_in_order_of_time_and_what_comes_follows() {
+async fn past_events_are_sorted_and_precede_live_ones() {
     let (items, from) = mpsc::channel(16);
     let (lines, mut inbox) = mpsc::channel(16);
     let follow = EventsQuery { follow: true, notes: true, ..EventsQuery::default() };
@@ -67,27 +70,27 @@ async fn what_was_is_in_order_of_time_and_what_comes_follows() {
         items.send(Ok(item)).await.map_err(|_| ()).unwrap();
     }
     let live = async {
-        tokio::time::sleep(PATIENCE * 2).await;
+        tokio::time::sleep(HISTORY_TIMEOUT * 2).await;
         items.send(Ok(Item::Happened(ready(1)))).await.map_err(|_| ()).unwrap();
         drop(items);
     };
     tokio::join!(merge(4, from, lines, &follow), live);
-    assert_eq!(inbox.try_recv(), Ok(Ok(Told::Host(missing))));
+    assert_eq!(inbox.try_recv(), Ok(Ok(FollowItem::Host(missing))));
     let mut seen = Vec::new();
-    while let Ok(Ok(Told::Line(happening))) = inbox.try_recv() {
+    while let Ok(Ok(FollowItem::Line(happening))) = inbox.try_recv() {
         seen.push(happening.at);
     }
     assert_eq!(seen, [2, 5, 7, 1]);
 }
 
 #[tokio::test]
-async fn a_slow_reader_misses_nothing_that_is_kept() {
+async fn slow_reader_misses_no_retained_event() {
     let events = Events::new();
     let (items, mut inbox) = mpsc::channel(1);
     let follow = EventsQuery { follow: true, ..EventsQuery::default() };
-    let told = tokio::spawn(tell(events.clone(), follow, items));
+    let told = tokio::spawn(send_to(events.clone(), follow, items));
     assert!(matches!(inbox.recv().await, Some(Ok(Item::CaughtUp))));
-    let n = KEPT as u64;
+    let n = HISTORY_SIZE as u64;
     events.add((0..n).map(ready).collect());
     for at in 0..n {
         let item = inbox.recv().await;
@@ -109,9 +112,9 @@ async fn a_slow_reader_misses_nothing_that_is_kept() {
 }
 
 #[tokio::test]
-async fn what_every_host_sees_is_told_by_one() {
+async fn cluster_wide_events_are_reported_by_one_host() {
     let (items, inbox) = mpsc::channel(4);
-    for item in [Item::Happened(at(1, HappeningKind::HostDead)), Item::Happened(ready(2))] {
+    for item in [Item::Happened(at(1, ClusterEventKind::HostDead)), Item::Happened(ready(2))] {
         items.send(Ok(item)).await.map_err(|_| ()).unwrap();
     }
     items.send(Ok(Item::CaughtUp)).await.map_err(|_| ()).unwrap();
@@ -119,22 +122,22 @@ async fn what_every_host_sees_is_told_by_one() {
     let mut wire = Vec::new();
     serve(inbox, &mut wire).await;
     let wire = String::from_utf8(wire).unwrap();
-    let mut told = wire.lines().map(read);
+    let mut told = wire.lines().map(parse_line);
     assert!(matches!(told.next(), Some(Some(Item::Happened(one))) if one == ready(2)));
     assert!(matches!(told.next(), Some(Some(Item::CaughtUp))));
     assert!(told.next().is_none());
-    assert!(read(r#"{"kind":"of a later version"}"#).is_none());
+    assert!(parse_line(r#"{"kind":"of a later version"}"#).is_none());
 }
 
 #[test]
-fn the_core_is_compared_with_what_it_was() {
+fn watcher_reports_changes_to_the_core() {
     let start = Start::new(host(1), "10.208.0.0/12".parse().unwrap(), facts(1));
     let now = |millis| Now { moment: Moment(millis), wall: WallSeconds(millis) };
     let mut core = Core::new(now(1), start);
     let mut watcher = Watcher::default();
     let mut after = |millis, event| {
         core.handle(now(millis), event, &mut Vec::new());
-        let told = watcher.look(&core, WallSeconds(millis));
+        let told = watcher.diff(&core, WallSeconds(millis));
         told.into_iter().map(|one| one.message).collect::<Vec<_>>()
     };
     assert_eq!(after(1, Event::Observed(Default::default())), ["the agent of `name1` started"]);

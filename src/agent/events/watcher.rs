@@ -6,10 +6,10 @@ mod takeovers;
 
 use std::collections::BTreeMap;
 
-use self::backups::backed_up;
-use self::services::{rolled, scaled, sized};
-use self::takeovers::taken_over;
-use crate::api::{Happening, HappeningKind};
+use self::backups::backup_events;
+use self::services::{resize_event, rollout_event, scale_event};
+use self::takeovers::takeover_event;
+use crate::api::{ClusterEvent, ClusterEventKind};
 use crate::logic::core::Core;
 use crate::model::{
     AppName, AuthorityId, Availability, Fact, FleetDecision, Generation, Health, HostBackups,
@@ -47,8 +47,8 @@ pub(super) struct Watcher {
 }
 
 /// An event without time and host.
-struct News {
-    kind: HappeningKind,
+struct EventDraft {
+    kind: ClusterEventKind,
     subject: String,
     app: Option<AppName>,
     message: String,
@@ -56,7 +56,7 @@ struct News {
 
 impl Watcher {
     /// Returns the events since the last call.
-    pub(super) fn look(&mut self, core: &Core, wall: WallSeconds) -> Vec<Happening> {
+    pub(super) fn diff(&mut self, core: &Core, wall: WallSeconds) -> Vec<ClusterEvent> {
         let stamp = (core.state().changes(), core.membership().changes());
         let before = self.seen.replace(stamp);
         if before == Some(stamp) {
@@ -64,38 +64,43 @@ impl Watcher {
         }
         let mut news = Vec::new();
         if before.is_none_or(|(_, membership)| membership != stamp.1) {
-            self.look_at_hosts(core, &mut news);
+            self.diff_hosts(core, &mut news);
         }
         if before.is_none_or(|(state, _)| state != stamp.0) {
-            self.look_at_revisions(core, &mut news);
-            self.look_at_records(core, &mut news);
-            self.look_at_rollouts(core, &mut news);
-            self.look_at_scalings(core, &mut news);
-            self.look_at_setbacks(core, &mut news);
-            self.look_at_takeovers(core, &mut news);
+            self.diff_revisions(core, &mut news);
+            self.diff_records(core, &mut news);
+            self.diff_rollouts(core, &mut news);
+            self.diff_scaling(core, &mut news);
+            self.diff_failed_moves(core, &mut news);
+            self.diff_takeovers(core, &mut news);
         }
         if before.is_none() {
             let name = &core.facts().name;
             let told = std::iter::once("started".to_owned()).chain(core.state_problems());
             let told = told.map(|what| format!("the agent of `{name}` {what}"));
-            let (kind, subject) = (HappeningKind::AgentStarted, name);
-            let told =
-                told.map(|message| News { kind, subject: subject.clone(), app: None, message });
+            let (kind, subject) = (ClusterEventKind::AgentStarted, name);
+            let told = told.map(|message| EventDraft {
+                kind,
+                subject: subject.clone(),
+                app: None,
+                message,
+            });
             news = told.collect();
         }
         let host = &core.facts().name;
-        let told = news.into_iter().map(|News { kind, subject, app, message }| Happening {
-            at: wall.0,
-            host: host.clone(),
-            kind,
-            subject,
-            app,
-            message: message.chars().take(MESSAGE_MAX).collect(),
-        });
+        let told =
+            news.into_iter().map(|EventDraft { kind, subject, app, message }| ClusterEvent {
+                at: wall.0,
+                host: host.clone(),
+                kind,
+                subject,
+                app,
+                message: message.chars().take(MESSAGE_MAX).collect(),
+            });
         told.collect()
     }
 
-    fn look_at_hosts(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_hosts(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let members = core.membership().members().iter();
         let now: BTreeMap<HostId, (Liveness, bool)> =
             members.map(|(host, member)| (host.clone(), (member.liveness, member.gone))).collect();
@@ -106,22 +111,22 @@ impl Watcher {
                 continue;
             }
             let (kind, words) = match (liveness, gone) {
-                (Liveness::Alive, _) => (HappeningKind::HostAlive, "is alive"),
-                (Liveness::Suspect, _) => (HappeningKind::HostSuspect, "does not respond"),
-                (Liveness::Dead, false) => (HappeningKind::HostDead, "is considered dead"),
+                (Liveness::Alive, _) => (ClusterEventKind::HostAlive, "is alive"),
+                (Liveness::Suspect, _) => (ClusterEventKind::HostSuspect, "does not respond"),
+                (Liveness::Dead, false) => (ClusterEventKind::HostDead, "is considered dead"),
                 (Liveness::Dead, true) => {
-                    (HappeningKind::HostGone, "is gone: its replicas are moving to other hosts")
+                    (ClusterEventKind::HostGone, "is gone: its replicas are moving to other hosts")
                 }
             };
             let subject = core.view().host_name(host);
             let message = format!("host `{subject}` {words}");
-            news.push(News { kind, subject, app: None, message });
+            news.push(EventDraft { kind, subject, app: None, message });
         }
         self.hosts = now;
     }
 
     /// A new revision is reported by the host that accepted it.
-    fn look_at_revisions(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_revisions(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let state = core.state();
         let mut now = BTreeMap::new();
         for app in state.apps() {
@@ -132,8 +137,13 @@ impl Watcher {
                 let (verb, short) = (&revision.origin.command, id.short());
                 let sequence = revision.sequence;
                 let message = format!("app `{app}` has revision {sequence} ({short}): `{verb}`");
-                let kind = HappeningKind::RevisionTaken;
-                news.push(News { kind, subject: app.to_string(), app: Some(app.clone()), message });
+                let kind = ClusterEventKind::RevisionTaken;
+                news.push(EventDraft {
+                    kind,
+                    subject: app.to_string(),
+                    app: Some(app.clone()),
+                    message,
+                });
             }
             now.insert(app.clone(), id.clone());
         }
@@ -141,14 +151,14 @@ impl Watcher {
     }
 
     /// Progress of updates, reported by the coordinator, which decides on them.
-    fn look_at_rollouts(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_rollouts(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let mut now = BTreeMap::new();
         for plan in core.state().plans() {
             for (service, rollout) in &plan.rollouts {
                 let place = (plan.app.clone(), service.clone());
                 let before = self.stages.remove(&place);
                 if before != Some(rollout.stage) && plan.coordinator == *core.me() {
-                    news.push(rolled(&plan.app, service, rollout));
+                    news.push(rollout_event(&plan.app, service, rollout));
                 }
                 now.insert(place, rollout.stage);
             }
@@ -156,7 +166,7 @@ impl Watcher {
             for ((app, service), stage) in over {
                 if plan.coordinator == *core.me() && *stage == Stage::Rolling {
                     let message = format!("service `{service}` of app `{app}` was updated");
-                    news.push(of_service(HappeningKind::RolloutDone, app, service, message));
+                    news.push(service_event(ClusterEventKind::RolloutDone, app, service, message));
                 }
             }
         }
@@ -164,7 +174,7 @@ impl Watcher {
     }
 
     /// Autoscaling decisions, reported by the coordinator, which makes them.
-    fn look_at_scalings(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_scaling(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let (mut now, mut sizes) = (BTreeMap::new(), BTreeMap::new());
         for plan in core.state().plans() {
             for (service, sizing) in &plan.sizes {
@@ -174,7 +184,7 @@ impl Watcher {
                 if let Some(made) = last.as_ref().filter(|_| plan.coordinator == *core.me())
                     && before.as_ref() != Some(made)
                 {
-                    news.push(sized(&plan.app, service, made));
+                    news.push(resize_event(&plan.app, service, made));
                 }
                 sizes.insert(place, last);
             }
@@ -183,7 +193,7 @@ impl Watcher {
                 let last = (scaling.decisions.last().cloned(), scaling.hold.clone());
                 let before = self.scalings.remove(&place);
                 if plan.coordinator == *core.me() {
-                    scaled(&plan.app, service, before, scaling, news);
+                    scale_event(&plan.app, service, before, scaling, news);
                 }
                 now.insert(place, last);
             }
@@ -192,7 +202,7 @@ impl Watcher {
     }
 
     /// Failed moves, reported by the coordinator, which cancels them.
-    fn look_at_setbacks(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_failed_moves(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let mut now = BTreeMap::new();
         for plan in core.state().plans() {
             let all = plan.setbacks.iter();
@@ -206,7 +216,7 @@ impl Watcher {
                     let replica = ReplicaId { app, service, index };
                     let (host, why) = (core.view().host_name(host), &setback.reason);
                     let message = format!("`{replica}` was not moved: on `{host}`, it {why}");
-                    news.push(of_replica(HappeningKind::ReplicaFailed, &replica, message));
+                    news.push(replica_event(ClusterEventKind::ReplicaFailed, &replica, message));
                 }
                 now.insert(place, setback.times);
             }
@@ -215,20 +225,20 @@ impl Watcher {
     }
 
     /// Volumes that continue from standby copies, reported by the coordinator.
-    fn look_at_takeovers(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_takeovers(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         for plan in core.state().plans() {
             for (volume, takeover) in &plan.takeovers {
                 let place = (plan.app.clone(), volume.clone());
                 let before = self.takeovers.insert(place, takeover.number);
                 if before != Some(takeover.number) && plan.coordinator == *core.me() {
-                    news.push(taken_over(&core.view(), &plan.app, volume, takeover));
+                    news.push(takeover_event(&core.view(), &plan.app, volume, takeover));
                 }
             }
         }
     }
 
     /// Changes to this host's own records.
-    fn look_at_records(&mut self, core: &Core, news: &mut Vec<News>) {
+    fn diff_records(&mut self, core: &Core, news: &mut Vec<EventDraft>) {
         let mut replicas = BTreeMap::new();
         // Report requests before the plan, and its effects after it.
         let (mut planned, mut followed) = (Vec::new(), Vec::new());
@@ -236,20 +246,20 @@ impl Watcher {
             match (key, fact) {
                 (RecordKey::Plan(app), Fact::Plan(plan)) => {
                     if self.plans.insert(app.clone(), plan.number) != Some(plan.number) {
-                        planned.push(plan_made(app, plan));
+                        planned.push(plan_event(app, plan));
                     }
                 }
                 (RecordKey::Wanted(host), Fact::Wanted(wanted)) => {
                     if self.wanted.get(host) != Some(wanted) {
                         self.wanted.insert(host.clone(), wanted.clone());
-                        news.push(asked(core.view().host_name(host), wanted));
+                        news.push(host_change_event(core.view().host_name(host), wanted));
                     }
                 }
                 (RecordKey::Fleet, Fact::Fleet(fleet)) => {
                     let told = std::mem::replace(&mut self.fleet, fleet.decisions.clone());
                     let fresh = fleet.decisions.iter().filter(|one| !told.contains(one));
-                    news.extend(fresh.map(|FleetDecision { at: _, what }| News {
-                        kind: HappeningKind::FleetDecided,
+                    news.extend(fresh.map(|FleetDecision { at: _, what }| EventDraft {
+                        kind: ClusterEventKind::FleetDecided,
                         subject: "provider".to_owned(),
                         app: None,
                         message: format!("provider: {what}"),
@@ -258,19 +268,20 @@ impl Watcher {
                 (RecordKey::Host, Fact::Host(facts)) if facts.authority != self.authority => {
                     self.authority.clone_from(&facts.authority);
                     if let Some(AuthorityId { number, .. }) = &facts.authority {
-                        let (kind, subject) = (HappeningKind::AuthorityChanged, facts.name.clone());
+                        let (kind, subject) =
+                            (ClusterEventKind::AuthorityChanged, facts.name.clone());
                         let message = format!("`{subject}` uses authority {number}");
-                        news.push(News { kind, subject, app: None, message });
+                        news.push(EventDraft { kind, subject, app: None, message });
                     }
                 }
                 (_, Fact::Backups(report)) => {
-                    news.extend(backed_up(&self.backups, report));
+                    news.extend(backup_events(&self.backups, report));
                     self.backups.clone_from(report);
                 }
                 (_, Fact::Replicas(statuses)) => {
                     for status in statuses {
                         let place = (status.replica.clone(), status.generation);
-                        changed(core, self.replicas.get(&place), status, &mut followed);
+                        status_events(core, self.replicas.get(&place), status, &mut followed);
                         replicas.insert(place, status.clone());
                     }
                 }
@@ -295,22 +306,27 @@ impl Watcher {
         for (replica, generation) in self.replicas.keys() {
             if !replicas.contains_key(&(replica.clone(), *generation)) {
                 let message = format!("`{replica}` was removed from this host");
-                news.push(of_replica(HappeningKind::ReplicaGone, replica, message));
+                news.push(replica_event(ClusterEventKind::ReplicaGone, replica, message));
             }
         }
         self.replicas = replicas;
     }
 }
 
-fn of_replica(kind: HappeningKind, replica: &ReplicaId, message: String) -> News {
-    News { kind, subject: replica.to_string(), app: Some(replica.app.clone()), message }
+fn replica_event(kind: ClusterEventKind, replica: &ReplicaId, message: String) -> EventDraft {
+    EventDraft { kind, subject: replica.to_string(), app: Some(replica.app.clone()), message }
 }
 
-fn of_service(kind: HappeningKind, app: &AppName, service: &ServiceName, message: String) -> News {
-    News { kind, subject: format!("{app}/{service}"), app: Some(app.clone()), message }
+fn service_event(
+    kind: ClusterEventKind,
+    app: &AppName,
+    service: &ServiceName,
+    message: String,
+) -> EventDraft {
+    EventDraft { kind, subject: format!("{app}/{service}"), app: Some(app.clone()), message }
 }
 
-fn plan_made(app: &AppName, plan: &Plan) -> News {
+fn plan_event(app: &AppName, plan: &Plan) -> EventDraft {
     let hosts: std::collections::BTreeSet<&HostId> =
         plan.assignments.iter().map(|assignment| &assignment.host).collect();
     let (number, replicas) = (plan.number, plan.assignments.len());
@@ -321,11 +337,11 @@ fn plan_made(app: &AppName, plan: &Plan) -> News {
     let hosts = hosts.len();
     let message =
         format!("plan {number} of app `{app}`: replicas {replicas}, hosts {hosts}{waiting}");
-    let kind = HappeningKind::PlanMade;
-    News { kind, subject: app.to_string(), app: Some(app.clone()), message }
+    let kind = ClusterEventKind::PlanMade;
+    EventDraft { kind, subject: app.to_string(), app: Some(app.clone()), message }
 }
 
-fn asked(host: String, wanted: &HostWanted) -> News {
+fn host_change_event(host: String, wanted: &HostWanted) -> EventDraft {
     let words = match wanted.availability {
         Availability::Drain => "drained",
         Availability::Active => "active",
@@ -337,15 +353,20 @@ fn asked(host: String, wanted: &HostWanted) -> News {
         labels => format!("labels {}", labels.join(" ")),
     };
     let message = format!("host `{host}` is set to {words}, with {labels}");
-    News { kind: HappeningKind::HostChanged, subject: host, app: None, message }
+    EventDraft { kind: ClusterEventKind::HostChanged, subject: host, app: None, message }
 }
 
 /// Reports the differences between a replica's previous and current status.
-fn changed(core: &Core, before: Option<&ReplicaStatus>, now: &ReplicaStatus, news: &mut Vec<News>) {
+fn status_events(
+    core: &Core,
+    before: Option<&ReplicaStatus>,
+    now: &ReplicaStatus,
+    news: &mut Vec<EventDraft>,
+) {
     let replica = &now.replica;
     let why = now.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-    let mut tell = |kind, words: String| {
-        news.push(of_replica(kind, replica, format!("`{replica}` {words}")));
+    let mut tell = |kind, message: String| {
+        news.push(replica_event(kind, replica, format!("`{replica}` {message}")));
     };
     let was_ready = before.is_some_and(|before| before.ready);
     let restarts = before.map_or(0, |before| before.restarts);
@@ -354,27 +375,27 @@ fn changed(core: &Core, before: Option<&ReplicaStatus>, now: &ReplicaStatus, new
             Phase::Pending => {}
             Phase::Pulling => {
                 tell(
-                    HappeningKind::ReplicaPulling,
+                    ClusterEventKind::ReplicaPulling,
                     format!("is pulling its image{}", image(core, replica)),
                 );
             }
             Phase::Starting => {
                 let pulled = before.is_some_and(|before| before.phase == Phase::Pulling);
-                let words =
+                let message =
                     if pulled { "has pulled its image and is starting" } else { "is starting" };
-                tell(HappeningKind::ReplicaStarting, words.to_owned());
+                tell(ClusterEventKind::ReplicaStarting, message.to_owned());
             }
             Phase::Running if now.restarts > 0 => {
-                let words = format!("is running again after {} restarts", now.restarts);
-                tell(HappeningKind::ReplicaRunning, words);
+                let message = format!("is running again after {} restarts", now.restarts);
+                tell(ClusterEventKind::ReplicaRunning, message);
             }
-            Phase::Running => tell(HappeningKind::ReplicaRunning, "runs".to_owned()),
-            Phase::Stopping => tell(HappeningKind::ReplicaStopping, "is stopping".to_owned()),
-            Phase::Completed => tell(HappeningKind::ReplicaCompleted, "completed".to_owned()),
-            Phase::Failed => tell(HappeningKind::ReplicaFailed, format!("failed{why}")),
+            Phase::Running => tell(ClusterEventKind::ReplicaRunning, "runs".to_owned()),
+            Phase::Stopping => tell(ClusterEventKind::ReplicaStopping, "is stopping".to_owned()),
+            Phase::Completed => tell(ClusterEventKind::ReplicaCompleted, "completed".to_owned()),
+            Phase::Failed => tell(ClusterEventKind::ReplicaFailed, format!("failed{why}")),
             Phase::Backoff => {
                 tell(
-                    HappeningKind::ReplicaRestarting,
+                    ClusterEventKind::ReplicaRestarting,
                     format!("exited and will be restarted{why}"),
                 );
             }
@@ -382,14 +403,14 @@ fn changed(core: &Core, before: Option<&ReplicaStatus>, now: &ReplicaStatus, new
     }
     let refused = before.and_then(|before| before.not_resized.as_ref());
     if let Some(why) = now.not_resized.as_ref().filter(|why| refused != Some(why)) {
-        tell(HappeningKind::NotResized, format!("keeps its limits: {why}"));
+        tell(ClusterEventKind::NotResized, format!("keeps its limits: {why}"));
     }
     if now.ready && !was_ready {
-        let words = if now.health == Health::Healthy { "is healthy" } else { "is ready" };
-        tell(HappeningKind::ReplicaReady, words.to_owned());
+        let message = if now.health == Health::Healthy { "is healthy" } else { "is ready" };
+        tell(ClusterEventKind::ReplicaReady, message.to_owned());
     }
     if was_ready && !now.ready && now.phase == Phase::Running {
-        tell(HappeningKind::ReplicaUnready, format!("is not ready{why}"));
+        tell(ClusterEventKind::ReplicaUnready, format!("is not ready{why}"));
     }
 }
 

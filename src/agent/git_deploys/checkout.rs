@@ -12,14 +12,14 @@ use super::remote::folder_name;
 use super::repository::{Repository, with_clean_environment};
 use crate::agent::handle::Agent;
 use crate::agent::programs;
-use crate::api::{ApiError, CheckoutDone, CheckoutJob, GitRequest};
+use crate::api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
 use crate::docker::Engine;
 use crate::model::AppName;
 
 /// Timeout for planning a commit.
-const PLAN: Duration = Duration::from_secs(5 * 60);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Timeout for building and submitting a commit.
-const APPLY: Duration = Duration::from_secs(60 * 60);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// Maximum number of notes about a Compose file. They are stored on every host.
 const NOTES_MAX: usize = 12;
 /// Maximum length of a note in characters.
@@ -63,7 +63,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
         repository: &Repository<'_>,
         commit: (&str, &str),
         command: Option<String>,
-    ) -> Result<(String, CheckoutDone), ApiError> {
+    ) -> Result<(String, CheckoutResult), ApiError> {
         let subject = self.download(repository, commit).await?;
         Ok((subject, self.run_job(self.settings.app.clone(), command).await?))
     }
@@ -83,10 +83,10 @@ impl<'a, E: Engine> Checkout<'a, E> {
     ) -> Result<String, ApiError> {
         self.remove().await;
         let root = self.folder.join(self.inner_root());
-        on_disk(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
+        run_blocking(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
             .await?;
         let subject = repository.download(branch, commit, &root).await?;
-        on_disk(&root, normalise).await?;
+        run_blocking(&root, normalise).await?;
         Ok(subject)
     }
 
@@ -95,7 +95,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
         &self,
         app: Option<AppName>,
         command: Option<String>,
-    ) -> Result<CheckoutDone, ApiError> {
+    ) -> Result<CheckoutResult, ApiError> {
         let (root, project) = (self.folder.join(self.inner_root()), self.settings.project.clone());
         let job = CheckoutJob { root, jail: None, project, app, command };
         if !self.settings.confined {
@@ -112,7 +112,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
         &self,
         job: &CheckoutJob,
         socket: &Path,
-    ) -> Result<CheckoutDone, ApiError> {
+    ) -> Result<CheckoutResult, ApiError> {
         let input = serde_json::to_string(job)
             .map_err(|error| ApiError::user(format!("cannot use the data folder: {error}")))?;
         let mut command = with_clean_environment(&self.agent.git.program);
@@ -120,7 +120,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
         if job.jail.is_some() {
             command.env_clear().env("HOME", "/nonexistent").env("TMPDIR", "/");
         }
-        let limit = if job.command.is_some() { APPLY } else { PLAN };
+        let limit = if job.command.is_some() { APPLY_TIMEOUT } else { PLAN_TIMEOUT };
         let ended = programs::run(command, "muster up", &input, limit).await;
         let ended = ended.map_err(ApiError::cluster)?;
         // Users know paths relative to the repository.
@@ -129,7 +129,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
             String::from_utf8_lossy(bytes).replace(&format!("{root}/"), "").replace(&root, ".")
         };
         let stderr = text(&ended.stderr);
-        let output = serde_json::from_str::<Result<CheckoutDone, ApiError>>(&text(&ended.stdout));
+        let output = serde_json::from_str::<Result<CheckoutResult, ApiError>>(&text(&ended.stdout));
         let mut done = output.map_err(|_| {
             let last: String =
                 stderr.lines().last().unwrap_or_default().chars().take(NOTE_MAX).collect();
@@ -166,7 +166,7 @@ pub(super) async fn remove(folder: &Path) {
     }
 }
 
-async fn on_disk(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<(), ApiError> {
+async fn run_blocking(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<(), ApiError> {
     let path = root.to_owned();
     let result = tokio::task::spawn_blocking(move || work(&path)).await;
     result.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| {

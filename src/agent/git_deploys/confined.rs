@@ -11,7 +11,7 @@ use tokio::net::UnixListener;
 use crate::agent::handle::Agent;
 use crate::agent::projects::source_name;
 use crate::api::ApiError;
-use crate::api::server::Calls;
+use crate::api::server::OperatorServer;
 use crate::docker::Engine;
 use crate::model::{AppName, HostId, Role};
 use crate::swarm::Caller;
@@ -40,7 +40,7 @@ pub(super) async fn with_socket<E: Engine, T>(
         role: Role::Member,
         address: (Ipv4Addr::LOCALHOST, 0).into(),
     };
-    let calls = Calls::new(Arc::new(agent.clone()), &agent.supervisor);
+    let calls = OperatorServer::new(Arc::new(agent.clone()), &agent.supervisor);
     let serve = async {
         loop {
             let (stream, _) = listener.accept().await?;

@@ -10,7 +10,7 @@ use crate::model::{AppName, WallSeconds};
 
 /// Shared by requests and the polling task.
 #[derive(Debug)]
-pub(in crate::agent) struct Local {
+pub(in crate::agent) struct PollerState {
     /// The `muster` program that applies checkouts.
     pub(super) program: PathBuf,
     checks: watch::Sender<BTreeMap<AppName, WallSeconds>>,
@@ -18,7 +18,7 @@ pub(in crate::agent) struct Local {
     n_plans: AtomicU64,
 }
 
-impl Local {
+impl PollerState {
     pub(in crate::agent) fn new(program: PathBuf) -> Self {
         let checks = watch::channel(BTreeMap::new()).0;
         Self { program, checks, requests: Notify::new(), n_plans: AtomicU64::new(0) }

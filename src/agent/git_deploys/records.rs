@@ -12,7 +12,7 @@ use crate::logic::state::State;
 use crate::model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
 /// Suffix of [`Part::ConfinedSource`], no longer than the others.
-const CONFINED: &str = ".jail";
+const CONFINED_SUFFIX: &str = ".jail";
 
 /// One of the stored objects of an app.
 #[derive(Debug, Clone, Copy)]
@@ -29,10 +29,10 @@ impl Part {
         [Self::Source, Self::ConfinedSource, Self::Requests, Self::Status];
 
     /// Returns the name of the object. Names of apps contain no dots.
-    pub(super) fn of(self, app: &AppName) -> StoredName {
+    pub(super) fn stored_name(self, app: &AppName) -> StoredName {
         let suffix = match self {
             Self::Source => "",
-            Self::ConfinedSource => CONFINED,
+            Self::ConfinedSource => CONFINED_SUFFIX,
             Self::Requests => ".asked",
             Self::Status => ".state",
         };
@@ -40,7 +40,7 @@ impl Part {
     }
 
     fn read<T: DeserializeOwned>(self, state: &State, app: &AppName) -> Option<T> {
-        decode(&state.stored_text(&self.of(app))?)
+        decode(&state.stored_text(&self.stored_name(app))?)
     }
 }
 
@@ -66,7 +66,7 @@ impl Source {
     }
 
     /// Describes the source for the audit log.
-    pub(super) fn place(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         format!("{}#{}:{}", self.settings.url, self.branch, self.settings.project.path)
     }
 }
@@ -147,14 +147,14 @@ pub(super) struct Failure {
 
 /// An app that follows a branch.
 #[derive(Debug, Clone)]
-pub(super) struct Followed {
+pub(super) struct TrackedApp {
     pub(super) app: AppName,
     pub(super) source: Source,
     pub(super) requests: Requests,
     pub(super) status: Status,
 }
 
-impl Followed {
+impl TrackedApp {
     /// Combines the objects. Drops approvals and results that refer to other settings.
     pub(super) fn new(app: AppName, source: Source, requests: Requests, status: Status) -> Self {
         let approval = requests.approval.filter(|approval| approval.number > source.number);
@@ -178,39 +178,40 @@ impl Followed {
     }
 
     /// Returns the number of the last request.
-    pub(super) fn requested(&self) -> u64 {
+    pub(super) fn last_request(&self) -> u64 {
         let approval = self.requests.approval.as_ref().map_or(0, |approval| approval.number);
         self.source.number.max(self.requests.sync).max(approval)
     }
 
     pub(super) fn has_request(&self) -> bool {
-        self.requested() > self.status.handled
+        self.last_request() > self.status.handled
     }
 
     /// Returns the number for a new request.
     pub(super) fn next_number(&self) -> u64 {
-        self.requested().max(self.status.handled).saturating_add(1)
+        self.last_request().max(self.status.handled).saturating_add(1)
     }
 }
 
-fn read(state: &State, app: AppName) -> Option<Followed> {
+fn read(state: &State, app: AppName) -> Option<TrackedApp> {
     // There are two if an older host has written one.
     let sources = [Part::Source, Part::ConfinedSource].into_iter();
     let source: Source =
         sources.filter_map(|part| part.read(state, &app)).max_by_key(|one: &Source| one.number)?;
     let requests = Part::Requests.read(state, &app).unwrap_or_default();
     let status = Part::Status.read(state, &app).unwrap_or_default();
-    Some(Followed::new(app, source, requests, status))
+    Some(TrackedApp::new(app, source, requests, status))
 }
 
 fn names(state: &State) -> BTreeSet<&str> {
     let names = state.stored().filter(|(name, _)| name.kind == StoredKind::Git);
-    let names = names.map(|(name, _)| name.name.strip_suffix(CONFINED).unwrap_or(&name.name));
+    let names =
+        names.map(|(name, _)| name.name.strip_suffix(CONFINED_SUFFIX).unwrap_or(&name.name));
     names.filter(|name| !name.contains('.')).collect()
 }
 
 /// Returns all apps that follow a branch, by name.
-pub(super) fn all(state: &State) -> Vec<Followed> {
+pub(super) fn all(state: &State) -> Vec<TrackedApp> {
     names(state).into_iter().filter_map(|name| read(state, AppName::new(name))).collect()
 }
 
@@ -219,7 +220,7 @@ pub(super) fn all(state: &State) -> Vec<Followed> {
 /// # Errors
 ///
 /// If the app follows no branch.
-pub(super) fn find(state: &State, app: &AppName) -> Result<Followed, ApiError> {
+pub(super) fn find(state: &State, app: &AppName) -> Result<TrackedApp, ApiError> {
     let found = (!app.as_str().contains('.')).then(|| read(state, app.clone())).flatten();
     found.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,

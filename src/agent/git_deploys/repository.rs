@@ -17,16 +17,16 @@ use crate::agent::programs::{self, Secret};
 use crate::api::{ApiError, GitCredential, GitRequest};
 
 /// Timeout for looking up a branch.
-const LOOK_UP: Duration = Duration::from_secs(60);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for each step of downloading a commit.
-const FETCH: Duration = Duration::from_secs(5 * 60);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Maximum length of a commit's subject in characters.
 const SUBJECT_MAX: usize = 200;
 /// Maximum number of lines of Git's error output in a message.
 const LINES_MAX: usize = 4;
 
 /// Variables of the agent that Git needs to reach servers.
-const INHERITED: [&str; 9] = [
+const INHERITED_ENV: [&str; 9] = [
     "PATH",
     "http_proxy",
     "https_proxy",
@@ -39,7 +39,7 @@ const INHERITED: [&str; 9] = [
 ];
 
 /// A credential helper that answers with two variables.
-const HELPER: &str = r#"!f() { test "$1" != get || printf 'username=%s\npassword=%s\n' "$MUSTER_GIT_USER" "$MUSTER_GIT_TOKEN"; }; f"#;
+const CREDENTIAL_HELPER: &str = r#"!f() { test "$1" != get || printf 'username=%s\npassword=%s\n' "$MUSTER_GIT_USER" "$MUSTER_GIT_TOKEN"; }; f"#;
 
 /// A repository and the access to it.
 pub(super) struct Repository<'s> {
@@ -78,11 +78,11 @@ impl<'s> Repository<'s> {
     /// # Errors
     ///
     /// If the repository cannot be read or has no such branch.
-    pub(super) async fn newest(&self, branch: Option<&str>) -> Result<(String, String), ApiError> {
+    pub(super) async fn head(&self, branch: Option<&str>) -> Result<(String, String), ApiError> {
         let url = self.settings.url.as_str();
         let wanted = branch.map_or_else(|| "HEAD".to_owned(), |name| format!("refs/heads/{name}"));
         let arguments = ["ls-remote", "--symref", "--", url, &wanted];
-        let listed = self.git(Path::new("/"), &arguments, LOOK_UP).await?;
+        let listed = self.git(Path::new("/"), &arguments, LOOKUP_TIMEOUT).await?;
         let lines = listed.lines().filter_map(|line| line.split_once('\t'));
         let values: Vec<&str> =
             lines.filter(|(_, name)| *name == wanted).map(|(value, _)| value).collect();
@@ -110,7 +110,7 @@ impl<'s> Repository<'s> {
         commit: &str,
         folder: &Path,
     ) -> Result<String, ApiError> {
-        let git = async |arguments: &[&str]| self.git(folder, arguments, FETCH).await;
+        let git = async |arguments: &[&str]| self.git(folder, arguments, FETCH_TIMEOUT).await;
         // The ids of SHA-1 have 40 digits.
         let format = (commit.len() > 40).then_some("--object-format=sha256");
         git(&[&["init", "--quiet", "--template="], format.as_slice()].concat()).await?;
@@ -158,7 +158,7 @@ impl<'s> Repository<'s> {
             (&self.remote, &self.settings.credential)
         {
             // Other servers, which a redirect or a submodule names, do not get the token.
-            command.arg("-c").arg(format!("credential.{origin}.helper={HELPER}"));
+            command.arg("-c").arg(format!("credential.{origin}.helper={CREDENTIAL_HELPER}"));
             command.env("MUSTER_GIT_USER", username).env("MUSTER_GIT_TOKEN", token);
             secret = Secret(token.clone());
         }
@@ -177,14 +177,14 @@ impl<'s> Repository<'s> {
             Ok(ended) if ended.code == Some(0) => {
                 return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
             }
-            Ok(ended) => summary(&String::from_utf8_lossy(&secret.blotted_out(ended).stderr)),
+            Ok(ended) => summary(&String::from_utf8_lossy(&secret.redact(ended).stderr)),
             Err(reason) => {
                 check_installed().await?;
                 reason
             }
         };
-        let words = format!("cannot read the repository `{}`: {reason}", self.settings.url);
-        Err(ApiError::user(words).hint(self.hint(&reason)))
+        let message = format!("cannot read the repository `{}`: {reason}", self.settings.url);
+        Err(ApiError::user(message).hint(self.hint(&reason)))
     }
 
     fn hint(&self, reason: &str) -> &'static str {
@@ -210,7 +210,7 @@ impl<'s> Repository<'s> {
 pub(super) async fn check_installed() -> Result<(), ApiError> {
     let mut command = git_command();
     command.arg("--version").current_dir("/");
-    programs::run(command, "git", "", LOOK_UP).await.map(|_| ()).map_err(|reason| {
+    programs::run(command, "git", "", LOOKUP_TIMEOUT).await.map(|_| ()).map_err(|reason| {
         ApiError::user(format!("the agent's host needs Git to follow a branch: {reason}"))
             .hint("install the package `git` there")
     })
@@ -223,9 +223,9 @@ fn git_command() -> Command {
     command
 }
 
-/// Returns a command that has only the [`INHERITED`] variables and no home folder.
+/// Returns a command that has only the [`INHERITED_ENV`] variables and no home folder.
 pub(super) fn with_clean_environment(program: &Path) -> Command {
-    let inherited = INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+    let inherited = INHERITED_ENV.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
     let mut command = Command::new(program);
     command.env_clear().envs(inherited).env("HOME", "/nonexistent");
     command
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_has_the_cause_without_general_advice() {
+    fn summary_keeps_the_cause_and_drops_generic_advice() {
         for (stderr, expected) in [
             (
                 "fatal: unable to connect to h:\nerrno=refused\n",

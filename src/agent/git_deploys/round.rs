@@ -1,7 +1,7 @@
 //! One check of a repository: looks up the branch, applies or plans its commit, and stores the result if it is new.
 
 use super::checkout::Checkout;
-use super::records::{self, Deployed, Failure, Followed, Part, Pending, Status};
+use super::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
 use super::repository::Repository;
 use super::{steps, view};
 use crate::agent::cluster::Cluster;
@@ -16,11 +16,11 @@ use crate::logic::state::State;
 const REASON_MAX: usize = 4000;
 
 /// A check in progress.
-pub(super) struct Round<'a, E> {
+pub(super) struct SyncRound<'a, E> {
     agent: &'a Agent<E>,
     cluster: &'a Cluster<E>,
     /// Its status is updated as the check proceeds.
-    followed: Followed,
+    followed: TrackedApp,
     /// The last stored status.
     saved: Status,
     /// Whether a commit that has failed may be tried again.
@@ -28,11 +28,11 @@ pub(super) struct Round<'a, E> {
     has_failed: bool,
 }
 
-impl<'a, E: Engine> Round<'a, E> {
+impl<'a, E: Engine> SyncRound<'a, E> {
     pub(super) fn new(
         agent: &'a Agent<E>,
         cluster: &'a Cluster<E>,
-        followed: Followed,
+        followed: TrackedApp,
         may_retry: bool,
     ) -> Self {
         let saved = followed.status.clone();
@@ -49,7 +49,7 @@ impl<'a, E: Engine> Round<'a, E> {
         let source = self.followed.source.clone();
         let looked_up = async {
             let repository = Repository::open(&source.settings, source.by_member).await?;
-            let (_, latest) = repository.newest(Some(&source.branch)).await?;
+            let (_, latest) = repository.head(Some(&source.branch)).await?;
             Ok::<_, ApiError>((repository, latest))
         };
         let looked_up = looked_up.await;
@@ -71,7 +71,7 @@ impl<'a, E: Engine> Round<'a, E> {
                 self.followed.status.unreadable = Some(reason(&error, old));
             }
         }
-        let requested = self.followed.requested();
+        let requested = self.followed.last_request();
         let status = &mut self.followed.status;
         (status.is_busy, status.handled) = (false, status.handled.max(requested));
         self.save().await?;
@@ -101,7 +101,7 @@ impl<'a, E: Engine> Round<'a, E> {
         }
         let app = self.followed.app.clone();
         let current = move |core: &Core| core.state().winner(&app).map(|one| one.id().clone());
-        let current = self.cluster.core.look(current).await?;
+        let current = self.cluster.core.query(current).await?;
         if waits && steps::needs_plan(&self.followed, latest, current.as_ref(), self.may_retry) {
             let planned =
                 checkout.run(repository, (&self.followed.source.branch, latest), None).await;
@@ -121,7 +121,7 @@ impl<'a, E: Engine> Round<'a, E> {
         checkout: &Checkout<'_, E>,
         commit: &str,
     ) -> Result<(), ApiError> {
-        let Followed { app, source, requests, .. } = &self.followed;
+        let TrackedApp { app, source, requests, .. } = &self.followed;
         let command = Some(format!("deploy git {}", short_commit(commit)));
         let (subject, done) = checkout.run(repository, (&source.branch, commit), command).await?;
         let submitted =
@@ -138,12 +138,12 @@ impl<'a, E: Engine> Round<'a, E> {
             revision: submitted.revision,
             sequence: submitted.sequence,
             // Empty in the rare case that the coordinator's copy has not arrived yet.
-            fingerprint: self.cluster.core.look(content).await?.unwrap_or_default(),
+            fingerprint: self.cluster.core.query(content).await?.unwrap_or_default(),
             approved_by: approval.and_then(|approval| approval.by.clone()),
         };
         let old = self.followed.clone();
-        let ran = move |core: &Core| view::survivor(core.state(), &old).cloned();
-        let ran = self.cluster.core.look(ran).await?;
+        let ran = move |core: &Core| view::last_good_commit(core.state(), &old).cloned();
+        let ran = self.cluster.core.query(ran).await?;
         let status = &mut self.followed.status;
         if let Some(ran) = ran.filter(|ran| ran.commit != commit || ran.project != deployed.project)
         {
@@ -166,7 +166,7 @@ impl<'a, E: Engine> Round<'a, E> {
 
     /// Stores the status if it has changed, unless the settings were replaced or removed.
     async fn save(&mut self) -> Result<(), ApiError> {
-        let Followed { app, status, .. } = &self.followed;
+        let TrackedApp { app, status, .. } = &self.followed;
         if *status == self.saved {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl<'a, E: Engine> Round<'a, E> {
             records::find(state, &asked).is_ok_and(|now| now.source.number == number)
         };
         self.agent
-            .write_stored(self.cluster, Part::Status.of(app), Some(status), is_current)
+            .write_stored(self.cluster, Part::Status.stored_name(app), Some(status), is_current)
             .await?;
         self.saved = status.clone();
         Ok(())

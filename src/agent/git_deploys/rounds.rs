@@ -1,4 +1,4 @@
-//! Starts a [`Round`] for each repository that this host polls when it is due, and replaces polling hosts that fail.
+//! Starts a [`SyncRound`] for each repository that this host polls when it is due, and replaces polling hosts that fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::records::{self, Followed};
-use super::round::Round;
+use super::records::{self, TrackedApp};
+use super::round::SyncRound;
 use super::{checkout, settings, steps};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
@@ -17,7 +17,7 @@ use crate::logic::core::Core;
 use crate::model::AppName;
 
 /// Interval for noticing requests that other hosts have stored.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent rounds. Each may build images.
 const ROUNDS_MAX: usize = 4;
 
@@ -37,23 +37,28 @@ struct Schedule {
 
 impl Schedule {
     /// Returns true if a round should start. `takeover` is the result of [`steps::takeover_delay`].
-    fn is_due(&mut self, followed: &Followed, is_poller: bool, takeover: Option<Duration>) -> bool {
-        let every = settings::every(&followed.source.settings);
+    fn is_due(
+        &mut self,
+        followed: &TrackedApp,
+        is_poller: bool,
+        takeover: Option<Duration>,
+    ) -> bool {
+        let every = settings::poll_interval(&followed.source.settings);
         let has_rested = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
         self.vacant = takeover.and(self.vacant.or_else(|| Some(Instant::now())));
         let is_due = match self.vacant.zip(takeover) {
             Some((since, delay)) => since.elapsed() >= delay && has_rested(every.max(delay)),
-            None => is_poller && (followed.requested() != self.request || has_rested(every)),
+            None => is_poller && (followed.last_request() != self.request || has_rested(every)),
         };
         is_due && !self.is_running
     }
 
     /// Starts a round. Returns whether it may retry a commit that has failed.
-    fn start(&mut self, followed: &Followed) -> bool {
-        (self.is_running, self.request) = (true, followed.requested());
+    fn start(&mut self, followed: &TrackedApp) -> bool {
+        (self.is_running, self.request) = (true, followed.last_request());
         self.failures.take_if(|_| followed.status.failure.is_none() || followed.has_request());
-        let every = settings::every(&followed.source.settings);
-        self.failures.is_none_or(|(n, at)| at.elapsed() >= steps::retry_pause(every, n))
+        let every = settings::poll_interval(&followed.source.settings);
+        self.failures.is_none_or(|(n, at)| at.elapsed() >= steps::backoff(every, n))
     }
 
     fn end(&mut self, has_failed: bool) {
@@ -77,7 +82,7 @@ pub(super) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
             let all = records::all(core.state()).into_iter();
             all.map(|one| (steps::takeover_delay(core, &one), one)).collect::<Vec<_>>()
         };
-        let Ok(mut all) = cluster.core.look(look).await else { return };
+        let Ok(mut all) = cluster.core.query(look).await else { return };
         let is_followed = |app: &AppName| all.iter().any(|(_, one)| one.app == *app);
         schedules.retain(|app, schedule| schedule.is_running || is_followed(app));
         agent.git.retain_checks(is_followed);
@@ -88,14 +93,14 @@ pub(super) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
             let is_poller = *followed.poller() == cluster.host;
             if schedule.is_due(&followed, is_poller, takeover) && rounds.len() < ROUNDS_MAX {
                 let may_retry = schedule.start(&followed);
-                rounds.push(Box::pin(one_round(&agent, &cluster, followed, may_retry)));
+                rounds.push(Box::pin(run_round(&agent, &cluster, followed, may_retry)));
             }
         }
         // All branches are cancel-safe: the rounds stay in their set.
         let ended = tokio::select! {
             Some(ended) = rounds.next() => Some(ended),
             () = agent.git.woken() => None,
-            () = tokio::time::sleep(LOOK) => None,
+            () = tokio::time::sleep(POLL_INTERVAL) => None,
         };
         if let Some((app, has_failed)) = ended {
             schedules.entry(app).or_default().end(has_failed);
@@ -108,13 +113,13 @@ fn is_removed<E>(cluster: &Cluster<E>) -> bool {
 }
 
 /// Runs a round unless it becomes obsolete. Returns its app, and whether it has failed.
-async fn one_round<E: Engine>(
+async fn run_round<E: Engine>(
     agent: &Agent<E>,
     cluster: &Cluster<E>,
-    followed: Followed,
+    followed: TrackedApp,
     may_retry: bool,
 ) -> (AppName, bool) {
-    let round = Round::new(agent, cluster, followed.clone(), may_retry);
+    let round = SyncRound::new(agent, cluster, followed.clone(), may_retry);
     // Dropping a round kills its programs. A revision or status that it has begun to store is still completed.
     let result = tokio::select! {
         result = round.run() => result,
@@ -128,11 +133,11 @@ async fn one_round<E: Engine>(
 }
 
 /// Returns once the settings are replaced or removed, or a third host has taken over.
-async fn until_obsolete<E: Engine>(cluster: &Cluster<E>, followed: &Followed) {
+async fn until_obsolete<E: Engine>(cluster: &Cluster<E>, followed: &TrackedApp) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let app = followed.app.clone();
-        let Ok(Ok(now)) = cluster.core.look(move |core| records::find(core.state(), &app)).await
+        let Ok(Ok(now)) = cluster.core.query(move |core| records::find(core.state(), &app)).await
         else {
             return;
         };

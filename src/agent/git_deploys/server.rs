@@ -34,7 +34,7 @@ impl Server {
             Some((parsed.host_str()?.to_owned(), parsed.port_or_known_default().or(port)?))
         });
         // Git would look up another spelling of the host than the one that is checked here.
-        let place = place.filter(|(host, _)| is_spelled(url, host));
+        let place = place.filter(|(host, _)| has_literal_host(url, host));
         let (host, port) = place.ok_or_else(|| {
             forbidden("members may not use this kind of repository URL")
                 .hint("use `https://HOST/PATH` or `git@HOST:PATH`")
@@ -45,8 +45,9 @@ impl Server {
         })?;
         let addresses: Vec<IpAddr> = found.map(|address| address.ip()).collect();
         if addresses.iter().copied().any(is_host_only) {
-            let words = format!("members may not use the server `{host}`, which only hosts reach");
-            return Err(forbidden(words).hint("ask an operator to set up the source"));
+            let message =
+                format!("members may not use the server `{host}`, which only hosts reach");
+            return Err(forbidden(message).hint("ask an operator to set up the source"));
         }
         Ok(Self { host, port, addresses })
     }
@@ -63,7 +64,7 @@ impl Server {
 }
 
 /// Returns true if a URL has the host literally, without escapes or extra slashes before it.
-fn is_spelled(url: &str, host: &str) -> bool {
+fn has_literal_host(url: &str, host: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let authority = rest.split('/').next().unwrap_or_default().to_ascii_lowercase();
     let server = authority.split_once('@').map_or(authority.as_str(), |(_, server)| server);

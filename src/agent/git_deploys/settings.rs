@@ -2,22 +2,24 @@
 
 use std::time::Duration;
 
-use super::records::{Followed, Part};
+use super::records::{Part, TrackedApp};
 use super::remote::Remote;
 use crate::agent::destinations::check_local;
-use crate::api::{ApiError, Asker, GitCredential, GitProject, GitRequest, Me, forbidden};
+use crate::api::{
+    ApiError, GitCredential, GitProject, GitRequest, Permissions, Principal, forbidden,
+};
 use crate::model::{AppName, ProjectRole, clean_path};
 
 /// Default polling interval.
-const EVERY: Duration = Duration::from_secs(60);
+const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Shortest polling interval. Each check starts Git and opens a connection.
-const EVERY_MIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Longest polling interval.
-const EVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Returns the polling interval.
-pub(super) fn every(settings: &GitRequest) -> Duration {
-    settings.every_seconds.map_or(EVERY, Duration::from_secs)
+pub(super) fn poll_interval(settings: &GitRequest) -> Duration {
+    settings.every_seconds.map_or(DEFAULT_POLL_INTERVAL, Duration::from_secs)
 }
 
 /// Returns valid settings, with the credential and host keys of a known source if they have none.
@@ -25,10 +27,10 @@ pub(super) fn every(settings: &GitRequest) -> Duration {
 /// # Errors
 ///
 /// If a setting is invalid, or not available to this client.
-pub(super) fn checked(
-    (asker, me): (&Asker, &Me),
+pub(super) fn validate(
+    (asker, me): (&Principal, &Permissions),
     mut request: GitRequest,
-    known: &[Followed],
+    known: &[TrackedApp],
 ) -> Result<GitRequest, ApiError> {
     let remote = Remote::parse(&request.url)?;
     if remote == Remote::Path {
@@ -39,7 +41,7 @@ pub(super) fn checked(
     }
     request.app.as_ref().map(|app| check_manager(me, app, known)).transpose()?;
     // Members must not get at the repositories of others, nor choose the host keys for them.
-    let may_lend = |one: &&Followed| match me.is_member() {
+    let may_lend = |one: &&TrackedApp| match me.is_member() {
         true => one.source.settings.confined && me.has(&one.app, ProjectRole::Admin),
         false => !one.source.by_member || Some(&one.app) == request.app.as_ref(),
     };
@@ -53,11 +55,12 @@ pub(super) fn checked(
     check_credential(&remote, request.credential.as_ref())?;
     request.app.as_ref().map(check_app).transpose()?;
     request.branch.as_deref().map(check_branch).transpose()?;
-    if !(EVERY_MIN..=EVERY_MAX).contains(&every(&request)) {
-        let words = format!("invalid polling interval of {} s", every(&request).as_secs());
-        return Err(ApiError::user(words).hint("use `--every` with a time from `5s` to `30d`"));
+    if !(POLL_INTERVAL_MIN..=POLL_INTERVAL_MAX).contains(&poll_interval(&request)) {
+        let message =
+            format!("invalid polling interval of {} s", poll_interval(&request).as_secs());
+        return Err(ApiError::user(message).hint("use `--every` with a time from `5s` to `30d`"));
     }
-    request.project = checked_project(request.project)?;
+    request.project = validate_project(request.project)?;
     Ok(request)
 }
 
@@ -66,11 +69,16 @@ pub(super) fn checked(
 /// # Errors
 ///
 /// For a member who is not an admin of the project, or if the source has the rights of an operator.
-pub(super) fn check_manager(me: &Me, app: &AppName, known: &[Followed]) -> Result<(), ApiError> {
+pub(super) fn check_manager(
+    me: &Permissions,
+    app: &AppName,
+    known: &[TrackedApp],
+) -> Result<(), ApiError> {
     me.require(app, ProjectRole::Admin)?;
     if me.is_member() && known.iter().any(|one| one.app == *app && !one.source.settings.confined) {
-        let words = format!("members may not change the source of app `{app}`: it is not confined");
-        return Err(forbidden(words).hint("ask an operator"));
+        let message =
+            format!("members may not change the source of app `{app}`: it is not confined");
+        return Err(forbidden(message).hint("ask an operator"));
     }
     Ok(())
 }
@@ -80,7 +88,7 @@ pub(super) fn check_manager(me: &Me, app: &AppName, known: &[Followed]) -> Resul
 /// # Errors
 ///
 /// If something is missing that a plan determines.
-pub(super) fn complete(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
+pub(super) fn app_and_branch(settings: &GitRequest) -> Result<(AppName, String), ApiError> {
     let missing = |field: &str| {
         ApiError::user(format!("the request has no `{field}`"))
             .hint("copy it from the response of `/v1/git/plan`")
@@ -122,7 +130,7 @@ fn check_credential(remote: &Remote, credential: Option<&GitCredential>) -> Resu
 }
 
 fn check_app(app: &AppName) -> Result<(), ApiError> {
-    let fits = Part::ALL.iter().all(|one| one.of(app).is_valid());
+    let fits = Part::ALL.iter().all(|one| one.stored_name(app).is_valid());
     if fits && app.is_valid() {
         return Ok(());
     }
@@ -143,7 +151,7 @@ fn check_branch(branch: &str) -> Result<(), ApiError> {
 }
 
 /// Returns the project with a clean path.
-fn checked_project(project: GitProject) -> Result<GitProject, ApiError> {
+fn validate_project(project: GitProject) -> Result<GitProject, ApiError> {
     let path = clean_path(&project.path);
     let files = project.files.iter().chain(&project.env_files);
     for given in std::iter::once(&project.path).chain(files) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::records::Followed;
+use super::records::TrackedApp;
 use super::settings;
 use crate::api::{ApiError, ErrorKind, short_commit};
 use crate::logic::coordinator::weight;
@@ -11,19 +11,19 @@ use crate::model::{HostId, Liveness, RevisionId};
 
 /// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
 /// older version never try, so the others cannot wait for them.
-const TAKEOVER: Duration = Duration::from_secs(5);
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 /// Number of other hosts that try a repository that the polling host cannot read. More could trigger a rate limit.
-const SECOND_OPINIONS: u32 = 2;
+const FALLBACK_HOSTS: u32 = 2;
 /// Maximum pause before a commit that could not be submitted is tried again.
-const RETRY_MAX: Duration = Duration::from_secs(3600);
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 /// Minimum number of digits that identify a commit.
 const DIGITS_MIN: usize = 7;
 
 /// Returns the commit to apply. `may_retry` is true once the pause after a failure is over.
 ///
 /// A commit that was submitted is only applied again on request, even if it was rolled back.
-pub(super) fn to_apply(followed: &Followed, latest: &str, may_retry: bool) -> Option<String> {
-    let Followed { source, requests, status, .. } = followed;
+pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> Option<String> {
+    let TrackedApp { source, requests, status, .. } = followed;
     let is_forced = requests.sync > status.handled;
     let commit = match source.settings.approve {
         false => latest,
@@ -40,14 +40,14 @@ pub(super) fn to_apply(followed: &Followed, latest: &str, may_retry: bool) -> Op
 }
 
 /// Returns true if the newest commit needs an approval that it does not have.
-pub(super) fn awaits_approval(followed: &Followed, latest: &str) -> bool {
+pub(super) fn awaits_approval(followed: &TrackedApp, latest: &str) -> bool {
     let is_approved = followed.requests.approval.as_ref().is_some_and(|one| one.commit == latest);
     followed.source.settings.approve && !is_approved && deployed(followed) != Some(latest)
 }
 
 /// Returns true if a commit that awaits approval has to be planned. `current` is the app's revision.
 pub(super) fn needs_plan(
-    followed: &Followed,
+    followed: &TrackedApp,
     latest: &str,
     current: Option<&RevisionId>,
     may_retry: bool,
@@ -59,20 +59,20 @@ pub(super) fn needs_plan(
 }
 
 /// Returns the commit that was last submitted with the current settings.
-fn deployed(followed: &Followed) -> Option<&str> {
+fn deployed(followed: &TrackedApp) -> Option<&str> {
     let deployed = followed.status.deployed.as_ref()?;
     (deployed.project == followed.source.project_hash()).then_some(deployed.commit.as_str())
 }
 
-fn is_paused(followed: &Followed, commit: &str, may_retry: bool) -> bool {
+fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
     let has_failed = followed.status.failure.as_ref().is_some_and(|one| one.commit == commit);
     has_failed && !may_retry && !followed.has_request()
 }
 
 /// Returns the pause after a number of consecutive failures. A retry succeeds if, for example, an image was not pushed
 /// yet.
-pub(super) fn retry_pause(every: Duration, n_failures: u32) -> Duration {
-    every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(RETRY_MAX)
+pub(super) fn backoff(every: Duration, n_failures: u32) -> Duration {
+    every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
 }
 
 /// Returns the full id of the pending commit.
@@ -80,7 +80,7 @@ pub(super) fn retry_pause(every: Duration, n_failures: u32) -> Duration {
 /// # Errors
 ///
 /// If `asked` is not the start of it.
-pub(super) fn approvable(followed: &Followed, asked: &str) -> Result<String, ApiError> {
+pub(super) fn approvable(followed: &TrackedApp, asked: &str) -> Result<String, ApiError> {
     let app = &followed.app;
     if asked.len() < DIGITS_MIN || !asked.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(ApiError::user(format!("invalid commit id `{asked}`"))
@@ -107,7 +107,7 @@ pub(super) fn is_alive(core: &Core, host: &HostId) -> bool {
 }
 
 /// Returns how long this host waits before it tries to replace the polling host, or `None` if it should not.
-pub(super) fn takeover_delay(core: &Core, followed: &Followed) -> Option<Duration> {
+pub(super) fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
     let (poller, app) = (followed.poller(), followed.app.as_str());
     let is_down = !is_alive(core, poller);
     if poller == core.me() || !is_down && followed.status.unreadable.is_none() {
@@ -119,9 +119,9 @@ pub(super) fn takeover_delay(core: &Core, followed: &Followed) -> Option<Duratio
     });
     let rank = u32::try_from(ahead.count()).unwrap_or(u32::MAX).saturating_add(1);
     match is_down {
-        true => Some(TAKEOVER.saturating_mul(rank)),
-        false => (rank <= SECOND_OPINIONS)
-            .then(|| settings::every(&followed.source.settings) * (rank + 1)),
+        true => Some(TAKEOVER_DELAY.saturating_mul(rank)),
+        false => (rank <= FALLBACK_HOSTS)
+            .then(|| settings::poll_interval(&followed.source.settings) * (rank + 1)),
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
     const NEW: &str = "bbbbbbbbbb";
 
     /// Returns an app that runs the old commit and has no open request.
-    fn followed(approve: bool) -> Followed {
+    fn tracked_app(approve: bool) -> TrackedApp {
         let settings = serde_json::json!({"url": "https://example.org/shop", "approve": approve});
         let settings = serde_json::from_value(settings).unwrap();
         let source = Source {
@@ -156,7 +156,7 @@ mod tests {
         };
         let status =
             Status { source: 5, handled: 5, deployed: Some(deployed), ..Status::default() };
-        Followed::new("shop".into(), source, Requests::default(), status)
+        TrackedApp::new("shop".into(), source, Requests::default(), status)
     }
 
     fn approval(number: u64, commit: &str) -> Option<Approval> {
@@ -170,8 +170,8 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_applied_once_unless_a_sync_or_other_settings_ask_for_it() {
-        let mut one = followed(false);
+    fn commit_is_reapplied_only_on_sync_or_new_settings() {
+        let mut one = tracked_app(false);
         assert_eq!(to_apply(&one, OLD, true), None);
         assert_eq!(to_apply(&one, NEW, false).as_deref(), Some(NEW));
         one.source.settings.every_seconds = Some(10);
@@ -184,18 +184,18 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_that_failed_is_retried_with_backoff() {
-        let mut one = followed(false);
+    fn failed_commit_is_retried_with_backoff() {
+        let mut one = tracked_app(false);
         one.status.failure = Some(Failure { commit: NEW.to_owned(), reason: String::new() });
         assert_eq!(to_apply(&one, NEW, false), None);
         assert_eq!(to_apply(&one, NEW, true).as_deref(), Some(NEW));
-        let pauses = [1, 2, 3, 7, 99].map(|n| retry_pause(Duration::from_secs(60), n).as_secs());
+        let pauses = [1, 2, 3, 7, 99].map(|n| backoff(Duration::from_secs(60), n).as_secs());
         assert_eq!(pauses, [60, 120, 240, 3600, 3600]);
     }
 
     #[test]
     fn only_approved_commits_are_applied() {
-        let mut one = followed(true);
+        let mut one = tracked_app(true);
         assert!(to_apply(&one, NEW, true).is_none() && awaits_approval(&one, NEW));
         assert!(!awaits_approval(&one, OLD));
         one.requests.sync = 6;
@@ -207,16 +207,16 @@ mod tests {
 
     #[test]
     fn new_settings_cancel_an_approval() {
-        let Followed { app, source, status, .. } = followed(true);
+        let TrackedApp { app, source, status, .. } = tracked_app(true);
         let requests = Requests { sync: 0, approval: approval(6, NEW) };
         let status = Status { pending: pending(NEW), ..status };
-        let one = Followed::new(app, Source { number: 7, ..source }, requests, status);
+        let one = TrackedApp::new(app, Source { number: 7, ..source }, requests, status);
         assert!(to_apply(&one, NEW, true).is_none() && approvable(&one, NEW).is_err());
     }
 
     #[test]
-    fn a_pending_commit_is_planned_again_when_the_app_changes() {
-        let mut one = followed(true);
+    fn pending_commit_is_replanned_when_the_app_changes() {
+        let mut one = tracked_app(true);
         one.status.pending = pending(NEW);
         assert!(!needs_plan(&one, NEW, Some(&"r1".into()), true));
         assert!(needs_plan(&one, NEW, Some(&"r2".into()), true));

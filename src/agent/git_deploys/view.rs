@@ -1,6 +1,6 @@
 //! Compares an app with the commit that was deployed: which commit runs, what has drifted, and what has failed. Pure.
 
-use super::records::{self, Deployed, Followed};
+use super::records::{self, Deployed, TrackedApp};
 use super::{settings, steps};
 use crate::agent::history::{differences, fingerprint};
 use crate::agent::views;
@@ -13,8 +13,8 @@ use crate::model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
 const DRIFT_MAX: usize = 50;
 
 /// Returns the view of an app, without the time of the last check.
-pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitView {
-    let Followed { app, source, status, .. } = followed;
+pub(super) fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> GitView {
+    let TrackedApp { app, source, status, .. } = followed;
     let state = core.state();
     let deployed = status.deployed.as_ref();
     // The status can arrive before the revision.
@@ -27,9 +27,12 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
     let error = blocker.or_else(|| {
         let deployed = deployed?;
         let commit = short_commit(&deployed.commit);
-        match undone(state, app, deployed) {
+        match rollback_reason(state, app, deployed) {
             Some(why) => Some(format!("commit {commit} was rolled back: {why}")),
-            None => Some(format!("commit {commit} is not healthy: {}", trouble(detail.as_ref()?)?)),
+            None => Some(format!(
+                "commit {commit} is not healthy: {}",
+                rollout_problem(detail.as_ref()?)?
+            )),
         }
     });
     let is_working = status.is_busy || followed.has_request();
@@ -41,13 +44,13 @@ pub(super) fn view(core: &Core, followed: &Followed, wall: WallSeconds) -> GitVi
         (GitState::Synced, detail.is_some_and(|detail| detail.settled)),
     ];
     let summary = states.into_iter().find_map(|(state, applies)| applies.then_some(state));
-    let (running, pending) = (running(state, followed), status.pending.as_ref());
+    let (running, pending) = (running_commit(state, followed), status.pending.as_ref());
     GitView {
         app: app.clone(),
         url: source.settings.url.clone(),
         branch: source.branch.clone(),
         path: source.settings.project.path.clone(),
-        every_seconds: settings::every(&source.settings).as_secs(),
+        every_seconds: settings::poll_interval(&source.settings).as_secs(),
         approve: source.settings.approve,
         confined: source.settings.confined,
         state: summary.unwrap_or(GitState::Progressing),
@@ -84,7 +87,7 @@ pub(in crate::agent) fn blocked(core: &Core) -> Vec<(AppName, String)> {
 }
 
 /// Returns why new commits are not submitted.
-fn blocker(core: &Core, followed: &Followed) -> Option<String> {
+fn blocker(core: &Core, followed: &TrackedApp) -> Option<String> {
     if !steps::is_alive(core, followed.poller()) {
         let host = core.view().host_name(followed.poller());
         return Some(format!(
@@ -99,10 +102,10 @@ fn blocker(core: &Core, followed: &Followed) -> Option<String> {
 }
 
 /// Returns the commit that runs, apart from manual changes.
-fn running<'f>(state: &State, followed: &'f Followed) -> Option<&'f Deployed> {
+fn running_commit<'f>(state: &State, followed: &'f TrackedApp) -> Option<&'f Deployed> {
     let current = state.winner(&followed.app).filter(|current| current.intent == Intent::Run)?;
     let matches = |one: &&Deployed| is_same(state, current, one);
-    let survivor = survivor(state, followed);
+    let survivor = last_good_commit(state, followed);
     // After `muster rollback`, the app matches the commit before.
     survivor
         .filter(matches)
@@ -111,14 +114,17 @@ fn running<'f>(state: &State, followed: &'f Followed) -> Option<&'f Deployed> {
 }
 
 /// Returns the last deployed commit that the cluster has not rolled back.
-pub(super) fn survivor<'f>(state: &State, followed: &'f Followed) -> Option<&'f Deployed> {
+pub(super) fn last_good_commit<'f>(
+    state: &State,
+    followed: &'f TrackedApp,
+) -> Option<&'f Deployed> {
     let deployed = followed.status.deployed.as_ref();
-    let deployed = deployed.filter(|one| undone(state, &followed.app, one).is_none());
+    let deployed = deployed.filter(|one| rollback_reason(state, &followed.app, one).is_none());
     deployed.or(followed.status.previous.as_ref())
 }
 
 /// Returns why the cluster has rolled back a commit.
-fn undone<'s>(state: &'s State, app: &AppName, deployed: &Deployed) -> Option<&'s String> {
+fn rollback_reason<'s>(state: &'s State, app: &AppName, deployed: &Deployed) -> Option<&'s String> {
     // A later revision with the same content may have succeeded.
     let retried = state.winner(app).filter(|current| is_same(state, current, deployed));
     state.plan(app)?.undone.get(retried.map_or(&deployed.revision, |current| current.id()))
@@ -156,7 +162,7 @@ fn drift(state: &State, current: &SealedRevision, deployed: &Deployed) -> Vec<St
 }
 
 /// Returns why a rollout needs attention.
-fn trouble(detail: &AppDetail) -> Option<String> {
+fn rollout_problem(detail: &AppDetail) -> Option<String> {
     let paused = detail.services.iter().find_map(|service| {
         let rollout = service.rollout.as_ref().filter(|one| one.stage == Stage::Paused)?;
         let why = rollout.reason.as_deref().unwrap_or("a replica failed");

@@ -9,16 +9,16 @@ use super::ImageRequest;
 use super::cleanup::needed;
 use super::pulled;
 use super::transfer::{Counter, Receiver, Source};
-use crate::agent::audit::Changed;
+use crate::agent::audit::AuditChange;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::logins::login;
 use crate::agent::progress::Progress;
 use crate::agent::projects::confine::check_pull;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::agent::submit::not_in_registry;
 use crate::api::{
-    ApiError, Asker, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, PullImage,
+    ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
 };
 use crate::docker::{Engine, EngineError};
@@ -27,25 +27,26 @@ use crate::logic::operation::OperationId;
 use crate::model::{AppName, LocalImage, PullPolicy, normal_reference};
 
 /// Timeout for requests to other hosts. Docker is slow to compute the sizes of images and to remove large ones.
-const ASK: Duration = Duration::from_secs(60);
+const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl<E: Engine> Images for Agent<E> {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
         let cluster = self.cluster()?;
         let read = |answer| match answer {
-            Answer::Images(images) => Some(images),
+            Response::Images(images) => Some(images),
             _ => None,
         };
-        let here = self.images_here(&cluster);
-        let (all, silent) = self.ask_all(&cluster, here, &Request::Images, ASK, read).await?;
+        let here = self.local_images(&cluster);
+        let (all, silent) =
+            self.call_all(&cluster, here, &Request::Images, RPC_TIMEOUT, read).await?;
         let hosts = all.into_iter().map(|(host, images)| HostImages { host, images });
         Ok(ClusterImages { hosts: hosts.collect(), silent })
     }
 
     async fn remove_images(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveImages,
     ) -> Result<ImagesRemoved, ApiError> {
         let cluster = self.cluster()?;
@@ -55,39 +56,46 @@ impl<E: Engine> Images for Agent<E> {
         };
         let ask = Request::RemoveImages(request.clone());
         let read = |answer| match answer {
-            Answer::ImagesRemoved(removed) => Some(removed),
+            Response::ImagesRemoved(removed) => Some(removed),
             _ => None,
         };
-        let here = self.remove_images_here(&cluster, &request);
-        let (all, silent) = self.ask_all(&cluster, here, &ask, ASK, read).await?;
+        let here = self.remove_local_images(&cluster, &request);
+        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT, read).await?;
         let images = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.note(&asker.by(), Changed { what, ..Changed::default() }, &Ok(())).await;
+            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
+                .await;
         }
         Ok(ImagesRemoved { images, silent })
     }
 
-    async fn pull_image(&self, asker: &Asker, request: PullImage) -> Result<PulledImage, ApiError> {
+    async fn pull_image(
+        &self,
+        asker: &Principal,
+        request: PullImage,
+    ) -> Result<PulledImage, ApiError> {
         let cluster = self.cluster()?;
         let PullImage { reference } = request;
         let asked = reference.clone();
         cluster.confine(asker, move |state, member| check_pull(state, member, &asked)).await?;
         let what = format!("pull {reference}");
         let result = self.pull_newest(&cluster, reference).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 
-    async fn push_image(&self, asker: &Asker, request: PushImage) -> Result<(), ApiError> {
+    async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError> {
         let cluster = self.cluster()?;
         let what = format!("push {}", request.target);
-        let result = self.push_from_here(&cluster, &request).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        let result = self.handle_push(&cluster, &request).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }
 
-fn refused(error: &EngineError) -> ApiError {
+fn api_error(error: &EngineError) -> ApiError {
     let (message, hint) = not_in_registry(error);
     ApiError::user(message).hint(hint)
 }
@@ -104,7 +112,7 @@ impl<E: Engine> Cluster<E> {
         policy: PullPolicy,
     ) -> Result<(), String> {
         let (reference, wanted) = (image.to_owned(), image.to_owned());
-        let sources = self.core.look(move |core| core.view().image_sources(&wanted)).await;
+        let sources = self.core.query(move |core| core.view().image_sources(&wanted)).await;
         let sources = sources.map_err(|error| error.message)?;
         let login = login(&self.core, image).await;
         // The core ignores the progress of an unknown operation.
@@ -116,13 +124,13 @@ impl<E: Engine> Cluster<E> {
 
 impl<E: Engine> Agent<E> {
     /// Returns the images on this host.
-    pub(in crate::agent) async fn images_here(
+    pub(in crate::agent) async fn local_images(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<Vec<ImageView>, ApiError> {
         let images = self.engine.local_images(true).await;
         let images = images.map_err(|error| ApiError::cluster(error.sentence()))?;
-        let needed = cluster.core.look(|core| needed(core.state())).await?;
+        let needed = cluster.core.query(|core| needed(core.state())).await?;
         let view = |image: LocalImage| {
             let apps = image.references.iter().filter_map(|name| needed.get(name)).flatten();
             ImageView { apps: apps.cloned().collect(), image }
@@ -131,15 +139,15 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes images from this host.
-    pub(in crate::agent) async fn remove_images_here(
+    pub(in crate::agent) async fn remove_local_images(
         &self,
         cluster: &Cluster<E>,
         request: &RemoveImages,
     ) -> Result<Vec<RemovedImage>, ApiError> {
-        let images = self.images_here(cluster).await?;
+        let images = self.local_images(cluster).await?;
         let mut removed = Vec::new();
         let mut freed_ids = BTreeSet::new();
-        for Chosen { name, image, mut kept } in chosen(&images, request) {
+        for RemovalCandidate { name, image, mut kept } in select_images(&images, request) {
             if kept.is_none() && !request.dry_run {
                 kept = self.engine.remove_image(&name).await.err().map(|error| error.sentence());
             }
@@ -164,18 +172,18 @@ impl<E: Engine> Agent<E> {
         reference: String,
     ) -> Result<PulledImage, ApiError> {
         let login = login(&cluster.core, &reference).await;
-        let found = self.lookups.current(&*self.engine, &reference, login.as_ref()).await;
-        let digest = found.map_err(|error| refused(&error))?.digest;
+        let found = self.lookups.fetch(&*self.engine, &reference, login.as_ref()).await;
+        let digest = found.map_err(|error| api_error(&error))?.digest;
         let is_pinned = reference.contains('@');
         let exact = match is_pinned {
             true => reference.clone(),
             false => format!("{reference}@{digest}"),
         };
-        let here = self.engine.image(&exact).await.map_err(|error| refused(&error))?;
+        let here = self.engine.image(&exact).await.map_err(|error| api_error(&error))?;
         if here.is_none() {
-            cluster.managed.note(&normal_reference(&exact)).await;
+            cluster.managed.record(&normal_reference(&exact)).await;
             let pulled = self.engine.pull(&exact, login.as_ref()).await;
-            pulled.map_err(|error| refused(&error))?;
+            pulled.map_err(|error| api_error(&error))?;
             cluster.observer.refresh().await;
         }
         if is_pinned {
@@ -187,18 +195,14 @@ impl<E: Engine> Agent<E> {
             let is_new = pulled::digest(state, &name).as_ref() != Some(&newest);
             is_new.then(|| pulled::changes(state, (&name, &newest), now))
         };
-        let changes = cluster.core.look(change).await?;
+        let changes = cluster.core.query(change).await?;
         let changed = changes.is_some();
         self.change_stored(cluster, changes.unwrap_or_default()).await?;
         Ok(PulledImage { reference, digest, changed })
     }
 
     /// Pushes an image from this host, which copies it from another one if necessary.
-    async fn push_from_here(
-        &self,
-        cluster: &Cluster<E>,
-        request: &PushImage,
-    ) -> Result<(), ApiError> {
+    async fn handle_push(&self, cluster: &Cluster<E>, request: &PushImage) -> Result<(), ApiError> {
         let PushImage { image, target } = request;
         if !self.has_image(image).await {
             self.copy_image(cluster, image).await?;
@@ -211,7 +215,7 @@ impl<E: Engine> Agent<E> {
     async fn copy_image(&self, cluster: &Cluster<E>, image: &str) -> Result<(), ApiError> {
         let reference = normal_reference(image);
         let wanted = reference.clone();
-        let sources = cluster.core.look(move |core| core.view().image_sources(&wanted)).await?;
+        let sources = cluster.core.query(move |core| core.view().image_sources(&wanted)).await?;
         // Any platform: the image is not run here.
         let receiver = Receiver {
             engine: &*self.engine,
@@ -221,7 +225,7 @@ impl<E: Engine> Agent<E> {
         };
         let mut failure = ApiError::user(format!("no live host has image `{image}`"))
             .hint("build it with `muster build`");
-        cluster.managed.note(&reference).await;
+        cluster.managed.record(&reference).await;
         for (host, address) in super::nearest_first(&sources, &cluster.transport.paths().all()) {
             let (transport, limit) = (&cluster.transport, &cluster.images.limit);
             let source = Source { transport, host, address: *address, limit };
@@ -236,7 +240,7 @@ impl<E: Engine> Agent<E> {
 
 /// An image to remove, or the reason for keeping it.
 #[derive(Debug)]
-struct Chosen<'i> {
+struct RemovalCandidate<'i> {
     /// What to remove: a reference, or the id of an image without any.
     name: String,
     image: &'i LocalImage,
@@ -244,7 +248,7 @@ struct Chosen<'i> {
 }
 
 /// Returns the images that a request selects.
-fn chosen<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<Chosen<'i>> {
+fn select_images<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<RemovalCandidate<'i>> {
     let mut chosen = Vec::new();
     for ImageView { image, apps } in images {
         let is_unused = image.containers == 0 && apps.is_empty();
@@ -254,10 +258,14 @@ fn chosen<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<Chosen<'i>
             None => false,
         };
         if is_wanted && image.references.is_empty() {
-            chosen.push(Chosen { name: image.id.clone(), image, kept: None });
+            chosen.push(RemovalCandidate { name: image.id.clone(), image, kept: None });
         } else if is_wanted {
             let all = image.references.iter();
-            chosen.extend(all.map(|name| Chosen { name: name.clone(), image, kept: None }));
+            chosen.extend(all.map(|name| RemovalCandidate {
+                name: name.clone(),
+                image,
+                kept: None,
+            }));
         }
         for name in request.names.iter().filter(|name| image.is_called(name)) {
             let kept = if image.containers > 0 {
@@ -280,7 +288,11 @@ fn chosen<'i>(images: &'i [ImageView], request: &RemoveImages) -> Vec<Chosen<'i>
             } else {
                 image.references.iter().cloned().collect()
             };
-            chosen.extend(names.into_iter().map(|name| Chosen { name, image, kept: kept.clone() }));
+            chosen.extend(names.into_iter().map(|name| RemovalCandidate {
+                name,
+                image,
+                kept: kept.clone(),
+            }));
         }
     }
     chosen
@@ -309,8 +321,8 @@ mod tests {
             image("d", &[], 0, &[]),
             image("e", &["db@sha256:00"], 0, &[]),
         ];
-        let chosen = chosen(&images, request);
-        let shown = chosen.into_iter().map(|Chosen { name, kept, .. }| match kept {
+        let chosen = select_images(&images, request);
+        let shown = chosen.into_iter().map(|RemovalCandidate { name, kept, .. }| match kept {
             Some(why) => format!("{name} stays: {why}"),
             None => name.chars().take(14).collect(),
         });
@@ -318,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nothing_needs_is_pruned() {
+    fn only_unused_images_are_pruned() {
         let prune = |unused| removed(&RemoveImages { unused, ..RemoveImages::default() });
         assert_eq!(prune(Some(Unused::Untagged)), ["sha256:ddddddd", "db@sha256:00"]);
         assert_eq!(prune(Some(Unused::All)), ["web:1", "sha256:ddddddd", "db@sha256:00"]);
@@ -326,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_image_that_is_needed_stays_and_says_why() {
+    fn removing_a_needed_image_is_refused_with_the_reason() {
         let names = ["web:1", "web:2", "web:3", "dddddddddddd", "none"];
         let names = names.map(str::to_owned).to_vec();
         let mut request = RemoveImages { names, ..RemoveImages::default() };

@@ -17,9 +17,9 @@ use crate::model::{AppName, WallSeconds, normal_reference};
 use crate::swarm::write_private;
 
 /// How often unneeded images are removed, unless they are kept for a shorter time.
-const LOOK: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 /// Minimum interval.
-const LOOK_MIN: Duration = Duration::from_secs(1);
+const CLEANUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const FILE: &str = "images.json";
 
 /// Images that muster pulled, copied or built on this host. The list is also saved to disk.
@@ -39,12 +39,12 @@ impl ManagedImages {
     }
 
     /// Records that an image is about to be pulled, copied or built.
-    pub(in crate::agent) async fn note(self: &Arc<Self>, name: &str) {
+    pub(in crate::agent) async fn record(self: &Arc<Self>, name: &str) {
         let (name, now) = (name.to_owned(), now());
-        self.change(move |images| images.note(&name, now)).await;
+        self.update(move |images| images.note(&name, now)).await;
     }
 
-    async fn change<T: Send + 'static>(
+    async fn update<T: Send + 'static>(
         self: &Arc<Self>,
         change: impl FnOnce(&mut Cleanup) -> T + Send + 'static,
     ) -> Option<T> {
@@ -90,7 +90,7 @@ pub(in crate::agent) async fn run<E: Engine>(
     keep: Duration,
 ) {
     // Skip the first tick: an agent has more urgent work when it starts.
-    let pause = keep.clamp(LOOK_MIN, LOOK);
+    let pause = keep.clamp(CLEANUP_INTERVAL_MIN, CLEANUP_INTERVAL);
     let mut look = tokio::time::interval_at(Instant::now() + pause, pause);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -112,11 +112,11 @@ async fn clean_up<E: Engine>(
     let folder = info.offers.containerd_folder.unwrap_or(info.folder);
     let space = tokio::task::spawn_blocking(move || space_of(&folder)).await.ok().flatten();
     // Fails if the agent is stopping.
-    let Ok(needed) = core.look(|core| needed(core.state())).await else { return Ok(()) };
+    let Ok(needed) = core.query(|core| needed(core.state())).await else { return Ok(()) };
     let needed = needed.into_keys().collect();
     let policy = Policy { keep, space };
     let due = move |known: &mut Cleanup| known.due(now(), &images, &needed, &policy);
-    for name in managed.change(due).await.unwrap_or_default() {
+    for name in managed.update(due).await.unwrap_or_default() {
         match engine.remove_image(&name).await {
             Ok(()) => tracing::info!(image = name, "removed an unneeded image"),
             Err(error) => tracing::debug!(image = name, %error, "cannot remove an old image"),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::preview::opened;
+use crate::agent::preview::unseal;
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -19,11 +19,11 @@ use crate::model::{
 };
 
 /// Commands whose revision comes from the Compose file. The others keep the images of an existing revision.
-const FROM_FILE: [&str; 4] = ["up", "create", "plan", "apply"];
+const FILE_COMMANDS: [&str; 4] = ["up", "create", "plan", "apply"];
 
 /// The digest of a tag.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Pulled {
+struct PinnedDigest {
     reference: String,
     digest: String,
 }
@@ -34,7 +34,7 @@ fn name(reference: &str) -> StoredName {
     StoredName { kind: StoredKind::Image, name }
 }
 
-fn read(state: &State, name: &StoredName) -> Option<Pulled> {
+fn read(state: &State, name: &StoredName) -> Option<PinnedDigest> {
     let content = BASE64.decode(state.stored_text(name)?.as_bytes()).ok()?;
     serde_json::from_slice(&content).ok()
 }
@@ -63,7 +63,7 @@ pub(super) fn changes(
     });
     let mut changes: Vec<_> =
         old.map(|(name, _)| StoredChange { name: name.clone(), file: None }).collect();
-    let pulled = Pulled { reference: reference.clone(), digest: digest.to_owned() };
+    let pulled = PinnedDigest { reference: reference.clone(), digest: digest.to_owned() };
     let content = serde_json::to_vec(&pulled).expect("it has only strings");
     let size = content.len() as u64;
     let info = StoredInfo { created: now, updated: now, size, ..StoredInfo::default() };
@@ -107,11 +107,11 @@ impl<E: Engine> Agent<E> {
         let is_pulled =
             |core: &Core| core.state().stored().any(|(name, _)| name.kind == StoredKind::Image);
         let command = revision.origin.command.split(' ').next().unwrap_or_default();
-        let is_from_file = FROM_FILE.contains(&command);
-        if !is_from_file || !cluster.core.look(is_pulled).await? {
+        let is_from_file = FILE_COMMANDS.contains(&command);
+        if !is_from_file || !cluster.core.query(is_pulled).await? {
             return Ok(revision);
         }
-        let mut opened = opened(&revision)?;
+        let mut opened = unseal(&revision)?;
         let add = move |core: &Core| add_digests(core.state(), &mut opened).then_some(opened);
         Ok(cluster.core.on_snapshot(add).await?.map_or(revision, SealedRevision::new))
     }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Unused time that a transfer may make up for. Timers fire late, which would otherwise lower the rate.
-const BURST: Duration = Duration::from_millis(20);
+const BURST_WINDOW: Duration = Duration::from_millis(20);
 /// Maximum number of bytes per write, to avoid bursts on slow links.
 const WRITE_MAX: usize = 16 * 1024;
 
@@ -25,58 +25,58 @@ impl RateLimit {
     }
 
     /// Applies the limit to a stream.
-    pub(in crate::agent) fn apply<T>(&self, stream: T) -> Limited<T> {
-        Limited { stream, limit: self.clone(), pause: None }
+    pub(in crate::agent) fn apply<T>(&self, stream: T) -> Throttled<T> {
+        Throttled { stream, limit: self.clone(), pause: None }
     }
 
     /// Accounts for transferred bytes. Returns how long to wait before the next transfer.
-    fn take(&self, bytes: usize) -> Option<Pin<Box<Sleep>>> {
+    fn consume(&self, bytes: usize) -> Option<Pin<Box<Sleep>>> {
         let (rate, next) = self.0.as_ref()?;
         let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let time = Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
-        *next = (*next).max(now.checked_sub(BURST).unwrap_or(now)) + time;
+        *next = (*next).max(now.checked_sub(BURST_WINDOW).unwrap_or(now)) + time;
         (*next > now).then(|| Box::pin(sleep_until(*next)))
     }
 }
 
 /// A stream with a [`RateLimit`].
-pub(in crate::agent) struct Limited<T> {
+pub(in crate::agent) struct Throttled<T> {
     stream: T,
     limit: RateLimit,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl<T> Limited<T> {
-    fn poll_pause(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+impl<T> Throttled<T> {
+    fn poll_delay(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.pause.as_mut().map_or(Poll::Ready(()), |pause| pause.as_mut().poll(cx))
     }
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Limited<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for Throttled<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.poll_pause(cx));
+        ready!(self.poll_delay(cx));
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        self.pause = self.limit.take(buffer.filled().len() - before);
+        self.pause = self.limit.consume(buffer.filled().len() - before);
         Poll::Ready(Ok(()))
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Limited<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for Throttled<T> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_pause(cx));
+        ready!(self.poll_delay(cx));
         let length = if self.limit.0.is_some() { bytes.len().min(WRITE_MAX) } else { bytes.len() };
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &bytes[..length]))?;
-        self.pause = self.limit.take(written);
+        self.pause = self.limit.consume(written);
         Poll::Ready(Ok(written))
     }
 

@@ -8,29 +8,29 @@ use crate::docker::{Engine, EngineError, RegistryImage};
 use crate::model::{RegistryLogin, normal_reference};
 
 /// How long a response is cached. Docker Hub's rate limit applies to six hours.
-const FRESH: Duration = Duration::from_secs(6 * 3600);
+const CACHE_TTL: Duration = Duration::from_secs(6 * 3600);
 
 /// Responses of registries by reference.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct Lookups(Mutex<BTreeMap<String, (Instant, RegistryImage)>>);
+pub(in crate::agent) struct RegistryCache(Mutex<BTreeMap<String, (Instant, RegistryImage)>>);
 
-impl Lookups {
+impl RegistryCache {
     /// Returns an image from its registry, or a recent response from the cache.
-    pub(in crate::agent) async fn recent<E: Engine>(
+    pub(in crate::agent) async fn get_or_fetch<E: Engine>(
         &self,
         engine: &E,
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<RegistryImage, EngineError> {
-        let known = self.known(&normal_reference(reference));
+        let known = self.cached(&normal_reference(reference));
         match known {
             Some(image) => Ok(image),
-            None => self.current(engine, reference, login).await,
+            None => self.fetch(engine, reference, login).await,
         }
     }
 
     /// Queries the registry.
-    pub(in crate::agent) async fn current<E: Engine>(
+    pub(in crate::agent) async fn fetch<E: Engine>(
         &self,
         engine: &E,
         reference: &str,
@@ -42,9 +42,9 @@ impl Lookups {
         Ok(image)
     }
 
-    fn known(&self, reference: &str) -> Option<RegistryImage> {
+    fn cached(&self, reference: &str) -> Option<RegistryImage> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|_, (asked, _)| asked.elapsed() < FRESH);
+        known.retain(|_, (asked, _)| asked.elapsed() < CACHE_TTL);
         known.get(reference).map(|(_, image)| image.clone())
     }
 }

@@ -9,10 +9,10 @@ use tokio::time::MissedTickBehavior;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::logins::login;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::api::ApiError;
 use crate::docker::Engine;
-use crate::logic::spare_images::{Schedule, Single, singles};
+use crate::logic::spare_images::{Schedule, Single, unreplicated};
 use crate::model::PullPolicy;
 
 /// How often this host looks for such images.
@@ -28,7 +28,7 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
     poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         poll.tick().await;
-        let Ok(found) = cluster.core.look(|core| singles(&core.view())).await else { return };
+        let Ok(found) = cluster.core.query(|core| unreplicated(&core.view())).await else { return };
         for single in schedule.due(cluster.core.now().moment, found) {
             agent.make_spare(&cluster, single).await;
         }
@@ -41,13 +41,13 @@ impl<E: Engine> Agent<E> {
         if may_be_pulled {
             let login = login(&cluster.core, &image).await;
             // Treat an unreachable registry as not having the image: a failover could not pull from it.
-            if self.lookups.recent(&*self.engine, &image, login.as_ref()).await.is_ok() {
+            if self.lookups.get_or_fetch(&*self.engine, &image, login.as_ref()).await.is_ok() {
                 return;
             }
         }
         let request = Request::KeepImage(image.clone());
         for host in hosts {
-            match self.ask(cluster, &host, &request, COPY_TIMEOUT).await {
+            match self.call(cluster, &host, &request, COPY_TIMEOUT).await {
                 Ok(_) => return tracing::info!(image, %host, "copied an image to a second host"),
                 Err(error) => tracing::warn!(image, %host, %error, "cannot copy an image"),
             }
@@ -57,11 +57,11 @@ impl<E: Engine> Agent<E> {
 
 impl<E: Engine> Cluster<E> {
     /// Copies an image from another host. Cleanup keeps it for as long as a revision needs it.
-    pub(in crate::agent) async fn keep_image(&self, image: &str) -> Answer {
+    pub(in crate::agent) async fn keep_image(&self, image: &str) -> Response {
         if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
-            return Answer::Refused(ApiError::cluster(reason));
+            return Response::Refused(ApiError::cluster(reason));
         }
         self.observer.refresh().await;
-        Answer::ImageHere(true)
+        Response::ImageHere(true)
     }
 }

@@ -12,23 +12,23 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::rate::RateLimit;
-use crate::agent::rpc::{Header, Outcome, decode, encode};
+use crate::agent::rpc::{Outcome, StreamHeader, decode, encode};
 use crate::docker::{BoxStream, Engine, EngineError, ImageExport, ImageOutline, stream_of};
 use crate::logic::operation::Failure;
 use crate::model::{HostId, platform_fits};
 use crate::swarm::Transport;
 
 /// Size of a transfer chunk in bytes.
-const PIECE: usize = 256 * 1024;
+const CHUNK_SIZE: usize = 256 * 1024;
 /// Number of chunks buffered between network and engine.
-const PIECES: usize = 16;
+const CHUNK_QUEUE_SIZE: usize = 16;
 /// Time without progress after which a transfer fails. A dead host is noticed earlier, when its connection times out.
 /// Docker's classic image store writes the whole image to disk before it sends the first byte, which can take minutes.
-const STALLED: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of attempts to fetch an image from a host if the connection breaks.
 const ATTEMPTS: usize = 3;
 /// Marks the start of the list of layers. Older versions send an archive at once, which never starts with these bytes.
-const GREETING: [u8; 8] = *b"\0muster\0";
+const MAGIC: [u8; 8] = *b"\0muster\0";
 /// Maximum size of a message before the archive in bytes. An image has at most 127 layers.
 const MESSAGE_MAX: u32 = 1 << 20;
 
@@ -51,7 +51,7 @@ pub(super) struct Source<'s> {
 
 /// Why a transfer failed.
 #[derive(Debug)]
-enum Broken {
+enum TransferError {
     /// The other host does not provide the image.
     Refused(String),
     /// The connection broke.
@@ -62,19 +62,19 @@ enum Broken {
     Engine(EngineError),
 }
 
-impl From<EngineError> for Broken {
+impl From<EngineError> for TransferError {
     fn from(error: EngineError) -> Self {
         Self::Engine(error)
     }
 }
 
-impl From<Broken> for Failure {
-    fn from(broken: Broken) -> Self {
+impl From<TransferError> for Failure {
+    fn from(broken: TransferError) -> Self {
         match broken {
-            Broken::Refused(reason) | Broken::Interrupted(reason) | Broken::Incomplete(reason) => {
-                reason.into()
-            }
-            Broken::Engine(error) => error.into(),
+            TransferError::Refused(reason)
+            | TransferError::Interrupted(reason)
+            | TransferError::Incomplete(reason) => reason.into(),
+            TransferError::Engine(error) => error.into(),
         }
     }
 }
@@ -89,7 +89,7 @@ pub(super) struct Counter {
 
 impl Counter {
     /// Describes the progress for users. `None` before the transfer.
-    pub(super) fn words(&self) -> Option<String> {
+    pub(super) fn describe(&self) -> Option<String> {
         let [received, total] =
             [&self.received, &self.total].map(|bytes| bytes.load(Ordering::Relaxed) / 1_000_000);
         match (received, total) {
@@ -117,24 +117,26 @@ impl<E: Engine> Receiver<'_, E> {
     pub(super) async fn fetch(&self, source: &Source<'_>) -> Result<(), Failure> {
         let (mut by_layer, mut n_interrupted) = (true, 0);
         loop {
-            let header = Header::Image { reference: self.reference.to_owned(), by_layer };
+            let header = StreamHeader::Image { reference: self.reference.to_owned(), by_layer };
             let opened = source.transport.open(source.host, source.address, encode(&header)).await;
             let (send, receive) = opened.map_err(|error| Failure::from(error.to_string()))?;
             let broken = match self.receive(send, source.limit.apply(receive)).await {
                 Ok(()) if self.engine.image(self.reference).await?.is_some() => return Ok(()),
-                Ok(()) => Broken::Incomplete("the transferred archive was incomplete".to_owned()),
+                Ok(()) => {
+                    TransferError::Incomplete("the transferred archive was incomplete".to_owned())
+                }
                 Err(broken) => broken,
             };
             match broken {
-                Broken::Interrupted(reason) if n_interrupted + 1 < ATTEMPTS => {
+                TransferError::Interrupted(reason) if n_interrupted + 1 < ATTEMPTS => {
                     n_interrupted += 1;
                     tracing::info!(host = %source.host, reference = self.reference, reason, "again");
                 }
-                Broken::Engine(error) if by_layer && !error.is_for_want_of_room() => {
+                TransferError::Engine(error) if by_layer && !error.is_for_want_of_room() => {
                     tracing::info!(reference = self.reference, %error, "fetching all layers");
                     by_layer = false;
                 }
-                Broken::Incomplete(_) if by_layer => by_layer = false,
+                TransferError::Incomplete(_) if by_layer => by_layer = false,
                 broken => return Err(broken.into()),
             }
         }
@@ -144,27 +146,27 @@ impl<E: Engine> Receiver<'_, E> {
         &self,
         mut to: impl AsyncWrite + Unpin,
         mut from: impl AsyncRead + Unpin,
-    ) -> Result<(), Broken> {
-        let mut first = [0; GREETING.len()];
-        let begun = timeout(STALLED, from.read_exact(&mut first)).await;
+    ) -> Result<(), TransferError> {
+        let mut first = [0; MAGIC.len()];
+        let begun = timeout(STALL_TIMEOUT, from.read_exact(&mut first)).await;
         let begun = begun.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
         begun.map_err(|error| interrupted(&error))?;
         let mut begin = first.to_vec();
-        if first == GREETING {
+        if first == MAGIC {
             begin.clear();
             let image = match read_message(&mut from).await? {
                 Offer::Image(image) => image,
-                Offer::Refused(reason) => return Err(Broken::Refused(reason)),
+                Offer::Refused(reason) => return Err(TransferError::Refused(reason)),
             };
             if !platform_fits(self.platform, &image.platform) {
-                return Err(Broken::Refused(format!("it is for `{}`", image.platform)));
+                return Err(TransferError::Refused(format!("it is for `{}`", image.platform)));
             }
             let missing = self.engine.missing_layers(&image).await?;
             let sizes = missing.iter().filter_map(|index| Some(image.layers.get(*index)?.size));
             self.counter.total.store(sizes.sum(), Ordering::Relaxed);
             write_message(&mut to, &missing).await.map_err(|error| interrupted(&error))?;
         }
-        let (pieces, inbox) = mpsc::channel(PIECES);
+        let (pieces, inbox) = mpsc::channel(CHUNK_QUEUE_SIZE);
         let (read, loaded) = tokio::join!(
             pump(from, begin, (pieces, self.counter)),
             self.engine.load_image(stream_of(inbox))
@@ -177,8 +179,8 @@ impl<E: Engine> Receiver<'_, E> {
     }
 }
 
-fn interrupted(error: &std::io::Error) -> Broken {
-    Broken::Interrupted(format!("the transfer broke: {error}"))
+fn interrupted(error: &std::io::Error) -> TransferError {
+    TransferError::Interrupted(format!("the transfer broke: {error}"))
 }
 
 /// Forwards an archive without the trailer, which holds the sender's result. Fails with `None` if the receiver of the
@@ -187,19 +189,19 @@ async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut last: Vec<u8>,
     (pieces, counter): (mpsc::Sender<Bytes>, &Counter),
-) -> Result<(), Option<Broken>> {
+) -> Result<(), Option<TransferError>> {
     loop {
-        let mut piece = vec![0; PIECE];
-        let read = timeout(STALLED, from.read(&mut piece)).await;
+        let mut piece = vec![0; CHUNK_SIZE];
+        let read = timeout(STALL_TIMEOUT, from.read(&mut piece)).await;
         let length = read.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
         let length = length.map_err(|error| Some(interrupted(&error)))?;
         if length == 0 {
-            let broken = match Outcome::of_trailer(&last) {
+            let broken = match Outcome::from_trailer(&last) {
                 Some(Outcome::Complete) => return Ok(()),
                 Some(Outcome::Failed) => {
-                    Broken::Incomplete("it could not export the whole image".to_owned())
+                    TransferError::Incomplete("it could not export the whole image".to_owned())
                 }
-                None => Broken::Interrupted("the transfer was interrupted".to_owned()),
+                None => TransferError::Interrupted("the transfer was interrupted".to_owned()),
             };
             return Err(Some(broken));
         }
@@ -243,7 +245,7 @@ async fn offer<E: Engine>(
     to: &mut (impl AsyncWrite + Unpin),
     mut from: impl AsyncRead + Unpin,
 ) -> std::io::Result<BoxStream<Result<Bytes, EngineError>>> {
-    to.write_all(&GREETING).await?;
+    to.write_all(&MAGIC).await?;
     let ImageExport { outline, save } = match engine.export_image(reference).await {
         Ok(export) => export,
         Err(error) => {
@@ -292,14 +294,15 @@ async fn write_message(
 
 async fn read_message<T: serde::de::DeserializeOwned>(
     from: &mut (impl AsyncRead + Unpin),
-) -> Result<T, Broken> {
+) -> Result<T, TransferError> {
     let length = from.read_u32().await.map_err(|error| interrupted(&error))?;
     if length > MESSAGE_MAX {
-        return Err(Broken::Refused("it sent a message that is too long".to_owned()));
+        return Err(TransferError::Refused("it sent a message that is too long".to_owned()));
     }
     let mut message = vec![0; length as usize];
     from.read_exact(&mut message).await.map_err(|error| interrupted(&error))?;
-    decode(&message).map_err(|error| Broken::Refused(format!("its message is invalid: {error}")))
+    decode(&message)
+        .map_err(|error| TransferError::Refused(format!("its message is invalid: {error}")))
 }
 
 #[cfg(test)]

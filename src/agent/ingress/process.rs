@@ -13,8 +13,8 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::process::Command;
 
-use super::Wanted;
-use crate::ingress::control::{Answer, Control, Order};
+use super::DesiredConfig;
+use crate::ingress::control::{Control, ControlCommand, ControlResponse};
 use crate::ingress::program;
 use crate::ingress::report::Report;
 use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
@@ -24,7 +24,7 @@ use crate::network;
 const NOBODY: u32 = 65_534;
 /// Number of connections that wait until they are accepted.
 const BACKLOG: i32 = 4096;
-const ORDERS: &str = "ingress.sock";
+const CONTROL_SOCKET: &str = "ingress.sock";
 const LOG: &str = "access.log";
 const OLD_LOG: &str = "access.log.1";
 /// Size at which a new access log is started. One old one is kept.
@@ -37,7 +37,7 @@ pub(super) struct Process {
     control: Option<Control>,
     is_listening: bool,
     /// The configuration that it last received.
-    told: Wanted,
+    told: DesiredConfig,
     /// The problems that it reported with the certificates, challenges and routes, in this order.
     rejected: [Vec<String>; 3],
 }
@@ -54,41 +54,41 @@ impl Process {
     /// # Errors
     ///
     /// If it cannot be started, or does not respond.
-    pub(super) fn apply(&mut self, wanted: &Wanted) -> io::Result<Vec<String>> {
-        let result = self.try_to_apply(wanted);
+    pub(super) fn apply(&mut self, wanted: &DesiredConfig) -> io::Result<Vec<String>> {
+        let result = self.try_apply(wanted);
         if result.is_err() {
-            self.forget();
+            self.disconnect();
         }
         result
     }
 
     /// Resets the connection, so that the next [`Self::apply`] reconnects or starts a new process.
-    fn forget(&mut self) {
+    fn disconnect(&mut self) {
         *self = Self::new(std::mem::take(&mut self.folder));
     }
 
-    fn try_to_apply(&mut self, wanted: &Wanted) -> io::Result<Vec<String>> {
+    fn try_apply(&mut self, wanted: &DesiredConfig) -> io::Result<Vec<String>> {
         let Some(sites) = &wanted.sites else { return Ok(Vec::new()) };
         let blocked = wanted.taken.map(|port| format!("port {port} is published by a container"));
         if sites.routes.is_empty() || blocked.is_some() {
-            self.end();
+            self.stop();
             return Ok(blocked.into_iter().collect());
         }
         if self.control.is_none() {
-            self.begin()?;
+            self.connect()?;
         }
         let news = [
             (wanted.certificates != self.told.certificates)
-                .then(|| Order::Certify(wanted.certificates.clone())),
+                .then(|| ControlCommand::Certify(wanted.certificates.clone())),
             (wanted.challenges != self.told.challenges)
-                .then(|| Order::Answer(wanted.challenges.clone())),
-            (wanted.sites != self.told.sites).then(|| Order::Serve(sites.clone())),
+                .then(|| ControlCommand::Answer(wanted.challenges.clone())),
+            (wanted.sites != self.told.sites).then(|| ControlCommand::Serve(sites.clone())),
         ];
         for (part, order) in news.into_iter().enumerate() {
             let Some(order) = order else { continue };
-            let (answer, _) = self.ask(&order, &[])?;
+            let (answer, _) = self.request(&order, &[])?;
             self.rejected[part] =
-                if let Answer::Partly(problems) = answer { problems } else { Vec::new() };
+                if let ControlResponse::Partly(problems) = answer { problems } else { Vec::new() };
         }
         self.told = wanted.clone();
         let mut problems = self.rejected.concat();
@@ -102,17 +102,19 @@ impl Process {
     }
 
     /// Connects to the running process. One of another version of muster hands over its sockets to a new process.
-    fn begin(&mut self) -> io::Result<()> {
-        let path = self.folder.join(ORDERS);
+    fn connect(&mut self) -> io::Result<()> {
+        let path = self.folder.join(CONTROL_SOCKET);
         if let Ok(control) = Control::open(&path) {
             self.control = Some(control);
-            let (answer, _) = self.ask(&Order::Report, &[])?;
-            let Answer::Report(report) = answer else { return Err(ErrorKind::InvalidData.into()) };
+            let (answer, _) = self.request(&ControlCommand::Report, &[])?;
+            let ControlResponse::Report(report) = answer else {
+                return Err(ErrorKind::InvalidData.into());
+            };
             if report.program == program()? {
                 self.is_listening = report.is_listening;
                 return Ok(());
             }
-            let (_, sockets) = self.ask(&Order::HandOver, &[])?;
+            let (_, sockets) = self.request(&ControlCommand::HandOver, &[])?;
             self.start(&path)?;
             return if sockets.is_empty() { Ok(()) } else { self.listen(&sockets) };
         }
@@ -146,7 +148,9 @@ impl Process {
 
     fn listen(&mut self, sockets: &[OwnedFd]) -> io::Result<()> {
         let sockets: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
-        if let Answer::Partly(problems) = self.ask(&Order::Listen, &sockets)?.0 {
+        if let ControlResponse::Partly(problems) =
+            self.request(&ControlCommand::Listen, &sockets)?.0
+        {
             return Err(io::Error::other(problems.join("; ")));
         }
         self.is_listening = true;
@@ -155,9 +159,9 @@ impl Process {
 
     /// Returns true unless the process has ended by itself. In that case, also resets the connection.
     pub(super) fn is_alive(&mut self) -> bool {
-        let is_alive = self.control.is_none() || self.ask(&Order::Report, &[]).is_ok();
+        let is_alive = self.control.is_none() || self.request(&ControlCommand::Report, &[]).is_ok();
         if !is_alive {
-            self.forget();
+            self.disconnect();
         }
         is_alive
     }
@@ -174,35 +178,37 @@ impl Process {
 
     fn write_log(&mut self) -> io::Result<()> {
         let log = File::options().create(true).append(true).open(self.folder.join(LOG))?;
-        self.ask(&Order::Log, &[log.as_fd()])?;
+        self.request(&ControlCommand::Log, &[log.as_fd()])?;
         Ok(())
     }
 
-    fn ask(
+    fn request(
         &mut self,
-        order: &Order,
+        order: &ControlCommand,
         files: &[std::os::fd::BorrowedFd<'_>],
-    ) -> io::Result<(Answer, Vec<OwnedFd>)> {
+    ) -> io::Result<(ControlResponse, Vec<OwnedFd>)> {
         let control = self.control.as_mut().ok_or(ErrorKind::NotConnected)?;
         control.ask(order, files)
     }
 
     /// Ends the process after its last connection.
-    pub(super) fn end(&mut self) {
-        let running = self.control.take().or_else(|| Control::open(&self.folder.join(ORDERS)).ok());
-        self.forget();
+    pub(super) fn stop(&mut self) {
+        let running =
+            self.control.take().or_else(|| Control::open(&self.folder.join(CONTROL_SOCKET)).ok());
+        self.disconnect();
         if let Some(mut control) = running {
             // Without an answer, it has ended already.
-            _ = control.ask(&Order::HandOver, &[]);
-            _ = fs::remove_file(self.folder.join(ORDERS));
+            _ = control.ask(&ControlCommand::HandOver, &[]);
+            _ = fs::remove_file(self.folder.join(CONTROL_SOCKET));
         }
     }
 }
 
 /// Returns the counters of the running process, or `None` if there is none.
 pub(super) fn report(folder: &Path) -> Option<Report> {
-    let (answer, _) = Control::open(&folder.join(ORDERS)).ok()?.ask(&Order::Report, &[]).ok()?;
-    if let Answer::Report(report) = answer { Some(report) } else { None }
+    let (answer, _) =
+        Control::open(&folder.join(CONTROL_SOCKET)).ok()?.ask(&ControlCommand::Report, &[]).ok()?;
+    if let ControlResponse::Report(report) = answer { Some(report) } else { None }
 }
 
 /// Returns the files of the previous and the current access log.
@@ -211,8 +217,8 @@ pub(super) fn logs(folder: &Path) -> [PathBuf; 2] {
 }
 
 /// Returns the path of the socket for orders.
-pub(super) fn orders(folder: &Path) -> PathBuf {
-    folder.join(ORDERS)
+pub(super) fn control_socket(folder: &Path) -> PathBuf {
+    folder.join(CONTROL_SOCKET)
 }
 
 /// Opens the sockets for HTTP and HTTPS.

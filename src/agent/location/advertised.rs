@@ -14,9 +14,9 @@ use crate::model::NetworkIntent;
 use crate::swarm::Route;
 
 /// Interval between lookups. Names of other hosts are only looked up while there is no direct path to them.
-const PERIOD: Duration = Duration::from_secs(10);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout of a lookup.
-const LOOKUP: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of advertised addresses and names. A token has room for this many.
 const ADVERTISED_MAX: usize = 8;
 /// Maximum number of addresses that are used per name.
@@ -89,7 +89,7 @@ pub(super) fn names(entries: &[String]) -> Vec<String> {
 
 /// Returns the addresses of an entry, IPv4 first, or none if the lookup fails.
 async fn resolve(entry: &str) -> Vec<SocketAddr> {
-    let found = tokio::time::timeout(LOOKUP, tokio::net::lookup_host(entry)).await;
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(entry)).await;
     // Name servers rotate their answers, which must not look like a change.
     let mut found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
     found.sort_unstable();
@@ -131,7 +131,7 @@ pub(super) async fn follow<E: Engine>(
             })
             .collect();
         join_all(lookups).await;
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(LOOKUP_INTERVAL).await;
     }
 }
 

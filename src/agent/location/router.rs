@@ -11,15 +11,15 @@ use crate::network::{self, PortMapping};
 use crate::swarm::{Path, Route};
 
 /// Interval between checks. A path has to be relayed at two checks in a row, since hole punching usually succeeds.
-const PERIOD: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Backoff after a refusal: starts at the first and doubles up to the second.
-const RETRY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
 
 /// Runs until the agent stops.
 pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr) {
-    let (mut was_needed, mut backoff) = (false, RETRY.0);
+    let (mut was_needed, mut backoff) = (false, BACKOFF_RANGE.0);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let is_relayed = |path: &Path| matches!(path.route, Some(Route::Relayed(_)));
         let is_translated = cluster.addresses.borrow().outside().any(|at| at.is_ipv4());
         let is_needed = is_translated && cluster.transport.paths().all().values().any(is_relayed);
@@ -31,22 +31,22 @@ pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr)
         match PortMapping::request(router, local).await {
             Ok(mapping) => {
                 tracing::info!(%router, port = mapping.port(), "the router forwards a port");
-                keep(&cluster, mapping).await;
-                backoff = RETRY.0;
+                maintain_mapping(&cluster, mapping).await;
+                backoff = BACKOFF_RANGE.0;
             }
             Err(error) => {
-                if backoff == RETRY.0 {
+                if backoff == BACKOFF_RANGE.0 {
                     tracing::info!(%router, %error, "the router does not forward a port");
                 }
                 tokio::time::sleep(backoff).await;
-                backoff = RETRY.1.min(backoff * 2);
+                backoff = BACKOFF_RANGE.1.min(backoff * 2);
             }
         }
     }
 }
 
 /// Announces a mapping and renews it, until that fails or this host moves.
-async fn keep<E: Engine>(cluster: &Cluster<E>, mut mapping: PortMapping) {
+async fn maintain_mapping<E: Engine>(cluster: &Cluster<E>, mut mapping: PortMapping) {
     let mut addresses = cluster.addresses.subscribe();
     let place = addresses.borrow().default;
     loop {

@@ -24,29 +24,29 @@ use crate::docker::Engine;
 use crate::model::{LogSink, StoredKind, StoredName};
 
 /// Polling interval for changes to sinks.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a line waits for others to be sent with it.
-const BATCH_WAIT: Duration = Duration::from_millis(500);
+const BATCH_WINDOW: Duration = Duration::from_millis(500);
 /// Maximum size of a batch in bytes, far below Loki's limit of 4 MB.
 const BATCH_MAX: usize = 512 << 10;
 /// Estimated size of a line's labels and time in bytes.
-const LINE_EXTRA: usize = 200;
+const LINE_OVERHEAD: usize = 200;
 /// Minimum interval between writes of the cursors. After a crash, lines of this time are sent again.
-const SAVE: Duration = Duration::from_secs(5);
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between removals of obsolete cursors.
-const SWEEP: Duration = Duration::from_secs(600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs one forwarder for each sink, until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, data_dir: PathBuf) {
-    let mut running: BTreeMap<String, Running> = BTreeMap::new();
+    let mut running: BTreeMap<String, ForwarderTask> = BTreeMap::new();
     while let Ok(sinks) =
-        cluster.core.look(|core| read_all::<LogSink>(core.state(), StoredKind::Sink)).await
+        cluster.core.query(|core| read_all::<LogSink>(core.state(), StoredKind::Sink)).await
     {
-        let changed: BTreeMap<String, Running>;
+        let changed: BTreeMap<String, ForwarderTask>;
         (running, changed) = running
             .into_iter()
             .partition(|(name, one)| sinks.get(name) == Some(&one.sink) && !one.task.is_finished());
-        for (name, Running { stop, task, .. }) in changed {
+        for (name, ForwarderTask { stop, task, .. }) in changed {
             stop.cancel();
             // Its successor needs its cursors. The supervisor logs a panic.
             let _ = task.await;
@@ -67,15 +67,15 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, data_dir:
                 };
                 let task =
                     cluster.supervisor.spawn("log sink", forwarder.run(sink.clone(), stop.clone()));
-                Running { sink, stop, task }
+                ForwarderTask { sink, stop, task }
             });
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The task of a forwarder, with its settings.
-struct Running {
+struct ForwarderTask {
     sink: LogSink,
     stop: CancellationToken,
     task: JoinHandle<()>,
@@ -116,10 +116,10 @@ impl<E: Engine> Forwarder<E> {
             previous: Previous::Also,
             ..LogsQuery::new("".into())
         };
-        let mut lines = logs::of_apps(&self.cluster, settings.apps, query);
+        let mut lines = logs::stream_apps(&self.cluster, settings.apps, query);
         // Only compared with these, so that no line is dropped if the clock is set back.
         let before = self.cursors.clone();
-        let (mut save_at, mut sweep_at) = (Instant::now(), Instant::now() + SWEEP);
+        let (mut save_at, mut sweep_at) = (Instant::now(), Instant::now() + SWEEP_INTERVAL);
         while let Some(mut batch) = next_batch(&mut lines).await {
             batch.retain(|entry| !before.covers(entry));
             self.deliver(&mut sink, &batch).await;
@@ -127,11 +127,11 @@ impl<E: Engine> Forwarder<E> {
                 if let Ok(containers) = logs::containers(&self.cluster).await {
                     self.cursors.retain(&containers);
                 }
-                sweep_at = Instant::now() + SWEEP;
+                sweep_at = Instant::now() + SWEEP_INTERVAL;
             }
             if Instant::now() >= save_at {
                 self.save().await;
-                save_at = Instant::now() + SAVE;
+                save_at = Instant::now() + SAVE_INTERVAL;
             }
         }
         Ok(())
@@ -170,12 +170,12 @@ impl<E: Engine> Forwarder<E> {
 /// Returns the next lines: none if there were none for a while, and `None` when the agent stops.
 async fn next_batch(lines: &mut mpsc::Receiver<LogLine>) -> Option<Vec<Entry>> {
     let (mut batch, mut size) = (Vec::new(), 0);
-    let mut deadline = Instant::now() + SAVE;
+    let mut deadline = Instant::now() + SAVE_INTERVAL;
     while size < BATCH_MAX {
         let Ok(line) = timeout_at(deadline, lines.recv()).await else { break };
         let entry = Entry::new(line?, Timestamp::now());
-        deadline = deadline.min(Instant::now() + BATCH_WAIT);
-        size += entry.line.line.len() + LINE_EXTRA;
+        deadline = deadline.min(Instant::now() + BATCH_WINDOW);
+        size += entry.line.line.len() + LINE_OVERHEAD;
         batch.push(entry);
     }
     Some(batch)

@@ -17,10 +17,10 @@ use crate::api::client::Duplex;
 /// Supported URL schemes, besides `file`.
 const SCHEMES: &[&str] = &["syslog+tcp", "syslog+tls", "syslog+udp", "loki+http", "loki+https"];
 /// Default ports of syslog.
-const PORT: u16 = 514;
-const PORT_TLS: u16 = 6514;
+const SYSLOG_PORT: u16 = 514;
+const SYSLOG_TLS_PORT: u16 = 6514;
 /// Loki's push API, unless the URL has a path.
-const PUSH: &str = "/loki/api/v1/push";
+const LOKI_PUSH_PATH: &str = "/loki/api/v1/push";
 /// The tenant that Loki itself uses without `auth_enabled`.
 const DEFAULT_TENANT: &str = "fake";
 /// Maximum size of a syslog message over UDP in bytes, which is rsyslog's default. Longer ones are truncated.
@@ -51,14 +51,16 @@ impl Target {
         })?;
         let (host, port) = (outbound::host(&url), url.port());
         Ok(match url.scheme() {
-            "syslog+udp" => Self::SyslogUdp(host, port.unwrap_or(PORT)),
-            "syslog+tcp" => Self::SyslogTcp { host, port: port.unwrap_or(PORT), tls: false },
-            "syslog+tls" => Self::SyslogTcp { host, port: port.unwrap_or(PORT_TLS), tls: true },
+            "syslog+udp" => Self::SyslogUdp(host, port.unwrap_or(SYSLOG_PORT)),
+            "syslog+tcp" => Self::SyslogTcp { host, port: port.unwrap_or(SYSLOG_PORT), tls: false },
+            "syslog+tls" => {
+                Self::SyslogTcp { host, port: port.unwrap_or(SYSLOG_TLS_PORT), tls: true }
+            }
             _ => {
                 let mut url =
                     outbound::parse(url.as_str().trim_start_matches("loki+"), &["http", "https"])?;
                 if url.path() == "/" {
-                    url.set_path(PUSH);
+                    url.set_path(LOKI_PUSH_PATH);
                 }
                 Self::Loki(url)
             }
@@ -73,8 +75,8 @@ fn tenant(url: &Url) -> Option<String> {
 }
 
 /// Returns the URL of a sink without credentials.
-pub(super) fn shown(url: &str) -> String {
-    if url.starts_with("file://") { url.to_owned() } else { outbound::server(url) }
+pub(super) fn redacted_url(url: &str) -> String {
+    if url.starts_with("file://") { url.to_owned() } else { outbound::origin(url) }
 }
 
 /// A target with its connection.
@@ -95,7 +97,7 @@ impl Sink {
         let delivery = async {
             match &*target {
                 Target::SyslogUdp(host, port) => {
-                    send_datagrams((host, *port), entries).await.map_err(SendError::of)
+                    send_datagrams((host, *port), entries).await.map_err(SendError::from_error)
                 }
                 Target::SyslogTcp { host, port, tls } => {
                     let mut open = match stream.take().and_then(still_open) {
@@ -106,8 +108,8 @@ impl Sink {
                     let framed =
                         entries.iter().map(Entry::syslog).map(|one| format!("{} {one}", one.len()));
                     let text: String = framed.collect();
-                    open.write_all(text.as_bytes()).await.map_err(SendError::of)?;
-                    open.flush().await.map_err(SendError::of)?;
+                    open.write_all(text.as_bytes()).await.map_err(SendError::from_error)?;
+                    open.flush().await.map_err(SendError::from_error)?;
                     *stream = Some(open);
                     Ok(())
                 }
@@ -127,7 +129,7 @@ impl Sink {
                 }),
             }
         };
-        outbound::bounded(delivery).await
+        outbound::with_timeout(delivery).await
     }
 }
 
@@ -138,9 +140,9 @@ fn still_open(mut stream: Box<dyn Duplex>) -> Option<Box<dyn Duplex>> {
 }
 
 async fn connect(host: &str, port: u16, tls: bool) -> Result<Box<dyn Duplex>, SendError> {
-    let stream = TcpStream::connect((host, port)).await.map_err(SendError::of)?;
+    let stream = TcpStream::connect((host, port)).await.map_err(SendError::from_error)?;
     Ok(match tls {
-        true => Box::new(outbound::secure(host.to_owned(), stream).await?),
+        true => Box::new(outbound::start_tls(host.to_owned(), stream).await?),
         false => Box::new(stream),
     })
 }

@@ -11,13 +11,13 @@ use jiff::{Timestamp, Zoned};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::container::LOOK;
+use super::container::POLL_INTERVAL;
 use crate::api::{AccessForm, LogLine, LogsQuery};
 use crate::ingress::access::Access;
 use crate::model::ReplicaId;
 
 /// Time in the common log format.
-const TIME: &str = "%d/%b/%Y:%H:%M:%S %z";
+const TIME_FORMAT: &str = "%d/%b/%Y:%H:%M:%S %z";
 /// Source of the lines, in place of a container.
 const SOURCE: &str = "access";
 
@@ -49,7 +49,7 @@ pub(super) async fn read(
         }
         tokio::select! {
             () = to.closed() => return,
-            () = sleep(LOOK) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
         let next = move || {
             let lines = follower.new_lines();
@@ -77,7 +77,7 @@ impl Follower {
         let mut open = self.open.take();
         if let Some((file, _, begun)) = &mut open {
             // Without access to the file, there is nothing new.
-            _ = self.rest_of(file, begun, &mut lines);
+            _ = self.read_remaining(file, begun, &mut lines);
         }
         // The ingress may have started a new log.
         let now = File::open(&self.path).and_then(|file| Ok((file.metadata()?.ino(), file)));
@@ -85,7 +85,7 @@ impl Follower {
             && open.as_ref().is_none_or(|(_, known, _)| *known != inode)
         {
             let (mut file, mut begun) = (BufReader::new(file), Vec::new());
-            _ = self.rest_of(&mut file, &mut begun, &mut lines);
+            _ = self.read_remaining(&mut file, &mut begun, &mut lines);
             open = Some((file, inode, begun));
         }
         self.open = open;
@@ -94,11 +94,11 @@ impl Follower {
 
     fn lines_of(&self, path: &Path) -> io::Result<VecDeque<LogLine>> {
         let (mut file, mut lines) = (BufReader::new(File::open(path)?), VecDeque::new());
-        self.rest_of(&mut file, &mut Vec::new(), &mut lines)?;
+        self.read_remaining(&mut file, &mut Vec::new(), &mut lines)?;
         Ok(lines)
     }
 
-    fn rest_of(
+    fn read_remaining(
         &self,
         file: &mut BufReader<File>,
         begun: &mut Vec<u8>,
@@ -132,7 +132,7 @@ impl Follower {
         }
         let time = Timestamp::from_millisecond(i64::try_from(access.time).ok()?).ok()?;
         let line = match self.form {
-            AccessForm::Common => common(&access, time),
+            AccessForm::Common => format_combined(&access, time),
             AccessForm::Json => String::from_utf8_lossy(text.trim_ascii_end()).into_owned(),
         };
         let line = if query.timestamps { format!("{time:.9} {line}") } else { line };
@@ -147,12 +147,12 @@ impl Follower {
 }
 
 /// Formats a request in the combined log format of Apache and nginx, with the host name and the duration after it.
-fn common(access: &Access, time: Timestamp) -> String {
+fn format_combined(access: &Access, time: Timestamp) -> String {
     let text = |text: &Option<String>| {
         text.as_deref().map_or_else(|| "-".to_owned(), |text| text.replace(['"', '\\'], "?"))
     };
     let Access { client, method, path, protocol, status, bytes, host, ms, .. } = access;
-    let time = Zoned::new(time, TimeZone::system()).strftime(TIME).to_string();
+    let time = Zoned::new(time, TimeZone::system()).strftime(TIME_FORMAT).to_string();
     let (user, referer, agent) = (text(&access.user), text(&access.referer), text(&access.agent));
     format!(
         "{client} - {user} [{time}] \"{method} {path} HTTP/{protocol}\" {status} {bytes} \
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_followed_into_the_next_one() {
+    fn log_is_followed_across_rotation() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("log");
         let mut follower = follower(path.clone());

@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::container::{LINES, Reader, short_id};
+use super::container::{QUEUE_SIZE, Reader, short_id};
 use crate::api::{LogLine, LogsQuery, LogsReader};
 use crate::config::KeepLogs;
 use crate::docker::Engine;
@@ -27,18 +27,18 @@ const FOLDER: &str = "logs";
 /// Maximum size of a part in bytes. One is in memory while it is written or read.
 const PART_MAX: u64 = 1 << 20;
 /// Minimum number of parts that fit into the limit, so that deleting one loses little.
-const PARTS_LEAST: u64 = 8;
+const PARTS_MIN: u64 = 8;
 /// Space that even the smallest file takes. Counting it limits the number of files.
-const BLOCK: u64 = 4096;
+const BLOCK_SIZE: u64 = 4096;
 /// Size of a typical line in bytes, to ask Docker for no more lines than can be kept.
-const LINE: u64 = 80;
+const TYPICAL_LINE_SIZE: u64 = 80;
 /// How long the removal of a container waits for Docker to open its log.
-const OPEN: Duration = Duration::from_secs(10);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it then waits for the rest. Docker continues to read the open log of a removed container, so a long log
 /// need not delay the container's replacement.
-const FINISH: Duration = Duration::from_millis(250);
+const FINISH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Interval between deletions of old files.
-const SWEEP: Duration = Duration::from_secs(600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The saved output on this host. Clones share it.
 #[derive(Debug, Clone)]
@@ -76,7 +76,7 @@ impl Part {
                 service: service.into(),
                 index: index.parse().ok()?,
             },
-            size: metadata.len().next_multiple_of(BLOCK),
+            size: metadata.len().next_multiple_of(BLOCK_SIZE),
             path: entry.path(),
         })
     }
@@ -105,7 +105,7 @@ impl Archive {
         supervisor.keep_running_with("old logs", &archive, |archive| async move {
             loop {
                 archive.blocking(Self::prune).await;
-                sleep(SWEEP).await;
+                sleep(SWEEP_INTERVAL).await;
             }
         });
         archive
@@ -122,11 +122,12 @@ impl Archive {
         if self.limits.size == 0 || self.limits.age.is_zero() {
             return;
         }
-        let tail = Some(u32::try_from(self.limits.size.div_ceil(LINE)).unwrap_or(u32::MAX));
+        let tail =
+            Some(u32::try_from(self.limits.size.div_ceil(TYPICAL_LINE_SIZE)).unwrap_or(u32::MAX));
         let ReplicaId { app, service, index } = &container.replica;
         let name = format!("{app}+{service}+{index}+{}", short_id(&container.id));
         let query = LogsQuery { tail, timestamps: true, ..LogsQuery::new(app.clone()) };
-        let (lines, inbox) = mpsc::channel(LINES);
+        let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
         let reader = LogsReader::new(query, 0);
         let reader = Reader { engine, container, host: String::new(), reader, lines };
         let (opened, is_open) = oneshot::channel();
@@ -135,8 +136,8 @@ impl Archive {
             tokio::join!(reader.run(|_| None), archive.write_all(name, inbox, opened))
         });
         // The log is read either way.
-        let _ = timeout(OPEN, is_open).await;
-        let _ = timeout(FINISH, task).await;
+        let _ = timeout(OPEN_TIMEOUT, is_open).await;
+        let _ = timeout(FINISH_TIMEOUT, task).await;
     }
 
     /// Writes lines as parts. Drops `opened` after the first line.
@@ -146,7 +147,7 @@ impl Archive {
         mut lines: mpsc::Receiver<LogLine>,
         opened: oneshot::Sender<()>,
     ) {
-        let part_max = (self.limits.size / PARTS_LEAST).clamp(BLOCK, PART_MAX);
+        let part_max = (self.limits.size / PARTS_MIN).clamp(BLOCK_SIZE, PART_MAX);
         let mut next = lines.recv().await;
         drop(opened);
         for number in 0_u32.. {
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_a_long_log_the_end_is_kept_without_gaps() {
+    async fn long_log_keeps_its_tail_without_gaps() {
         let engine = FakeEngine::default();
         engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
         let id = engine.run(&web()).await.unwrap();

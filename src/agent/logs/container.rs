@@ -12,13 +12,13 @@ use crate::docker::{Engine, EngineError, LogOptions};
 use crate::model::{Container, ContainerState};
 
 /// Capacity of the channel to the reader. A slow reader slows down the containers' log streams.
-pub(in crate::agent) const LINES: usize = 256;
+pub(in crate::agent) const QUEUE_SIZE: usize = 256;
 /// Polling interval for new and restarted containers while following.
-pub(super) const LOOK: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum length of a line; longer ones are split.
 const LINE_MAX: usize = 64 * 1024;
 /// Length of a short container id, as Docker displays it.
-const ID_SHOWN: usize = 12;
+const SHORT_ID_LENGTH: usize = 12;
 
 /// The log of one container.
 pub(super) struct Reader<E> {
@@ -32,7 +32,7 @@ pub(super) struct Reader<E> {
 
 /// How a log stream from Docker ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum StreamEnd {
     /// The reader disconnected.
     Unread,
     /// The container exited, or the log was read to its end.
@@ -43,7 +43,7 @@ enum End {
 
 /// An incomplete line.
 #[derive(Debug, Default)]
-struct Part {
+struct PartialLine {
     /// Timestamp; empty unless requested.
     time: String,
     bytes: BytesMut,
@@ -63,33 +63,33 @@ impl<E: Engine> Reader<E> {
                 since: query.since.max(resume),
             };
             let end = self.read(options).await;
-            if end == End::Unread || !query.follow {
+            if end == StreamEnd::Unread || !query.follow {
                 return;
             }
             // Docker closes a followed log when the container exits, but the agent may restart the container.
             loop {
                 tokio::select! {
                     () = self.lines.closed() => return,
-                    () = tokio::time::sleep(LOOK) => {}
+                    () = tokio::time::sleep(POLL_INTERVAL) => {}
                 }
                 let Some(container) = now(&self.container.id) else { return };
                 let runs = container.state == ContainerState::Running;
                 let is_new_start = container.started != self.container.started;
                 self.container = container;
-                if runs || is_new_start || end == End::Broken {
+                if runs || is_new_start || end == StreamEnd::Broken {
                     break;
                 }
             }
         }
     }
 
-    async fn read(&mut self, options: LogOptions) -> End {
+    async fn read(&mut self, options: LogOptions) -> StreamEnd {
         let mut stream = self.engine.logs(&self.container.id, options);
-        let mut parts = [Part::default(), Part::default()];
+        let mut parts = [PartialLine::default(), PartialLine::default()];
         let end = loop {
             // Both branches are cancel-safe.
             let chunk = tokio::select! {
-                () = self.lines.closed() => return End::Unread,
+                () = self.lines.closed() => return StreamEnd::Unread,
                 chunk = stream.next() => chunk,
             };
             let chunk = match chunk {
@@ -99,9 +99,9 @@ impl<E: Engine> Reader<E> {
                         replica = %self.container.replica, %error,
                         "a log stream ended"
                     );
-                    break end_by(&error);
+                    break classify_error(&error);
                 }
-                None => break End::Over,
+                None => break StreamEnd::Over,
             };
             let part = &mut parts[usize::from(chunk.stderr)];
             if part.bytes.is_empty() {
@@ -110,18 +110,18 @@ impl<E: Engine> Reader<E> {
             part.bytes.extend_from_slice(&chunk.bytes);
             while let Some(line) = take_line(&mut part.bytes) {
                 if !self.send(chunk.stderr, &part.time, line).await {
-                    return End::Unread;
+                    return StreamEnd::Unread;
                 }
             }
         };
-        if end == End::Broken {
+        if end == StreamEnd::Broken {
             // An incomplete line is sent again in full.
             return end;
         }
         for (stderr, part) in [false, true].into_iter().zip(parts) {
             let line = String::from_utf8_lossy(&part.bytes).into_owned();
             if !line.is_empty() && !self.send(stderr, &part.time, line).await {
-                return End::Unread;
+                return StreamEnd::Unread;
             }
         }
         end
@@ -145,17 +145,17 @@ impl<E: Engine> Reader<E> {
 
 /// Returns the short id of a container.
 pub(super) fn short_id(id: &str) -> &str {
-    id.get(..ID_SHOWN).unwrap_or(id)
+    id.get(..SHORT_ID_LENGTH).unwrap_or(id)
 }
 
-fn end_by(error: &EngineError) -> End {
+fn classify_error(error: &EngineError) -> StreamEnd {
     match error {
-        EngineError::Unreachable { .. } | EngineError::TimedOut { .. } => End::Broken,
+        EngineError::Unreachable { .. } | EngineError::TimedOut { .. } => StreamEnd::Broken,
         // The container was removed, or its log driver does not support reading.
         EngineError::Refused { .. }
         | EngineError::NoImage { .. }
         | EngineError::Denied { .. }
-        | EngineError::Version { .. } => End::Over,
+        | EngineError::Version { .. } => StreamEnd::Over,
     }
 }
 
@@ -196,25 +196,25 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_put_together_from_pieces() {
+    fn lines_are_reassembled_from_chunks() {
         check(&["a\nb", "c\n", "d"], &["a", "bc"], "d");
         check(&["windows\r\n\n"], &["windows", ""], "");
     }
 
     #[test]
-    fn a_line_without_end_is_cut() {
+    fn overlong_line_is_split() {
         let long = "x".repeat(LINE_MAX + 1);
         check(&[&long], &[&"x".repeat(LINE_MAX)], "x");
     }
 
     /// A followed container and the lines read so far.
-    struct Followed {
+    struct Fixture {
         engine: FakeEngine,
         id: String,
         inbox: mpsc::Receiver<LogLine>,
     }
 
-    impl Followed {
+    impl Fixture {
         /// Starts to follow at this second.
         async fn new(query: LogsQuery, began: u64, written: &[(i64, &str)]) -> Self {
             let engine = FakeEngine::default();
@@ -256,11 +256,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_container_that_is_started_again_is_read_on() {
-        let mut log = Followed::new(follow(), 0, &[(5, "one"), (5, "one"), (5, "two")]).await;
+    async fn follow_continues_after_container_restart() {
+        let mut log = Fixture::new(follow(), 0, &[(5, "one"), (5, "one"), (5, "two")]).await;
         assert_eq!([log.next().await, log.next().await, log.next().await], ["one", "one", "two"]);
         log.engine.stop(&log.id).await.unwrap();
-        tokio::time::sleep(LOOK * 4).await;
+        tokio::time::sleep(POLL_INTERVAL * 4).await;
         log.engine.start(&log.id).await.unwrap();
         for text in ["two", "three"] {
             log.write(5, text);
@@ -270,12 +270,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_docker_that_is_away_for_a_while_loses_no_line() {
+    async fn docker_outage_loses_no_lines() {
         let query = LogsQuery { tail: Some(1), timestamps: true, ..follow() };
-        let mut log = Followed::new(query, 6, &[(5, "old"), (5, "last")]).await;
+        let mut log = Fixture::new(query, 6, &[(5, "old"), (5, "last")]).await;
         assert_eq!(log.next().await, "1970-01-01T00:00:05Z last");
         log.engine.with(|host: &mut FakeHost| host.set_up(false));
-        tokio::time::sleep(LOOK * 4).await;
+        tokio::time::sleep(POLL_INTERVAL * 4).await;
         log.write(6, "meanwhile");
         log.engine.with(|host| host.set_up(true));
         assert_eq!(log.next().await, "1970-01-01T00:00:06Z meanwhile");
@@ -285,9 +285,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_log_that_is_not_followed_ends() {
+    async fn stream_ends_without_follow() {
         let query = LogsQuery { notes: true, ..LogsQuery::new("shop".into()) };
-        let mut log = Followed::new(query, 6, &[(5, "one")]).await;
+        let mut log = Fixture::new(query, 6, &[(5, "one")]).await;
         let line = log.inbox.recv().await.unwrap();
         assert_eq!(line.line, "one");
         assert!(log.id.starts_with(&line.container.unwrap()));

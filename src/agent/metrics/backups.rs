@@ -1,9 +1,9 @@
 //! Metrics of volume backups.
 
-use super::text::{Kind, Text};
+use super::text::{Kind, TextEncoder};
 use crate::api::HostBackupsView;
 
-pub(super) fn write_backups(text: &mut Text, hosts: &[HostBackupsView]) {
+pub(super) fn write_backups(text: &mut TextEncoder, hosts: &[HostBackupsView]) {
     let all = || hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));
     if all().next().is_none() {
         return;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::text::{Kind, Text};
+use super::text::{Kind, TextEncoder};
 
-pub(super) fn write_certificates(text: &mut Text, expiries: &BTreeMap<String, u64>) {
+pub(super) fn write_certificates(text: &mut TextEncoder, expiries: &BTreeMap<String, u64>) {
     if expiries.is_empty() {
         return;
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::text::{Kind, Text};
+use super::text::{Kind, TextEncoder};
 use crate::overlay::PeerState;
 
-pub(super) fn write_resolver(text: &mut Text, counts: &muster_dns::Counts) {
+pub(super) fn write_resolver(text: &mut TextEncoder, counts: &muster_dns::Counts) {
     let help = "Valid DNS queries received by this host's resolver.";
     text.metric("muster_dns_questions_total", Kind::Counter, help).sample(&[], counts.questions);
     let help = "Answers of this host's resolver by result: cluster records, negative answers, \
@@ -30,7 +30,7 @@ pub(super) fn write_resolver(text: &mut Text, counts: &muster_dns::Counts) {
     text.metric("muster_dns_truncated_total", Kind::Counter, help).sample(&[], counts.truncated);
 }
 
-pub(super) fn write_tunnels(text: &mut Text, tunnels: &BTreeMap<String, PeerState>) {
+pub(super) fn write_tunnels(text: &mut TextEncoder, tunnels: &BTreeMap<String, PeerState>) {
     type Column = (&'static str, Kind, &'static str, fn(&PeerState) -> u64);
     let columns: [Column; 6] = [
         ("muster_tunnel_up", Kind::Gauge, "Whether there is an open tunnel to a host.", |one| {

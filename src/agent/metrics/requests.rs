@@ -1,9 +1,9 @@
 //! Metrics of requests to web addresses on this host.
 
-use super::text::{Kind, Text};
+use super::text::{Kind, TextEncoder};
 use crate::ingress::report::{BOUNDS_MS, Report, SiteReport};
 
-pub(super) fn write_requests(text: &mut Text, report: &Report) {
+pub(super) fn write_requests(text: &mut TextEncoder, report: &Report) {
     let help = "Open connections of clients to web addresses on this host.";
     text.metric("muster_ingress_connections", Kind::Gauge, help).sample(&[], report.connections);
     let help = "Requests to the web addresses of a service on this host, by status.";
@@ -26,10 +26,10 @@ pub(super) fn write_requests(text: &mut Text, report: &Report) {
         let bounds = BOUNDS_MS.iter().map(|bound| (*bound as f64 / 1e3).to_string());
         for (n, bound) in site.durations.iter().zip(bounds.chain(["+Inf".to_owned()])) {
             sum += n;
-            metric.part("_bucket", &[&labels[..], &[("le", &bound)]].concat(), sum);
+            metric.suffixed_sample("_bucket", &[&labels[..], &[("le", &bound)]].concat(), sum);
         }
-        metric.part("_sum", &labels, site.total_ms as f64 / 1e3);
-        metric.part("_count", &labels, sum);
+        metric.suffixed_sample("_sum", &labels, site.total_ms as f64 / 1e3);
+        metric.suffixed_sample("_count", &labels, sum);
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
             open: 0,
         };
         (site.durations[0], site.durations[11]) = (2, 1);
-        let mut text = Text::default();
+        let mut text = TextEncoder::default();
         write_requests(&mut text, &Report { sites: vec![site], ..Report::default() });
         let text = text.finish();
         let name = "muster_ingress_request_duration_seconds";

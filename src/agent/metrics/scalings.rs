@@ -1,13 +1,13 @@
 //! Metrics of autoscaled services.
 
-use super::text::{Kind, Text};
+use super::text::{Kind, TextEncoder};
 use crate::api::{ScalingView, ServiceView};
 use crate::model::AppName;
 
 /// Name, help and value.
 type Gauge = (&'static str, &'static str, fn(&ScalingView) -> u32);
 
-pub(super) fn write_scalings(text: &mut Text, services: &[(AppName, Vec<ServiceView>)]) {
+pub(super) fn write_scalings(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
     let scaled = |one: &'_ ServiceView| one.scaling.clone();
     let all: Vec<_> = services
         .iter()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::api::fake::samples;
-use crate::api::{HandedOutTo, VolumeBackupView};
+use crate::api::{ServiceConnections, VolumeBackupView};
 use crate::model::{HostId, Usage};
 use crate::overlay;
 
@@ -41,9 +41,9 @@ fn stats(container: &str) -> ReplicaStats {
     }
 }
 
-fn facts() -> Facts {
+fn facts() -> Snapshot {
     let service = ServiceView { ready: 1, ..samples::service("web", 2) };
-    let handed = |by_port, connections| HandedOutTo {
+    let handed = |by_port, connections| ServiceConnections {
         app: APP.into(),
         service: "web".into(),
         by_port,
@@ -59,11 +59,11 @@ fn facts() -> Facts {
         sent_and_lost: (0, 0),
         counts: overlay::Counts { sent: 5, full: 2, too_large: 1, ..overlay::Counts::default() },
     };
-    let member = Member {
+    let member = MemberSnapshot {
         cluster: "c".to_owned(),
         host: HOST.to_owned(),
         id: "a".to_owned(),
-        seen: Seen {
+        seen: CoreSnapshot {
             hosts: vec![(HOST.to_owned(), Liveness::Alive), ("b\n".to_owned(), Liveness::Dead)],
             services: vec![(APP.into(), vec![service])],
             // The first one is being replaced.
@@ -92,7 +92,7 @@ fn facts() -> Facts {
         requests: None,
         certificates: [("example.org".to_owned(), 1_800_000_000)].into(),
     };
-    Facts { started: 1.8e9, memory: Some(1), files: Some(2), member: Some(member) }
+    Snapshot { started: 1.8e9, memory: Some(1), files: Some(2), member: Some(member) }
 }
 
 #[track_caller]
@@ -103,7 +103,7 @@ fn check(samples: &prometheus::Samples, name: &str, labels: &[(&str, &str)], val
 }
 
 #[test]
-fn a_strict_reader_takes_all_that_is_told() {
+fn strict_parser_accepts_all_metrics() {
     let samples = prometheus::read(&render(&facts())).unwrap();
     let of = |index| [("app", APP), ("service", "web"), ("replica", index)];
     let to = |way| [("app", APP), ("service", "web"), ("way", way)];
@@ -175,15 +175,15 @@ fn metrics_of_all_releases_keep_their_types_and_labels() {
 }
 
 #[test]
-fn a_host_without_a_cluster_tells_of_its_agent() {
-    let samples = prometheus::read(&render(&Facts { member: None, ..facts() })).unwrap();
+fn host_without_cluster_exports_agent_metrics() {
+    let samples = prometheus::read(&render(&Snapshot { member: None, ..facts() })).unwrap();
     assert_eq!(samples.len(), 4, "{samples:?}");
     check(&samples, "muster_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
 }
 
 #[test]
-fn the_agent_finds_its_own_memory_and_files() {
-    let (memory, files) = own_use();
+fn agent_reports_its_memory_and_open_files() {
+    let (memory, files) = process_usage();
     assert!(memory.is_some_and(|bytes| bytes > 1 << 20), "{memory:?}");
     assert!(files.is_some_and(|n| n > 2), "{files:?}");
 }

@@ -54,7 +54,7 @@ impl From<f64> for Value {
 
 /// The output under construction.
 #[derive(Debug, Default)]
-pub(super) struct Text(String);
+pub(super) struct TextEncoder(String);
 
 /// A metric to which samples can be added.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub(super) struct Metric<'t> {
     name: &'static str,
 }
 
-impl Text {
+impl TextEncoder {
     /// Starts a metric. All its samples must be written before the next one starts.
     pub(super) fn metric(&mut self, name: &'static str, kind: Kind, help: &str) -> Metric<'_> {
         let kind = match kind {
@@ -89,17 +89,22 @@ impl Text {
 impl Metric<'_> {
     /// Adds a sample. Each combination of labels may only occur once.
     pub(super) fn sample(&mut self, labels: &[(&str, &str)], value: impl Into<Value>) {
-        self.part("", labels, value);
+        self.suffixed_sample("", labels, value);
     }
 
     /// Adds a sample of a part such as `_bucket`.
-    pub(super) fn part(&mut self, part: &str, labels: &[(&str, &str)], value: impl Into<Value>) {
+    pub(super) fn suffixed_sample(
+        &mut self,
+        part: &str,
+        labels: &[(&str, &str)],
+        value: impl Into<Value>,
+    ) {
         self.text.push_str(self.name);
         self.text.push_str(part);
         if !labels.is_empty() {
             let all: Vec<String> = labels
                 .iter()
-                .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
+                .map(|(name, value)| format!("{name}=\"{}\"", escape(value)))
                 .collect();
             self.text.push_str(&format!("{{{}}}", all.join(",")));
         }
@@ -115,7 +120,7 @@ impl Metric<'_> {
 }
 
 /// Escapes a label value.
-fn escaped(value: &str) -> String {
+fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
@@ -124,8 +129,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_and_help_are_escaped_and_numbers_are_whole() {
-        let mut text = Text::default();
+    fn labels_and_help_are_escaped_and_integers_are_exact() {
+        let mut text = TextEncoder::default();
         let mut metric = text.metric("muster_x_total", Kind::Counter, "What \\ is\nthis.");
         metric.sample(&[("app", "a\"b\\c\nd"), ("way", "port")], u64::MAX);
         metric.sample(&[], 0.5);

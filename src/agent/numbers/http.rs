@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_is_fetched_whole_or_not_at_all() {
+    async fn page_is_fetched_completely_or_fails() {
         let ok = b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\njobs\n".to_vec();
         assert_eq!(fetched(ok).await.unwrap(), "jobs\n");
         let pieces = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\njo\r\n3\r\nbs\n\r\n0\r\n\r\n";
@@ -98,8 +98,8 @@ mod tests {
         let short = b"HTTP/1.1 200 OK\r\ncontent-length: 50\r\n\r\njobs\n".to_vec();
         assert!(fetched(short).await.is_err());
         let gone = b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n".to_vec();
-        let words = fetched(gone).await.unwrap_err();
-        assert_eq!(words, "`queue` returned HTTP status 404 Not Found");
+        let message = fetched(gone).await.unwrap_err();
+        assert_eq!(message, "`queue` returned HTTP status 404 Not Found");
         assert!(fetched(b"\x00\x01".to_vec()).await.is_err());
         assert!(fetched(Vec::new()).await.is_err());
         let mut huge = b"HTTP/1.0 200 OK\r\n\r\n".to_vec();

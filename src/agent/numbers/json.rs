@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_leads_to_a_number_or_says_why_not() {
+    fn path_yields_a_number_or_an_error() {
         let document = br#"{"queue": {"length": 62, "text": " 6.5 ", "no": true},
             "queues": [{"length": 1}, {"length": 2}], "big": 1e18}"#;
         let cases = [

@@ -9,10 +9,10 @@ pub(super) fn samples<'t>(
     labels: &'t BTreeMap<String, String>,
 ) -> impl Iterator<Item = f64> + 't {
     let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
-    lines.filter_map(move |line| sample(line, name, labels))
+    lines.filter_map(move |line| parse_sample(line, name, labels))
 }
 
-fn sample(line: &str, name: &str, wanted: &BTreeMap<String, String>) -> Option<f64> {
+fn parse_sample(line: &str, name: &str, wanted: &BTreeMap<String, String>) -> Option<f64> {
     let rest = line.strip_prefix(name)?;
     let mut missing = wanted.len();
     let rest = match rest.trim_start().strip_prefix('{') {
@@ -26,7 +26,7 @@ fn sample(line: &str, name: &str, wanted: &BTreeMap<String, String>) -> Option<f
                     break rest;
                 }
                 let (label, after) = inside.split_once('=')?;
-                let (value, after) = quoted(after.trim_start())?;
+                let (value, after) = parse_quoted(after.trim_start())?;
                 if let Some(expected) = wanted.get(label.trim()) {
                     if *expected != value {
                         return None;
@@ -43,7 +43,7 @@ fn sample(line: &str, name: &str, wanted: &BTreeMap<String, String>) -> Option<f
 }
 
 /// Parses a quoted string. Returns it with the remaining text.
-fn quoted(text: &str) -> Option<(String, &str)> {
+fn parse_quoted(text: &str) -> Option<(String, &str)> {
     let text = text.strip_prefix('"')?;
     let mut value = String::new();
     let mut chars = text.char_indices();
@@ -103,7 +103,7 @@ broken";
     }
 
     #[test]
-    fn no_text_breaks_the_reader() {
+    fn parser_never_panics() {
         for end in 0..PAGE.len() {
             let labels = BTreeMap::from([("queue".to_owned(), "mail".to_owned())]);
             assert!(samples(&PAGE[..end], "jobs_waiting", &labels).count() <= 2);

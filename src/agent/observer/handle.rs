@@ -3,11 +3,11 @@
 use tokio::sync::{mpsc, oneshot};
 
 /// Number of waiting requests. One observation answers all of them.
-const QUEUE: usize = 256;
+const QUEUE_SIZE: usize = 256;
 
 /// What to observe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum RefreshScope {
     /// Containers, networks and volumes.
     Usual,
     /// Also the list of images, which the daemon returns slowly.
@@ -23,7 +23,7 @@ pub(super) enum What {
 /// A request that waits for an observation.
 #[derive(Debug)]
 pub(super) struct Request {
-    pub(super) what: What,
+    pub(super) what: RefreshScope,
     pub(super) reply: oneshot::Sender<()>,
 }
 
@@ -36,30 +36,30 @@ pub(in crate::agent) struct ObserverHandle {
 impl ObserverHandle {
     /// Returns once the core has received the engine's current state, including images.
     pub(in crate::agent) async fn refresh(&self) {
-        self.ask(What::Images).await;
+        self.request(RefreshScope::Images).await;
     }
 
     /// Returns once the core has received the current containers, networks and volumes.
-    pub(in crate::agent) async fn look(&self) {
-        self.ask(What::Usual).await;
+    pub(in crate::agent) async fn observe(&self) {
+        self.request(RefreshScope::Usual).await;
     }
 
     /// Returns once the core has received the current facts about this host.
-    pub(in crate::agent) async fn look_at_host(&self) {
-        self.ask(What::Host).await;
+    pub(in crate::agent) async fn observe_host(&self) {
+        self.request(RefreshScope::Host).await;
     }
 
     /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
-    pub(in crate::agent) async fn out_of_room(&self) {
-        self.ask(What::Room).await;
+    pub(in crate::agent) async fn report_disk_full(&self) {
+        self.request(RefreshScope::Room).await;
     }
 
     /// Returns once the core knows that this machine is shutting down.
     pub(in crate::agent) async fn announce_shutdown(&self) {
-        self.ask(What::Shutdown).await;
+        self.request(RefreshScope::Shutdown).await;
     }
 
-    async fn ask(&self, what: What) {
+    async fn request(&self, what: RefreshScope) {
         let (reply, done) = oneshot::channel();
         if self.requests.send(Request { what, reply }).await.is_ok() {
             // The observer only stops with the agent.
@@ -74,6 +74,6 @@ pub(in crate::agent) struct Requests(pub(super) mpsc::Receiver<Request>);
 
 /// Returns a handle and its receiver.
 pub(in crate::agent) fn channel() -> (ObserverHandle, Requests) {
-    let (requests, inbox) = mpsc::channel(QUEUE);
+    let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
     (ObserverHandle { requests }, Requests(inbox))
 }

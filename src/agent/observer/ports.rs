@@ -11,15 +11,15 @@ use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 use crate::network;
 
 /// Returns the ports for host mode and the ingress that other programs use. Ignores containers that muster replaces.
-pub(super) async fn taken<E: Engine>(
+pub(super) async fn in_use<E: Engine>(
     core: &CoreHandle,
     adoptions: &Adoptions<E>,
 ) -> BTreeSet<(u16, Protocol)> {
     // The core only stops with the agent.
-    let Ok(mut wanted) = core.look(host_ports).await else { return BTreeSet::new() };
+    let Ok(mut wanted) = core.query(host_ports).await else { return BTreeSet::new() };
     // Even without web addresses: the first plan of an app depends on whether there is a reverse proxy.
     wanted.extend(WEB_PORTS.map(web_port));
-    let looked = tokio::task::spawn_blocking(move || network::ports_of_others(&wanted)).await;
+    let looked = tokio::task::spawn_blocking(move || network::conflicting_ports(&wanted)).await;
     let mut taken = looked.unwrap_or_default();
     taken.retain(|port| !adoptions.publishes(*port));
     taken

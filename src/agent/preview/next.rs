@@ -1,11 +1,11 @@
 //! Builds the revision for a submit. Pure.
 
 use crate::agent::views::too_old;
-use crate::api::{ApiError, Decided, ErrorKind};
+use crate::api::{ApiError, ErrorKind, RolloutDecision};
 use crate::logic::state::State;
 use crate::model::{
-    AppName, AskedReplicas, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND,
-    HostId, Intent, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
+    AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
+    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
     SealedRevision, ServiceName, Stage, WallSeconds,
 };
 
@@ -14,7 +14,7 @@ use crate::model::{
 /// # Errors
 ///
 /// `User` when a newer muster submitted fields that this one does not know, since they would be lost.
-pub fn opened(asked: &SealedRevision) -> Result<Revision, ApiError> {
+pub fn unseal(asked: &SealedRevision) -> Result<Revision, ApiError> {
     asked.open().map_err(|error| {
         let message = format!("cannot change app `{}` here: {error}", asked.app);
         ApiError::user(message).hint("upgrade muster on all hosts and try again")
@@ -23,7 +23,7 @@ pub fn opened(asked: &SealedRevision) -> Result<Revision, ApiError> {
 
 /// Options of a submit, besides the content of the app.
 #[derive(Debug, Clone, Copy)]
-pub struct Wish<'a> {
+pub struct SubmitOptions<'a> {
     /// Host that accepts the submit; used if the request names no host for its files.
     pub host: &'a HostId,
     /// The command, such as `up`.
@@ -35,14 +35,14 @@ pub struct Wish<'a> {
     /// Retry rollouts that were rolled back or paused.
     pub retry: bool,
     /// Decision about a running rollout.
-    pub order: Option<&'a Decided>,
+    pub order: Option<&'a RolloutDecision>,
     /// The operator, if the request came from a remote one.
     pub by: Option<&'a str>,
     /// Host that received the request.
     pub asked: Option<&'a HostId>,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> SubmitOptions<'a> {
     /// An ordinary submit without options.
     pub fn new(host: &'a HostId, command: &'a str, at: WallSeconds) -> Self {
         let (expected, order, by, asked) = (None, None, None, None);
@@ -59,13 +59,13 @@ impl<'a> Wish<'a> {
 pub fn next_revision(
     state: &State,
     mut asked: Revision,
-    wish: &Wish<'_>,
+    wish: &SubmitOptions<'_>,
 ) -> Result<Option<Revision>, ApiError> {
     let winner = state.winner(&asked.app);
     if let Some(expected) = wish.expected
         && winner.is_none_or(|winner| winner.id() != expected)
     {
-        if winner.is_some_and(|winner| is_made_of(winner, expected, &asked, wish)) {
+        if winner.is_some_and(|winner| is_retry(winner, expected, &asked, wish)) {
             return Ok(None);
         }
         return Err(ApiError {
@@ -86,7 +86,7 @@ pub fn next_revision(
             return Err(ApiError::unknown_app(&asked.app));
         }
         for rules in asked.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
-            rules.asked = rules.asked.map(|new| AskedReplicas { number: 1, ..new });
+            rules.asked = rules.asked.map(|new| ManualReplicas { number: 1, ..new });
         }
         for request in asked.deployments.values_mut().filter_map(|one| one.request.as_mut()) {
             request.number = 1;
@@ -95,10 +95,10 @@ pub fn next_revision(
         asked.parents = Vec::new();
         return Ok(Some(asked));
     };
-    go_on_with_rollouts(state, winner, &mut asked, wish)?;
-    go_on_with_rules(winner, &mut asked);
-    go_on_with_requests(winner, &mut asked);
-    can_hold(state, winner, &asked)?;
+    carry_over_rollouts(state, winner, &mut asked, wish)?;
+    carry_over_scale(winner, &mut asked);
+    carry_over_requests(winner, &mut asked);
+    check_hold_support(state, winner, &asked)?;
     let conflicts = state.conflicts(&asked.app);
     asked.sequence = winner.sequence.saturating_add(1);
     asked.parents = std::iter::once(winner.id().clone()).chain(conflicts.iter().cloned()).collect();
@@ -122,11 +122,11 @@ pub fn next_revision(
 }
 
 /// Returns true if the same request already turned `expected` into this Revision: a retry after a lost answer.
-fn is_made_of(
+fn is_retry(
     winner: &SealedRevision,
     expected: &RevisionId,
     asked: &Revision,
-    wish: &Wish<'_>,
+    wish: &SubmitOptions<'_>,
 ) -> bool {
     let origin = &winner.origin;
     let is_from_the_same = origin.command == wish.command && origin.by.as_deref() == wish.by;
@@ -153,11 +153,11 @@ fn is_made_of(
 }
 
 /// Unchanged deployments keep their rollout and the decisions about it.
-fn go_on_with_rollouts(
+fn carry_over_rollouts(
     state: &State,
     winner: &SealedRevision,
     asked: &mut Revision,
-    wish: &Wish<'_>,
+    wish: &SubmitOptions<'_>,
 ) -> Result<(), ApiError> {
     let plan = state.plan(&asked.app);
     let hashes = asked.container_hashes();
@@ -176,12 +176,12 @@ fn go_on_with_rollouts(
         if let Some(decided) = wish.order.filter(|decided| decided.service == *service) {
             let rollout = rollout.filter(|r| r.attempt == deployment.attempt);
             deployment.order = Some(decision(decided, rollout)?);
-        } else if wish.retry && rollout.is_some_and(|rollout| has_ended(rollout.stage)) {
+        } else if wish.retry && rollout.is_some_and(|rollout| needs_retry(rollout.stage)) {
             deployment.attempt = rollout.map_or(0, |rollout| rollout.attempt) + 1;
             deployment.order = None;
         } else if wish.retry
             && (plan.is_some_and(|plan| has_failed(plan, service, hash))
-                || rollout.is_none() && has_ended_for_good(state, &asked.app, service, hash))
+                || rollout.is_none() && is_out_of_restarts(state, &asked.app, service, hash))
         {
             deployment.attempt += 1;
         }
@@ -197,14 +197,14 @@ fn go_on_with_rollouts(
 
 /// Keeps the manual replica count of an autoscaled service unless the submit has a newer one. Counts are numbered;
 /// 0 marks a new one without a number.
-fn go_on_with_rules(winner: &SealedRevision, asked: &mut Revision) {
+fn carry_over_scale(winner: &SealedRevision, asked: &mut Revision) {
     for (service, deployment) in &mut asked.deployments {
         let Some(rules) = &mut deployment.autoscale else { continue };
         let before = winner.deployments.get(service).and_then(|d| d.autoscale.as_ref());
         let before = before.and_then(|rules| rules.asked);
         let last = before.map_or(0, |before| before.number);
         rules.asked = match rules.asked {
-            Some(new) if new.number == 0 => Some(AskedReplicas { number: last + 1, ..new }),
+            Some(new) if new.number == 0 => Some(ManualReplicas { number: last + 1, ..new }),
             Some(old) if old.number > last => Some(old),
             Some(_) | None => before,
         };
@@ -212,7 +212,7 @@ fn go_on_with_rules(winner: &SealedRevision, asked: &mut Revision) {
 }
 
 /// Assigns numbers to new container requests. Services without a new request keep their last one.
-fn go_on_with_requests(winner: &SealedRevision, asked: &mut Revision) {
+fn carry_over_requests(winner: &SealedRevision, asked: &mut Revision) {
     for (service, deployment) in &mut asked.deployments {
         let before = winner.deployments.get(service).and_then(|before| before.request.clone());
         deployment.request = match deployment.request.take() {
@@ -229,7 +229,11 @@ fn go_on_with_requests(winner: &SealedRevision, asked: &mut Revision) {
 /// # Errors
 ///
 /// If a host runs an older version, which would ignore the request.
-fn can_hold(state: &State, winner: &SealedRevision, asked: &Revision) -> Result<(), ApiError> {
+fn check_hold_support(
+    state: &State,
+    winner: &SealedRevision,
+    asked: &Revision,
+) -> Result<(), ApiError> {
     let is_new = |service: &ServiceName| {
         let (before, now) = (winner.deployments.get(service), asked.deployments.get(service));
         let wish = |one: Option<&Deployment>| one.map(|one| (one.held, one.request.clone()));
@@ -261,7 +265,7 @@ fn has_failed(plan: &Plan, service: &ServiceName, hash: &str) -> bool {
 }
 
 /// Returns true if a replica has used up the attempts of its restart policy.
-fn has_ended_for_good(state: &State, app: &AppName, service: &ServiceName, hash: &str) -> bool {
+fn is_out_of_restarts(state: &State, app: &AppName, service: &ServiceName, hash: &str) -> bool {
     let is_it = |status: &ReplicaStatus| {
         status.replica.app == *app
             && status.replica.service == *service
@@ -274,7 +278,7 @@ fn has_ended_for_good(state: &State, app: &AppName, service: &ServiceName, hash:
 }
 
 /// Returns true if a rollout needs a retry to continue.
-fn has_ended(stage: Stage) -> bool {
+fn needs_retry(stage: Stage) -> bool {
     match stage {
         Stage::Paused | Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack => true,
         Stage::Rolling | Stage::Canary => false,
@@ -282,7 +286,10 @@ fn has_ended(stage: Stage) -> bool {
 }
 
 /// Returns the decision to store, depending on the progress of the rollout.
-fn decision(decided: &Decided, rollout: Option<&Rollout>) -> Result<RolloutOrder, ApiError> {
+fn decision(
+    decided: &RolloutDecision,
+    rollout: Option<&Rollout>,
+) -> Result<RolloutOrder, ApiError> {
     let service = &decided.service;
     let Some(rollout) = rollout else {
         return Err(ApiError::user(format!("service `{service}` is not being updated"))

@@ -1,11 +1,11 @@
 //! Previews of changes, and the effect of further changes on rollouts.
 
 use super::*;
-use crate::api::{Decided, ErrorKind};
+use crate::api::{ErrorKind, RolloutDecision};
 use crate::logic::testing::{Cluster, app, deployment, host, revision};
 use crate::model::{
-    AskedReplicas, Condition, ContainerAction, ContainerRequest, Dependency, Deployment,
-    FailureAction, FileSpec, Health, Held, Hold, HostId, Phase, RolloutOrder, Stage, UpdatePolicy,
+    Condition, ContainerAction, ContainerRequest, Dependency, Deployment, FailureAction, FileSpec,
+    Health, Held, Hold, HostId, ManualReplicas, Phase, RolloutOrder, Stage, UpdatePolicy,
 };
 
 fn web(image: &str, replicas: u32) -> Revision {
@@ -13,7 +13,7 @@ fn web(image: &str, replicas: u32) -> Revision {
 }
 
 /// Returns a cluster in which `b` was rolled back to `a`.
-fn undone() -> Cluster {
+fn rolled_back() -> Cluster {
     let mut cluster = Cluster::new(1);
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
     let old = cluster.settle().assignments[0].spec_hash.clone();
@@ -31,11 +31,15 @@ fn undone() -> Cluster {
     cluster
 }
 
-fn plain(me: &HostId) -> Wish<'_> {
-    Wish::new(me, "up", WallSeconds(7))
+fn plain(me: &HostId) -> SubmitOptions<'_> {
+    SubmitOptions::new(me, "up", WallSeconds(7))
 }
 
-fn next(cluster: &Cluster, asked: Revision, wish: &Wish<'_>) -> Result<Option<Revision>, ApiError> {
+fn next(
+    cluster: &Cluster,
+    asked: Revision,
+    wish: &SubmitOptions<'_>,
+) -> Result<Option<Revision>, ApiError> {
     next_revision(&cluster.state, asked, wish)
 }
 
@@ -44,9 +48,9 @@ fn attempt(revision: &Revision) -> u32 {
 }
 
 #[test]
-fn what_was_rolled_back_is_tried_again_when_that_is_asked_for() {
-    let (mut cluster, me) = (undone(), host(1));
-    let (plain, retry) = (plain(&me), Wish { retry: true, ..plain(&me) });
+fn rolled_back_revision_is_retried_on_request() {
+    let (mut cluster, me) = (rolled_back(), host(1));
+    let (plain, retry) = (plain(&me), SubmitOptions { retry: true, ..plain(&me) });
     assert_eq!(next(&cluster, web("b", 2), &plain), Ok(None), "nothing is to change");
     let again = next(&cluster, web("b", 2), &retry).unwrap().unwrap();
     assert_eq!((again.sequence, attempt(&again)), (3, 1));
@@ -61,9 +65,9 @@ fn what_was_rolled_back_is_tried_again_when_that_is_asked_for() {
 }
 
 #[test]
-fn what_failed_as_often_as_it_may_is_tried_again_when_that_is_asked_for() {
+fn replica_out_of_restarts_is_retried_on_request() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
-    let (plain, retry) = (plain(&me), Wish { retry: true, ..plain(&me) });
+    let (plain, retry) = (plain(&me), SubmitOptions { retry: true, ..plain(&me) });
     cluster.submit(Revision { sequence: 1, ..web("a", 1) });
     cluster.settle();
     assert_eq!(next(&cluster, web("a", 1), &retry), Ok(None), "it runs");
@@ -83,7 +87,7 @@ fn web_with(change: impl FnOnce(&mut Deployment)) -> Revision {
 }
 
 #[test]
-fn a_request_to_containers_is_numbered_and_kept_by_later_changes() {
+fn container_request_is_numbered_and_survives_later_changes() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
     let wish = plain(&me);
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
@@ -102,7 +106,7 @@ fn a_request_to_containers_is_numbered_and_kept_by_later_changes() {
 }
 
 #[test]
-fn a_stopped_service_runs_again_with_the_next_up_which_the_plan_says() {
+fn plan_shows_that_up_starts_a_stopped_service() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
     cluster.settle();
@@ -119,7 +123,7 @@ fn a_stopped_service_runs_again_with_the_next_up_which_the_plan_says() {
 }
 
 #[test]
-fn an_older_host_cannot_stop_containers() {
+fn older_host_cannot_stop_containers() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
     cluster.change(1, |facts| facts.holds = false);
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
@@ -130,25 +134,25 @@ fn an_older_host_cannot_stop_containers() {
 }
 
 #[test]
-fn a_revision_says_who_asked_and_where() {
-    let (cluster, me, elsewhere) = (undone(), host(1), host(2));
-    let wish = Wish { by: Some("anna"), asked: Some(&elsewhere), ..plain(&me) };
+fn revision_records_its_author_and_host() {
+    let (cluster, me, elsewhere) = (rolled_back(), host(1), host(2));
+    let wish = SubmitOptions { by: Some("anna"), asked: Some(&elsewhere), ..plain(&me) };
     let made = next(&cluster, web("c", 2), &wish);
     let origin = made.unwrap().unwrap().origin;
     assert_eq!((origin.by.as_deref(), origin.asked), (Some("anna"), Some(host(2))));
     assert_eq!((origin.host, origin.at), (host(1), WallSeconds(7)));
-    let wish = Wish { asked: Some(&me), ..plain(&me) };
+    let wish = SubmitOptions { asked: Some(&me), ..plain(&me) };
     let made = next(&cluster, web("c", 2), &wish).unwrap().unwrap();
     assert_eq!(made.origin.asked, None, "that is where its files are");
 }
 
 #[test]
-fn a_decision_needs_a_rollout_and_outlives_changes_of_something_else() {
-    let decided = |order| Decided { service: "web".into(), order };
+fn decision_requires_a_rollout_and_survives_unrelated_changes() {
+    let decided = |order| RolloutDecision { service: "web".into(), order };
     let (me, promote) = (host(1), decided(RolloutOrder::Promote));
-    let (plain, promoting) = (plain(&me), Wish { order: Some(&promote), ..plain(&me) });
+    let (plain, promoting) = (plain(&me), SubmitOptions { order: Some(&promote), ..plain(&me) });
     let words = |result: Result<Option<Revision>, ApiError>| result.unwrap_err().message;
-    let cluster = undone();
+    let cluster = rolled_back();
     let late = next(&cluster, web("b", 2), &promoting);
     assert_eq!(words(late), "the update of service `web` is already being rolled back");
     let mut cluster = Cluster::new(1);
@@ -162,8 +166,8 @@ fn a_decision_needs_a_rollout_and_outlives_changes_of_something_else() {
     cluster.settle();
     let none = next(&cluster, with("a", 2), &promoting);
     assert_eq!(words(none), "service `web` is not being updated");
-    let unknown = Decided { service: "mail".into(), order: RolloutOrder::Abort };
-    let unknown = next(&cluster, with("a", 2), &Wish { order: Some(&unknown), ..plain });
+    let unknown = RolloutDecision { service: "mail".into(), order: RolloutOrder::Abort };
+    let unknown = next(&cluster, with("a", 2), &SubmitOptions { order: Some(&unknown), ..plain });
     assert_eq!(words(unknown), format!("app `{}` has no service `mail`", app()));
     cluster.submit(Revision { sequence: 2, ..with("b", 2) });
     cluster.plan().unwrap();
@@ -184,7 +188,7 @@ fn a_decision_needs_a_rollout_and_outlives_changes_of_something_else() {
 }
 
 #[test]
-fn a_number_asked_for_by_hand_is_told_from_the_one_before_and_outlives_an_update() {
+fn manual_scale_is_numbered_and_survives_an_update() {
     use crate::model::{Autoscale, ScaleBehavior};
     let (mut cluster, me) = (Cluster::new(1), host(1));
     let plain = plain(&me);
@@ -199,7 +203,7 @@ fn a_number_asked_for_by_hand_is_told_from_the_one_before_and_outlives_an_update
             tolerance: 0.1,
             up: ScaleBehavior::up(),
             down: ScaleBehavior::down(),
-            asked: asked.map(|(replicas, number)| AskedReplicas { replicas, number }),
+            asked: asked.map(|(replicas, number)| ManualReplicas { replicas, number }),
         });
         revision
     };
@@ -224,7 +228,7 @@ fn a_number_asked_for_by_hand_is_told_from_the_one_before_and_outlives_an_update
 }
 
 #[test]
-fn what_goes_last_is_shown_with_the_rest() {
+fn preview_includes_deferred_removals() {
     let mut web = deployment("web:1", 1);
     let dependency = Dependency { condition: Condition::Healthy, required: true, restart: false };
     web.depends_on.insert("db".into(), dependency);
@@ -246,18 +250,18 @@ fn what_goes_last_is_shown_with_the_rest() {
 }
 
 #[test]
-fn a_request_whose_answer_was_lost_is_no_conflict_with_itself() {
+fn retried_submit_does_not_conflict_with_itself() {
     let (mut cluster, me) = (Cluster::new(1), host(1));
     cluster.submit(Revision { sequence: 1, ..web("a", 2) });
     let seen = cluster.state.winner(&app()).unwrap().id().clone();
-    let wish = Wish { expected: Some(&seen), retry: true, ..plain(&me) };
+    let wish = SubmitOptions { expected: Some(&seen), retry: true, ..plain(&me) };
     let made = next(&cluster, web("b", 2), &wish).unwrap().unwrap();
     cluster.submit(made);
     assert_eq!(next(&cluster, web("b", 2), &wish), Ok(None));
-    let of = |wish: Wish<'_>, asked| next(&cluster, asked, &wish).unwrap_err().kind;
+    let of = |wish: SubmitOptions<'_>, asked| next(&cluster, asked, &wish).unwrap_err().kind;
     assert_eq!(of(wish, web("c", 2)), ErrorKind::Conflict);
-    assert_eq!(of(Wish { by: Some("anna"), ..wish }, web("b", 2)), ErrorKind::Conflict);
-    assert_eq!(of(Wish { command: "scale", ..wish }, web("b", 2)), ErrorKind::Conflict);
+    assert_eq!(of(SubmitOptions { by: Some("anna"), ..wish }, web("b", 2)), ErrorKind::Conflict);
+    assert_eq!(of(SubmitOptions { command: "scale", ..wish }, web("b", 2)), ErrorKind::Conflict);
 }
 
 #[test]
@@ -299,8 +303,8 @@ fn replicas_that_only_get_new_secrets_are_reloaded() {
 }
 
 #[test]
-fn a_run_that_is_over_stays_while_its_job_does() {
-    use crate::model::{Job, Life, RestartPolicy, RunRequest, RunWish, Variant};
+fn finished_run_is_kept_while_its_job_exists() {
+    use crate::model::{Job, Life, RestartPolicy, RunAction, RunRequest, Variant};
     let with = |image: &str, manual: bool| {
         let mut deployment = deployment(image, 1);
         (deployment.restart, deployment.life) = (RestartPolicy::Never, Life::OneShot);
@@ -310,7 +314,7 @@ fn a_run_that_is_over_stays_while_its_job_does() {
     let mut cluster = Cluster::new(1);
     cluster.submit(Revision { sequence: 1, ..with("job:1", true) });
     cluster.settle();
-    let wish = RunWish::Run { of: "tidy".into(), variant: Variant::default() };
+    let wish = RunAction::Run { of: "tidy".into(), variant: Variant::default() };
     cluster.ask(1, &[RunRequest { number: 1, wish, by: None }]);
     cluster.plan().expect("it begins");
     cluster.report(|status| {
@@ -333,7 +337,7 @@ fn a_run_that_is_over_stays_while_its_job_does() {
 }
 
 #[test]
-fn a_replacement_names_the_settings_that_changed() {
+fn replacement_lists_the_changed_settings() {
     let mut cluster = Cluster::new(1);
     cluster.submit(Revision { sequence: 1, ..web("a", 1) });
     cluster.settle();

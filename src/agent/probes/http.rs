@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::words;
+use super::error_message;
 
 /// Maximum length of the status line in bytes.
 const LINE_MAX: usize = 1024;
@@ -15,13 +15,13 @@ const INTERIM_MAX: usize = 64 << 10;
 
 /// Host and path of the request.
 #[derive(Debug, Clone)]
-pub(super) struct Get {
+pub(super) struct GetRequest {
     pub(super) to: SocketAddr,
     pub(super) path: String,
     pub(super) headers: BTreeMap<String, String>,
 }
 
-impl Get {
+impl GetRequest {
     /// Returns the request as text. The Compose file's values were already validated.
     pub(super) fn text(&self) -> String {
         let named =
@@ -41,15 +41,15 @@ impl Get {
 }
 
 /// Returns the HTTP status. Has no timeout; the caller sets one.
-pub(super) async fn status(get: &Get) -> Result<u16, String> {
-    let mut stream = TcpStream::connect(get.to).await.map_err(|error| words(&error))?;
-    stream.write_all(get.text().as_bytes()).await.map_err(|error| words(&error))?;
+pub(super) async fn status(get: &GetRequest) -> Result<u16, String> {
+    let mut stream = TcpStream::connect(get.to).await.map_err(|error| error_message(&error))?;
+    stream.write_all(get.text().as_bytes()).await.map_err(|error| error_message(&error))?;
     let mut read = Vec::with_capacity(LINE_MAX);
     loop {
         if let Some(status) = final_status(&read)? {
             return Ok(status);
         }
-        let n = stream.read_buf(&mut read).await.map_err(|error| words(&error))?;
+        let n = stream.read_buf(&mut read).await.map_err(|error| error_message(&error))?;
         if n == 0 {
             return Err("the connection was closed without a response".to_owned());
         }

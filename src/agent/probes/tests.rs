@@ -33,31 +33,31 @@ async fn server(answer: &'static [u8]) -> u16 {
     port
 }
 
-fn probe(ask: Ask, millis: u64) -> Probe {
+fn probe(ask: ProbeAction, millis: u64) -> Probe {
     let timeout = Duration::from_millis(millis);
     let address = Some(std::net::Ipv4Addr::LOCALHOST);
     Probe { id: ProbeId(1), container: "c".to_owned(), address, ask, timeout }
 }
 
-fn get(port: u16) -> Ask {
+fn get(port: u16) -> ProbeAction {
     let (path, status) = ("/healthz".to_owned(), (200, 299));
-    Ask::Http { port, path, tls: false, status, headers: BTreeMap::new() }
+    ProbeAction::Http { port, path, tls: false, status, headers: BTreeMap::new() }
 }
 
-async fn ask(ask: Ask, millis: u64) -> Answer {
-    Prober::new(Arc::new(FakeEngine::default())).answer(probe(ask, millis)).await
+async fn run_probe(ask: ProbeAction, millis: u64) -> ProbeResult {
+    Prober::new(Arc::new(FakeEngine::default())).check(probe(ask, millis)).await
 }
 
-fn said(answer: Answer) -> String {
+fn describe(answer: ProbeResult) -> String {
     match answer {
-        Answer::Good => "good".to_owned(),
-        Answer::Bad(why) => why,
-        Answer::Unknown => "unknown".to_owned(),
+        ProbeResult::Good => "good".to_owned(),
+        ProbeResult::Bad(why) => why,
+        ProbeResult::Unknown => "unknown".to_owned(),
     }
 }
 
 #[tokio::test]
-async fn an_answer_is_judged_by_its_status() {
+async fn http_probe_checks_the_status_code() {
     let cases: [(&[u8], &str); 8] = [
         (b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\nHTTP/1.1 200 OK\r\n", "good"),
         (b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103\n\nHTTP/1.1 500\r\n", "status 500"),
@@ -72,34 +72,34 @@ async fn an_answer_is_judged_by_its_status() {
         let port = server(bytes).await;
         let about = format!("GET /healthz on port {port}: {expected}");
         let expected = if expected == "good" { "good" } else { &about };
-        assert_eq!(said(ask(get(port), 5_000).await), expected);
+        assert_eq!(describe(run_probe(get(port), 5_000).await), expected);
     }
 }
 
 #[tokio::test]
-async fn row_31_one_that_hangs_is_given_up_in_time() {
+async fn row_31_hanging_probe_times_out() {
     let silent = server(b"").await;
     let why = format!("GET /healthz on port {silent}: no response within 0.2 s");
-    assert_eq!(said(ask(get(silent), 200).await), why);
-    let Ask::Http { port, path, status, headers, .. } = get(silent) else { unreachable!() };
-    let with_tls = Ask::Http { port, path, tls: true, status, headers };
-    assert_eq!(said(ask(with_tls, 200).await), why, "the same while TLS is agreed on");
+    assert_eq!(describe(run_probe(get(silent), 200).await), why);
+    let ProbeAction::Http { port, path, status, headers, .. } = get(silent) else { unreachable!() };
+    let with_tls = ProbeAction::Http { port, path, tls: true, status, headers };
+    assert_eq!(describe(run_probe(with_tls, 200).await), why, "the same while TLS is agreed on");
 }
 
 #[tokio::test]
-async fn a_connection_is_enough_where_only_that_is_asked() {
+async fn tcp_probe_only_needs_a_connection() {
     let silent = server(b"").await;
-    assert_eq!(ask(Ask::Tcp { port: silent }, 5_000).await, Answer::Good);
+    assert_eq!(run_probe(ProbeAction::Tcp { port: silent }, 5_000).await, ProbeResult::Good);
     // This port was free a moment ago.
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
     let why = format!("port {port}: connection refused");
-    assert_eq!(said(ask(Ask::Tcp { port }, 5_000).await), why);
+    assert_eq!(describe(run_probe(ProbeAction::Tcp { port }, 5_000).await), why);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_is_judged_by_its_end_and_one_that_hangs_is_given_up() {
+async fn exec_probe_checks_the_exit_code_and_times_out() {
     let engine = FakeEngine::default();
     let words = |text: &str| vec![text.to_owned()];
     let mut image = FakeImage::new(Behaviour::default());
@@ -110,8 +110,8 @@ async fn a_command_is_judged_by_its_end_and_one_that_hangs_is_given_up() {
     let id = engine.run(&web()).await.unwrap();
     let prober = Prober::new(Arc::new(engine.clone()));
     let run = async |word: &str, container: &str| {
-        let probe = probe(Ask::Exec { command: words(word) }, 1_000);
-        said(prober.answer(Probe { container: container.to_owned(), ..probe }).await)
+        let probe = probe(ProbeAction::Exec { command: words(word) }, 1_000);
+        describe(prober.check(Probe { container: container.to_owned(), ..probe }).await)
     };
     assert_eq!(run("good", &id).await, "good");
     assert_eq!(run("bad", &id).await, "`bad` exited with code 2 (really not)");
@@ -122,8 +122,8 @@ async fn a_command_is_judged_by_its_end_and_one_that_hangs_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn checks_that_hang_delay_no_other_check() {
-    const HANGING: usize = 100;
+async fn hanging_probes_do_not_delay_others() {
+    const N_HANGING: usize = 100;
     let engine = FakeEngine::default();
     let words = |text: &str| vec![text.to_owned()];
     let mut image = FakeImage::new(Behaviour::default());
@@ -133,44 +133,46 @@ async fn checks_that_hang_delay_no_other_check() {
     let container = engine.run(&web()).await.unwrap();
     let prober = Prober::new(Arc::new(engine.clone()));
     let run = async |word: &str| {
-        let probe = probe(Ask::Exec { command: words(word) }, 30_000);
+        let probe = probe(ProbeAction::Exec { command: words(word) }, 30_000);
         let began = tokio::time::Instant::now();
-        let answer = prober.answer(Probe { container: container.clone(), ..probe }).await;
-        (said(answer), began.elapsed())
+        let answer = prober.check(Probe { container: container.clone(), ..probe }).await;
+        (describe(answer), began.elapsed())
     };
-    let hanging = join_all((0..HANGING).map(|_| run("hangs")));
+    let hanging = join_all((0..N_HANGING).map(|_| run("hangs")));
     let (hanging, good) = tokio::join!(hanging, run("good"));
     assert_eq!(good, ("good".to_owned(), Duration::ZERO));
     let late = ("`hangs`: no response within 30 s".to_owned(), Duration::from_secs(30));
-    assert_eq!(hanging, vec![late; HANGING], "each has its own time from the start");
+    assert_eq!(hanging, vec![late; N_HANGING], "each has its own time from the start");
 }
 
 #[tokio::test]
-async fn replicas_that_hang_over_tls_delay_no_other_check() {
-    const HANGING: usize = 40;
+async fn hanging_tls_probes_do_not_delay_others() {
+    const N_HANGING: usize = 40;
     let (silent, foreign) = (server(b"").await, server(b"no TLS here\n").await);
     let with_tls = |port| {
-        let Ask::Http { port, path, status, headers, .. } = get(port) else { unreachable!() };
-        Ask::Http { port, path, tls: true, status, headers }
+        let ProbeAction::Http { port, path, status, headers, .. } = get(port) else {
+            unreachable!()
+        };
+        ProbeAction::Http { port, path, tls: true, status, headers }
     };
     let prober = Prober::new(Arc::new(FakeEngine::default()));
-    let hanging = (0..HANGING).map(|_| prober.answer(probe(with_tls(silent), 60_000)));
+    let hanging = (0..N_HANGING).map(|_| prober.check(probe(with_tls(silent), 60_000)));
     let mut hanging: FuturesUnordered<_> = hanging.collect();
     let answer = tokio::select! {
         biased;
         ended = hanging.next() => panic!("one that hangs ended first: {ended:?}"),
-        answer = prober.answer(probe(with_tls(foreign), 60_000)) => answer,
+        answer = prober.check(probe(with_tls(foreign), 60_000)) => answer,
     };
     let about = format!("GET /healthz on port {foreign}: ");
-    assert!(said(answer).starts_with(&about));
+    assert!(describe(answer).starts_with(&about));
 }
 
 #[tokio::test]
-async fn a_container_without_an_address_is_not_probed_on_the_host() {
+async fn container_without_address_is_not_probed_on_the_host() {
     let port = server(b"HTTP/1.1 200 OK\r\n\r\n").await;
     let prober = Prober::new(Arc::new(FakeEngine::default()));
-    for ask in [get(port), Ask::Tcp { port }] {
-        let answer = prober.answer(Probe { address: None, ..probe(ask, 5_000) }).await;
-        assert_eq!(said(answer), "the container has no address");
+    for ask in [get(port), ProbeAction::Tcp { port }] {
+        let answer = prober.check(Probe { address: None, ..probe(ask, 5_000) }).await;
+        assert_eq!(describe(answer), "the container has no address");
     }
 }

@@ -7,8 +7,8 @@ use super::entries::entries;
 use super::loopback::{fixed_address, is_host_only};
 use crate::logic::state::State;
 use crate::model::{
-    AppName, Ask, Deployment, HttpUrl, Intent, PathMatch, ProjectEntry, PublishedPort, Revision,
-    Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,
+    AppName, Deployment, HttpUrl, Intent, PathMatch, ProbeAction, ProjectEntry, PublishedPort,
+    Revision, Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,
 };
 
 /// Lowest port that a member may publish. Those below are for the hosts' own services and for web addresses.
@@ -29,7 +29,7 @@ pub(super) fn claim(what: String, hint: impl Into<String>) -> Claim {
     Claim { what, detail: String::new(), hint: hint.into() }
 }
 
-const ASK: &str = "remove it, or ask an operator to deploy the app with it once";
+const OPERATOR_HINT: &str = "remove it, or ask an operator to deploy the app with it once";
 
 /// All projects other than `app`.
 pub(super) struct Neighbors<'s> {
@@ -85,78 +85,80 @@ impl<'s> Neighbors<'s> {
     /// Returns true if this project may build an image with this reference.
     pub(super) fn owns_image(&self, reference: &str) -> bool {
         // With a slash, the start of the name would be a registry or a user.
-        self.is_ours(reference, '-') && !reference.contains('/') && !self.use_image(reference)
+        self.is_ours(reference, '-') && !reference.contains('/') && !self.uses_image(reference)
     }
 
     /// Returns true if another app uses this image, whatever digest it has pinned.
-    pub(super) fn use_image(&self, reference: &str) -> bool {
+    pub(super) fn uses_image(&self, reference: &str) -> bool {
         self.deployments().any(|deployment| has_image(deployment, reference))
     }
 
     /// Returns everything in a revision that is not the project's own.
     pub(super) fn claims(&self, revision: &Revision) -> BTreeSet<Claim> {
-        let volumes = revision.volumes.values().filter_map(|spec| self.of_volume(spec));
+        let volumes = revision.volumes.values().filter_map(|spec| self.volume_claim(spec));
         let stored = revision.files().filter_map(|file| file.stored_name());
-        let stored = stored.map(|name| claim(format!("the cluster's {name}"), ASK));
+        let stored = stored.map(|name| claim(format!("the cluster's {name}"), OPERATOR_HINT));
         let services = revision.all_deployments().flat_map(|(name, deployment)| {
-            let ports = deployment.ports.iter().filter_map(|port| self.of_port(port));
-            (self.of_names(name, deployment).into_iter().chain(ports))
-                .chain(self.of_sites(deployment))
-                .chain(of_requests(revision, deployment))
-                .chain(of_network_access(revision, name, deployment))
-                .chain(deployment.containers().filter_map(|one| of_registry(&one.image)))
-                .chain(of_devices(name, deployment))
+            let ports = deployment.ports.iter().filter_map(|port| self.port_claim(port));
+            (self.name_claims(name, deployment).into_iter().chain(ports))
+                .chain(self.site_claims(deployment))
+                .chain(request_claims(revision, deployment))
+                .chain(network_access_claims(revision, name, deployment))
+                .chain(deployment.containers().filter_map(|one| registry_claim(&one.image)))
+                .chain(device_claims(name, deployment))
         });
-        let services = services.chain(of_volume_names(revision));
-        volumes.chain(stored).chain(services).chain(self.of_networks(revision)).collect()
+        let services = services.chain(volume_name_claims(revision));
+        volumes.chain(stored).chain(services).chain(self.network_claims(revision)).collect()
     }
 
-    fn of_volume(&self, spec: &VolumeSpec) -> Option<Claim> {
+    fn volume_claim(&self, spec: &VolumeSpec) -> Option<Claim> {
         let VolumeSpec { name, driver, driver_opts, external, labels: _, backup: _, standby: _ } =
             spec;
         let driver = driver.as_deref().unwrap_or("local");
         if driver != "local" || !driver_opts.is_empty() {
             let what =
                 format!("the volume `{name}` with the driver `{driver}` and {driver_opts:?}");
-            return Some(claim(what, ASK));
+            return Some(claim(what, OPERATOR_HINT));
         }
         if *external {
-            return Some(claim(format!("the external volume `{name}`"), ASK));
+            return Some(claim(format!("the external volume `{name}`"), OPERATOR_HINT));
         }
         let what = format!("the volume `{name}`, whose name is outside of the project");
-        (!self.owns_volume(name)).then(|| claim(what, self.naming()))
+        (!self.owns_volume(name)).then(|| claim(what, self.naming_hint()))
     }
 
-    fn of_networks(&self, revision: &Revision) -> Vec<Claim> {
+    fn network_claims(&self, revision: &Revision) -> Vec<Claim> {
         let theirs = self.running.iter().flat_map(|one| one.networks.values());
         let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
         let declared = revision.networks.values().filter_map(|spec| {
             let name = &spec.name;
-            let is_ours = self.is_ours(name, '_') && is_plain(name) && !theirs.contains(name);
+            let is_ours = self.is_ours(name, '_') && is_valid_name(name) && !theirs.contains(name);
             let outside = format!("the network `{name}`, whose name is outside of the project");
             match (&spec.shared, is_ours) {
                 (Some(shared), true) => {
-                    Some(claim(format!("the external network `{shared}`"), ASK))
+                    Some(claim(format!("the external network `{shared}`"), OPERATOR_HINT))
                 }
-                (Some(shared), false) => {
-                    Some(claim(format!("the external network `{shared}` as `{name}`"), ASK))
-                }
-                (None, false) => Some(claim(outside, self.naming())),
+                (Some(shared), false) => Some(claim(
+                    format!("the external network `{shared}` as `{name}`"),
+                    OPERATOR_HINT,
+                )),
+                (None, false) => Some(claim(outside, self.naming_hint())),
                 (None, true) => None,
             }
         });
         let joined = revision.all_deployments().flat_map(|(_, one)| one.networks.keys());
         let unknown = joined.filter(|key| !revision.networks.contains_key(*key));
-        let unknown = unknown.map(|key| claim(format!("the undeclared network `{key}`"), ASK));
+        let unknown =
+            unknown.map(|key| claim(format!("the undeclared network `{key}`"), OPERATOR_HINT));
         declared.chain(unknown).collect()
     }
 
-    fn naming(&self) -> String {
+    fn naming_hint(&self) -> String {
         format!("use a name that starts with `{}_` and that no other project uses", self.app)
     }
 
     /// Containers, and the folders with their secrets, are named after the app and the service.
-    fn of_names(&self, service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
+    fn name_claims(&self, service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
         let stem = format!("{}-{service}", self.app);
         let mut theirs = self.running.iter().flat_map(|one| {
             one.all_deployments().map(|(service, _)| format!("{}-{service}", one.app))
@@ -164,12 +166,15 @@ impl<'s> Neighbors<'s> {
         let is_free = self.is_ours(&stem, '-') && !theirs.any(|theirs| theirs == stem);
         let what =
             format!("the service name `{service}`, which is invalid or taken by another project");
-        let service = (!is_free || !is_plain(&stem)).then(|| claim(what, "rename it"));
+        let service = (!is_free || !is_valid_name(&stem)).then(|| claim(what, "rename it"));
         let container = deployment.container_name.as_deref();
-        service.into_iter().chain(container.and_then(|name| self.of_container_name(name))).collect()
+        service
+            .into_iter()
+            .chain(container.and_then(|name| self.container_name_claim(name)))
+            .collect()
     }
 
-    pub(super) fn of_container_name(&self, name: &str) -> Option<Claim> {
+    pub(super) fn container_name_claim(&self, name: &str) -> Option<Claim> {
         let has_prefix = self.names.iter().any(|other| name.starts_with(&format!("{other}-")));
         let is_taken = self.deployments().any(|one| one.container_name.as_deref() == Some(name));
         let what = format!("the container name `{name}`, which belongs to another project");
@@ -177,7 +182,7 @@ impl<'s> Neighbors<'s> {
             .then(|| claim(what, "choose another name"))
     }
 
-    pub(super) fn of_port(&self, port: &PublishedPort) -> Option<Claim> {
+    pub(super) fn port_claim(&self, port: &PublishedPort) -> Option<Claim> {
         let name = format!("port {}/{}", port.published, port.protocol.as_str());
         if port.published < PORT_MIN {
             let hint =
@@ -189,7 +194,7 @@ impl<'s> Neighbors<'s> {
         is_taken.then(|| claim(what, "publish another port"))
     }
 
-    fn of_sites(&self, deployment: &Deployment) -> Vec<Claim> {
+    fn site_claims(&self, deployment: &Deployment) -> Vec<Claim> {
         let plain = |host: &String| host.trim_end_matches('.').to_ascii_lowercase();
         let theirs = self.deployments().flat_map(|one| &one.routes).flat_map(|route| &route.hosts);
         let theirs: BTreeSet<String> = theirs.map(plain).collect();
@@ -198,7 +203,7 @@ impl<'s> Neighbors<'s> {
         let claims = hosts.filter_map(|(route, host)| {
             let host = plain(host);
             if host.contains('*') {
-                return Some(claim(format!("the wildcard address `{host}`"), ASK));
+                return Some(claim(format!("the wildcard address `{host}`"), OPERATOR_HINT));
             }
             let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
             let is_taken =
@@ -234,17 +239,17 @@ pub(super) fn has_image(deployment: &Deployment, reference: &str) -> bool {
 }
 
 /// Returns true for a name that Docker accepts. Others could be read as a path.
-pub(super) fn is_plain(name: &str) -> bool {
+pub(super) fn is_valid_name(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))
 }
 
 /// Checks the names that templates yield.
-fn of_volume_names(revision: &Revision) -> Vec<Claim> {
-    let odd = revision.volumes.iter().filter(|(_, spec)| !is_plain(&spec.name));
+fn volume_name_claims(revision: &Revision) -> Vec<Claim> {
+    let odd = revision.volumes.iter().filter(|(_, spec)| !is_valid_name(&spec.name));
     let invalid = odd.filter(|(key, _)| {
         // Without a host, its values are a placeholder in angle brackets.
         let mut names = revision.volume_names(key, 1, None).into_iter();
-        names.any(|name| !is_plain(&name.replace(['<', '>'], "")))
+        names.any(|name| !is_valid_name(&name.replace(['<', '>'], "")))
     });
     let what = |spec: &VolumeSpec| format!("the volume `{}`, whose name is invalid", spec.name);
     invalid.map(|(_, spec)| claim(what(spec), "use letters, digits, `.`, `_` and `-`")).collect()
@@ -272,7 +277,7 @@ pub(super) fn requested_urls(deployment: &Deployment) -> impl Iterator<Item = &S
 }
 
 /// Requests have to go to a service of the app, whose name cannot be mistaken for an address.
-fn of_requests(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
+fn request_claims(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
     let is_own = |url: &&String| {
         HttpUrl::parse(url).is_ok_and(|url| {
             fixed_address(&url.host).is_none()
@@ -291,7 +296,7 @@ fn of_requests(revision: &Revision, deployment: &Deployment) -> Vec<Claim> {
 }
 
 /// Agents forward DNS queries and probe containers from the host's network.
-fn of_network_access(
+fn network_access_claims(
     revision: &Revision,
     service: &ServiceName,
     deployment: &Deployment,
@@ -305,7 +310,7 @@ fn of_network_access(
     };
     let mode = leader.and_then(|leader| leader.container.network_mode.as_deref());
     let mut checks = deployment.checks.ready.iter().chain(&deployment.checks.live);
-    let is_probed = checks.any(|check| !matches!(check.ask, Ask::Exec { .. }));
+    let is_probed = checks.any(|check| !matches!(check.ask, ProbeAction::Exec { .. }));
     let network = match mode {
         // Older versions would probe the host's loopback.
         Some("none") => is_probed.then_some("health checks without a network"),
@@ -314,24 +319,24 @@ fn of_network_access(
         None => leader.is_none_or(|one| one.networks.is_empty()).then_some("Docker's own network"),
     };
     let network = network.map(|what| format!("{what} for service `{service}`"));
-    servers.chain(network).map(|what| claim(what, ASK)).collect()
+    servers.chain(network).map(|what| claim(what, OPERATOR_HINT)).collect()
 }
 
 /// Docker pulls images from the host's network.
-pub(super) fn of_registry(image: &str) -> Option<Claim> {
+pub(super) fn registry_claim(image: &str) -> Option<Claim> {
     let registry = registry_of_image(image);
     let host = registry.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
     let address = fixed_address(host.map_or(registry, |(host, _)| host))?;
     let what = format!("the registry `{registry}`, which only hosts reach");
-    is_host_only(address).then(|| claim(what, ASK))
+    is_host_only(address).then(|| claim(what, OPERATOR_HINT))
 }
 
-fn of_devices(service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
+fn device_claims(service: &ServiceName, deployment: &Deployment) -> Vec<Claim> {
     let requests = deployment.containers().flat_map(|container| &container.device_requests);
     let requests: Vec<String> =
         requests.filter_map(|one| serde_json::to_string(one).ok()).collect();
     let generic = deployment.placement.resources.iter().map(|(kind, n)| format!("{n} `{kind}`"));
     let all: Vec<String> = requests.into_iter().chain(generic).collect();
     let what = format!("devices for service `{service}`: {}", all.join(", "));
-    (!all.is_empty()).then(|| claim(what, ASK)).into_iter().collect()
+    (!all.is_empty()).then(|| claim(what, OPERATOR_HINT)).into_iter().collect()
 }

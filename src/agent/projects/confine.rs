@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use super::claims::{Claim, Neighbors, claim, is_plain, of_registry};
+use super::claims::{Claim, Neighbors, claim, is_valid_name, registry_claim};
 use super::entries::roles_of;
 use super::escapes;
 use super::limits::current;
 use super::locks::{self, Locks};
 use crate::agent::cluster::Cluster;
-use crate::api::{ApiError, Asker, Refusal, forbidden};
-use crate::docker::{BuildImage, KitOptions};
+use crate::api::{ApiError, Principal, Refusal, forbidden};
+use crate::docker::{BuildImage, BuildKitOptions};
 use crate::logic::core::Core;
 use crate::logic::state::State;
 use crate::model::{AppName, Intent, ProjectRole, Revision, RevisionId, ServiceName, Variant};
@@ -19,7 +19,7 @@ impl<E> Cluster<E> {
     /// Calls `check` with the member's name. Does nothing for other clients.
     pub(in crate::agent) async fn confine(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         check: impl FnOnce(&State, &str) -> Result<(), ApiError> + Send + 'static,
     ) -> Result<(), ApiError> {
         let Some(name) = asker.member().map(str::to_owned) else { return Ok(()) };
@@ -28,7 +28,7 @@ impl<E> Cluster<E> {
 }
 
 /// Returns why a member may not replace the revision `from` with `asked`.
-pub(in crate::agent) fn refused(
+pub(in crate::agent) fn violations(
     state: &State,
     asked: &Revision,
     from: Option<&RevisionId>,
@@ -109,7 +109,7 @@ pub(in crate::agent) fn check_console(
         let (services, locks) = (runs().map(|run| &run.of).chain([name]), Locks::of(revision));
         let of_services = services.flat_map(move |service| locks.reasons(service).to_vec());
         of_services
-            .chain(runs().flat_map(move |run| escapes::of_run(revision, &run.variant.extras)))
+            .chain(runs().flat_map(move |run| escapes::in_run(revision, &run.variant.extras)))
     });
     found.next().map_or(Ok(()), |what| Err(locked(name, &what)))
 }
@@ -131,10 +131,10 @@ pub(in crate::agent) fn check_run(
         return Err(locked(of, what));
     }
     let (extras, neighbors) = (&variant.extras, Neighbors::of(state, app));
-    let escapes = escapes::of_run(revision, extras).into_iter();
+    let escapes = escapes::in_run(revision, extras).into_iter();
     let escapes = escapes.map(|what| claim(what, "remove the option"));
-    let ports = extras.ports.iter().filter_map(|port| neighbors.of_port(port));
-    let name = extras.name.as_deref().and_then(|name| neighbors.of_container_name(name));
+    let ports = extras.ports.iter().filter_map(|port| neighbors.port_claim(port));
+    let name = extras.name.as_deref().and_then(|name| neighbors.container_name_claim(name));
     let volumes = extras.mounts.iter().filter_map(|mount| locks.volume(mount));
     let registry = extras.image.as_deref().and_then(|image| new_registry(state, app, image));
     match escapes.chain(ports).chain(name).chain(volumes).chain(registry).next() {
@@ -147,7 +147,8 @@ pub(in crate::agent) fn check_run(
 fn new_registry(state: &State, app: &AppName, image: &str) -> Option<Claim> {
     let deployments = current(state, app).into_iter().flat_map(Revision::all_deployments);
     let mut had = deployments.flat_map(|(_, one)| one.containers());
-    of_registry(image).filter(|new| had.all(|one| of_registry(&one.image).as_ref() != Some(new)))
+    registry_claim(image)
+        .filter(|new| had.all(|one| registry_claim(&one.image).as_ref() != Some(new)))
 }
 
 /// Checks that a member may create a volume.
@@ -160,7 +161,7 @@ pub(in crate::agent) fn check_volume(
     app: &AppName,
     name: &str,
 ) -> Result<(), ApiError> {
-    if is_plain(name) && Neighbors::of(state, app).owns_volume(name) {
+    if is_valid_name(name) && Neighbors::of(state, app).owns_volume(name) {
         return Ok(());
     }
     Err(forbidden(may_not_use(&format!("the volume `{name}`")))
@@ -176,7 +177,7 @@ fn may_replace(
     is_allowed: impl Fn(&Neighbors<'_>) -> bool,
 ) -> bool {
     let locks_it = |app: &AppName| {
-        state.revisions(app).any(|(_, revision)| Locks::of(revision).use_image(reference))
+        state.revisions(app).any(|(_, revision)| Locks::of(revision).uses_image(reference))
     };
     let roles = roles_of(state, member);
     let mut apps = roles.iter().filter(|(_, role)| **role >= ProjectRole::Deployer);
@@ -194,12 +195,12 @@ pub(in crate::agent) fn check_pull(
     reference: &str,
 ) -> Result<(), ApiError> {
     let is_granted = |app: &AppName| new_registry(state, app, reference).is_none();
-    if let Some(Claim { what, hint, .. }) = of_registry(reference)
+    if let Some(Claim { what, hint, .. }) = registry_claim(reference)
         && !roles_of(state, member).keys().any(is_granted)
     {
         return Err(forbidden(may_not_use(&what)).hint(hint));
     }
-    if may_replace(state, member, reference, |neighbors| !neighbors.use_image(reference)) {
+    if may_replace(state, member, reference, |neighbors| !neighbors.uses_image(reference)) {
         return Ok(());
     }
     Err(forbidden(format!(
@@ -219,7 +220,7 @@ pub(in crate::agent) fn check_build(
     member: &str,
     build: &BuildImage,
 ) -> Result<(), ApiError> {
-    let KitOptions {
+    let BuildKitOptions {
         remote,
         contexts,
         cache_from,

@@ -7,7 +7,7 @@ use crate::logic::state::State;
 use crate::model::{AppName, ProjectEntry, ProjectRole, StoredKind};
 
 /// Start of the names of confined Git sources. The names of people have no colon.
-const SOURCE: &str = "git:";
+const SOURCE_PREFIX: &str = "git:";
 
 /// Returns the entries of all projects.
 pub(super) fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use<> {
@@ -16,12 +16,12 @@ pub(super) fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use
 
 /// Returns the name under which the confined Git source of an app deploys it.
 pub(in crate::agent) fn source_name(app: &AppName) -> String {
-    format!("{SOURCE}{app}")
+    format!("{SOURCE_PREFIX}{app}")
 }
 
 /// Returns the roles of a name.
 pub(super) fn roles_of(state: &State, wanted: &str) -> BTreeMap<AppName, ProjectRole> {
-    if let Some(app) = wanted.strip_prefix(SOURCE) {
+    if let Some(app) = wanted.strip_prefix(SOURCE_PREFIX) {
         return BTreeMap::from([(AppName::new(app), ProjectRole::Deployer)]);
     }
     let roles = entries(state).filter_map(|entry| match entry {

@@ -16,15 +16,15 @@ const SAFE_OPTIONS: [&str; 3] =
     ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
 
 /// Returns what gives a one-off container access to its host, as in "it has …".
-pub(super) fn of_run(revision: &Revision, extras: &Extras) -> Vec<String> {
+pub(super) fn in_run(revision: &Revision, extras: &Extras) -> Vec<String> {
     let (mounts, cap_add) = (extras.mounts.clone(), extras.cap_add.clone());
     let labels = extras.labels.clone();
-    of_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
+    in_container(revision, &ContainerSpec { mounts, cap_add, labels, ..ContainerSpec::default() })
 }
 
 /// Returns the same for a service or job.
-pub(super) fn of_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
-    let containers = deployment.containers().flat_map(|one| of_container(revision, one));
+pub(super) fn in_deployment(revision: &Revision, deployment: &Deployment) -> Vec<String> {
+    let containers = deployment.containers().flat_map(|one| in_container(revision, one));
     let hooks = deployment.backup.before.iter().chain(&deployment.backup.after);
     let mut found: Vec<String> = containers.chain(privileged_hook(hooks)).collect();
     found.sort();
@@ -32,7 +32,7 @@ pub(super) fn of_deployment(revision: &Revision, deployment: &Deployment) -> Vec
     found
 }
 
-fn of_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
+fn in_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     let ContainerSpec {
         labels,
         mounts,
@@ -88,28 +88,28 @@ fn of_container(revision: &Revision, container: &ContainerSpec) -> Vec<String> {
     let own_labels = labels.keys().filter(|key| key.starts_with("muster."));
     let single = [
         privileged.then(|| "`privileged: true`".to_owned()),
-        other_than("pid", pid.as_ref(), &[]),
-        other_than("ipc", ipc.as_ref(), &["private", "shareable", "none"]),
-        other_than("userns_mode", userns.as_ref(), &[]),
-        other_than("network_mode", network_mode.as_ref(), &["none"]),
-        other_than("runtime", runtime.as_ref(), &["runc"]),
-        other_than("logging.driver", logging.as_ref().map(|(driver, _)| driver), &LOG_DRIVERS),
+        unless_allowed("pid", pid.as_ref(), &[]),
+        unless_allowed("ipc", ipc.as_ref(), &["private", "shareable", "none"]),
+        unless_allowed("userns_mode", userns.as_ref(), &[]),
+        unless_allowed("network_mode", network_mode.as_ref(), &["none"]),
+        unless_allowed("runtime", runtime.as_ref(), &["runc"]),
+        unless_allowed("logging.driver", logging.as_ref().map(|(driver, _)| driver), &LOG_DRIVERS),
         oom_score_adj.filter(|score| *score < 0).map(|score| format!("`oom_score_adj: {score}`")),
         privileged_hook(hooks.post_start.iter().chain(&hooks.pre_stop)),
     ];
     (single.into_iter().flatten())
         .chain(cap_add.iter().map(|capability| format!("`cap_add: {capability}`")))
-        .chain(options.map(|option| format!("`security_opt: {}`", start_of(option))))
+        .chain(options.map(|option| format!("`security_opt: {}`", abbreviate(option))))
         .chain(priorities.map(|name| format!("`ulimits.{name}`")))
         .chain(own_labels.map(|key| format!("the reserved label `{key}`")))
         .chain(devices.iter().map(|(path, ..)| format!("the device `{path}`")))
         .chain(mounts.iter().filter_map(|mount| host_path(revision, mount)))
         .chain(files.iter().filter_map(stray_file))
-        .chain(of_tuning(tuning))
+        .chain(in_tuning(tuning))
         .collect()
 }
 
-fn of_tuning(tuning: &Tuning) -> impl Iterator<Item = String> + use<> {
+fn in_tuning(tuning: &Tuning) -> impl Iterator<Item = String> + use<> {
     let Tuning {
         annotations,
         cgroup,
@@ -136,22 +136,22 @@ fn of_tuning(tuning: &Tuning) -> impl Iterator<Item = String> + use<> {
         ("oom_kill_disable", *oom_kill_disable),
     ];
     let values = [
-        other_than("cgroup", cgroup.as_ref(), &["private"]),
-        other_than("cgroup_parent", cgroup_parent.as_ref(), &[]),
-        other_than("uts", uts.as_ref(), &[]),
+        unless_allowed("cgroup", cgroup.as_ref(), &["private"]),
+        unless_allowed("cgroup_parent", cgroup_parent.as_ref(), &[]),
+        unless_allowed("uts", uts.as_ref(), &[]),
     ];
     let keys = keys.into_iter().filter(|(_, is_set)| *is_set).map(|(key, _)| format!("`{key}`"));
     keys.chain(values.into_iter().flatten())
 }
 
 /// Describes a setting unless it is unset or has one of the allowed values.
-fn other_than(key: &str, value: Option<&String>, allowed: &[&str]) -> Option<String> {
+fn unless_allowed(key: &str, value: Option<&String>, allowed: &[&str]) -> Option<String> {
     let value = value.filter(|value| !value.is_empty() && !allowed.contains(&value.as_str()))?;
     Some(format!("`{key}: {value}`"))
 }
 
 /// Omits the content of a seccomp profile.
-fn start_of(option: &str) -> &str {
+fn abbreviate(option: &str) -> &str {
     option.split('{').next().unwrap_or(option)
 }
 

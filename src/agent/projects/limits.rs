@@ -19,13 +19,13 @@ use crate::model::{
 
 impl<E: Engine> Agent<E> {
     /// Returns the limits that a revision would exceed.
-    pub(in crate::agent) async fn limits_refused(
+    pub(in crate::agent) async fn exceeded_limits(
         &self,
         cluster: &Cluster<E>,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let app = revision.app.clone();
-        let quota = cluster.core.look(move |core| Quota::of(core.state(), &app)).await?;
+        let quota = cluster.core.query(move |core| Quota::of(core.state(), &app)).await?;
         let Some(quota) = quota else { return Ok(Vec::new()) };
         if quota.limits.volume_size.is_some() {
             let asked = revision.clone();
@@ -38,7 +38,7 @@ impl<E: Engine> Agent<E> {
             }
         }
         let asked = revision.clone();
-        cluster.core.on_snapshot(move |core| refused(&core.view(), &asked)).await
+        cluster.core.on_snapshot(move |core| violations(&core.view(), &asked)).await
     }
 }
 
@@ -65,7 +65,7 @@ fn job_costs(revision: Option<&Revision>) -> Costs {
     jobs.map(|(name, job)| (name.clone(), Cost::of(&job.deployment, Size::default()))).collect()
 }
 
-fn refused(view: &ClusterView<'_>, asked: &Revision) -> Vec<Refusal> {
+fn violations(view: &ClusterView<'_>, asked: &Revision) -> Vec<Refusal> {
     let app = &asked.app;
     let Some(quota) = Quota::of(view.state, app) else { return Vec::new() };
     let current = current(view.state, app);

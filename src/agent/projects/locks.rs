@@ -25,7 +25,7 @@ pub(super) struct Locks<'r> {
 impl<'r> Locks<'r> {
     pub(super) fn of(revision: &'r Revision) -> Self {
         let own = revision.all_deployments();
-        let own = own.map(|(name, one)| (name, escapes::of_deployment(revision, one)));
+        let own = own.map(|(name, one)| (name, escapes::in_deployment(revision, one)));
         let reasons = own.filter(|(_, reasons)| !reasons.is_empty()).collect();
         let mut locks = Self { revision, reasons };
         let mut waiting: Vec<&ServiceName> = locks.reasons.keys().copied().collect();
@@ -75,7 +75,7 @@ impl<'r> Locks<'r> {
     }
 
     /// Returns true if a locked service has an image.
-    pub(super) fn use_image(&self, reference: &str) -> bool {
+    pub(super) fn uses_image(&self, reference: &str) -> bool {
         self.locked().any(|(_, deployment)| has_image(deployment, reference))
     }
 

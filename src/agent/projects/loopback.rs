@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loopback_has_many_spellings() {
+    fn all_loopback_notations_are_recognized() {
         let is_it = |host: &str| fixed_address(host).is_some_and(is_host_only);
         for host in ["localhost", "a.LOCALHOST.", "127.1", "2130706433", "0", "[::ffff:7f00:1]"] {
             assert!(is_it(host), "{host}");

@@ -16,17 +16,17 @@ use crate::logic::state::State;
 use crate::model::{AppName, ProjectEntry};
 
 /// Interval between measurements. Docker reads the size of every file in every volume.
-const ROUND: Duration = Duration::from_secs(300);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Measures until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     loop {
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(MEASURE_INTERVAL).await;
         // One measurement covers all projects, so one host is enough.
         let is_ours = |core: &Core| {
             limited(core.state()).first().is_some_and(|app| core.coordinator(app) == core.me())
         };
-        match cluster.core.look(is_ours).await {
+        match cluster.core.query(is_ours).await {
             Ok(true) => agent.measure_volumes_or_warn(&cluster).await,
             Ok(false) => {}
             Err(_) => return,
@@ -58,7 +58,7 @@ impl<E: Engine> Agent<E> {
                 *size = size.saturating_add(view.volume.size.unwrap_or(0));
             }
         }
-        for app in cluster.core.look(|core| limited(core.state())).await? {
+        for app in cluster.core.query(|core| limited(core.state())).await? {
             let bytes = sizes.get(&app).copied().unwrap_or(0);
             let entry = ProjectEntry::Volumes { app: app.clone(), bytes };
             let differs = move |state: &State| {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::agent::programs::Ended;
-use crate::logic::host_autoscaler::{Ask, Reply, Verb};
+use crate::agent::programs::ProgramOutput;
+use crate::logic::host_autoscaler::{ProviderRequest, Reply, Verb};
 use crate::model::{Capacity, PROVIDER_LABEL};
 
 /// The protocol version.
@@ -25,21 +25,21 @@ struct Request<'a> {
     cluster: &'a str,
     reason: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    host: Option<HostPart<'a>>,
+    host: Option<HostInfo<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    need: Option<NeedPart<'a>>,
+    need: Option<Requirements<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    join: Option<JoinPart<'a>>,
+    join: Option<JoinInfo<'a>>,
 }
 
 #[derive(Serialize)]
-struct HostPart<'a> {
+struct HostInfo<'a> {
     id: &'a str,
     name: &'a str,
 }
 
 #[derive(Serialize)]
-struct NeedPart<'a> {
+struct Requirements<'a> {
     replicas: u32,
     largest: Capacity,
     total: Capacity,
@@ -47,14 +47,14 @@ struct NeedPart<'a> {
 }
 
 #[derive(Serialize)]
-struct JoinPart<'a> {
+struct JoinInfo<'a> {
     token: &'a str,
     labels: BTreeMap<&'a str, String>,
     within_seconds: u64,
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct Response {
     accepted: bool,
     #[serde(default)]
     reason: Option<String>,
@@ -65,7 +65,7 @@ struct Answer {
 }
 
 /// Returns the key that identifies a machine to the provider.
-fn key(cluster: &str, ask: &Ask) -> Option<String> {
+fn key(cluster: &str, ask: &ProviderRequest) -> Option<String> {
     match (ask.machine, &ask.host) {
         (Some(machine), _) => Some(format!("{cluster}-{machine}")),
         (None, Some((host, _))) => Some(format!("{cluster}-host-{host}")),
@@ -74,7 +74,7 @@ fn key(cluster: &str, ask: &Ask) -> Option<String> {
 }
 
 /// Returns the request as a line of JSON.
-pub(super) fn request(cluster: &str, ask: &Ask, token: Option<&str>) -> String {
+pub(super) fn request(cluster: &str, ask: &ProviderRequest, token: Option<&str>) -> String {
     let verb = match ask.verb {
         Verb::Add => "add",
         Verb::Remove => "remove",
@@ -87,7 +87,7 @@ pub(super) fn request(cluster: &str, ask: &Ask, token: Option<&str>) -> String {
             asked.map(|(key, value)| (key.as_str(), value.clone())).collect();
         let machine = ask.machine.unwrap_or_default();
         labels.insert(PROVIDER_LABEL, machine.to_string());
-        JoinPart { token, labels, within_seconds: ask.join_within.as_secs() }
+        JoinInfo { token, labels, within_seconds: ask.join_within.as_secs() }
     });
     let request = Request {
         version: VERSION,
@@ -95,8 +95,8 @@ pub(super) fn request(cluster: &str, ask: &Ask, token: Option<&str>) -> String {
         key: key(cluster, ask),
         cluster,
         reason: &ask.reason,
-        host: ask.host.as_ref().map(|(id, name)| HostPart { id: id.as_str(), name }),
-        need: need.filter(|need| need.replicas > 0).map(|need| NeedPart {
+        host: ask.host.as_ref().map(|(id, name)| HostInfo { id: id.as_str(), name }),
+        need: need.filter(|need| need.replicas > 0).map(|need| Requirements {
             replicas: need.replicas,
             largest: need.largest,
             total: need.total,
@@ -108,11 +108,11 @@ pub(super) fn request(cluster: &str, ask: &Ask, token: Option<&str>) -> String {
 }
 
 /// Interprets the program's result.
-pub(super) fn reply(cluster: &str, verb: Verb, ended: &Ended) -> Reply {
-    let answer: Result<Answer, _> = serde_json::from_slice(&ended.stdout);
+pub(super) fn reply(cluster: &str, verb: Verb, ended: &ProgramOutput) -> Reply {
+    let answer: Result<Response, _> = serde_json::from_slice(&ended.stdout);
     match answer {
-        Ok(Answer { accepted: false, reason, retry_after_seconds, .. }) => {
-            let reason = reason.as_deref().map(words).filter(|reason| !reason.is_empty());
+        Ok(Response { accepted: false, reason, retry_after_seconds, .. }) => {
+            let reason = reason.as_deref().map(last_line).filter(|reason| !reason.is_empty());
             // JSON cannot contain NaN, and negative or infinite values are not durations.
             let after = retry_after_seconds.filter(|after| after.is_finite() && *after >= 0.0);
             Reply::Refused {
@@ -125,14 +125,14 @@ pub(super) fn reply(cluster: &str, verb: Verb, ended: &Ended) -> Reply {
                 Some(code) => format!("exited with code {code}"),
                 None => "was killed by a signal".to_owned(),
             };
-            let said = words(&String::from_utf8_lossy(&ended.stderr));
+            let said = last_line(&String::from_utf8_lossy(&ended.stderr));
             let said = if said.is_empty() { said } else { format!(": {said}") };
             Reply::Unclear(format!("the provider {how}{said}"))
         }
-        Ok(Answer { accepted: true, keys: None, .. }) if verb == Verb::List => {
+        Ok(Response { accepted: true, keys: None, .. }) if verb == Verb::List => {
             Reply::Unclear("the provider's response to `list` has no `keys`".to_owned())
         }
-        Ok(Answer { accepted: true, keys, .. }) => {
+        Ok(Response { accepted: true, keys, .. }) => {
             let prefix = format!("{cluster}-");
             let keys = keys.into_iter().flatten();
             Reply::Accepted(
@@ -140,13 +140,13 @@ pub(super) fn reply(cluster: &str, verb: Verb, ended: &Ended) -> Reply {
             )
         }
         Err(error) => {
-            Reply::Unclear(words(&format!("invalid response from the provider: {error}")))
+            Reply::Unclear(last_line(&format!("invalid response from the provider: {error}")))
         }
     }
 }
 
 /// Returns the last line of a text, shortened and without control characters.
-fn words(text: &str) -> String {
+fn last_line(text: &str) -> String {
     let line = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
     line.trim().chars().filter(|char| !char.is_control()).take(REASON_MAX).collect()
 }
@@ -156,8 +156,8 @@ mod tests {
     use super::*;
     use crate::model::{HostNeed, RevisionId, ServiceNeed};
 
-    fn ask(verb: Verb) -> Ask {
-        Ask {
+    fn ask(verb: Verb) -> ProviderRequest {
+        ProviderRequest {
             verb,
             machine: Some(3),
             host: None,
@@ -172,7 +172,7 @@ mod tests {
     #[track_caller]
     fn check(verb: Verb, code: i32, stdout: &str, expected: &str) {
         let stderr = b"quota\nno more machines\n".to_vec();
-        let ended = Ended { code: Some(code), stdout: stdout.as_bytes().to_vec(), stderr };
+        let ended = ProgramOutput { code: Some(code), stdout: stdout.as_bytes().to_vec(), stderr };
         let found = match reply("c1", verb, &ended) {
             Reply::Accepted(machines) => format!("yes {machines:?}"),
             Reply::Refused { reason, retry_after } => format!("no {reason} {retry_after:?}"),
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_a_yes_a_no_or_nothing_to_go_by() {
+    fn response_is_accepted_refused_or_inconclusive() {
         check(Verb::Add, 0, r#"{"accepted": true, "id": 7}"#, "yes {}");
         check(Verb::Add, 0, r#"{"accepted": false, "reason": "full"}"#, "no full None");
         check(Verb::Add, 1, r#"{"accepted": false}"#, "no no reason given None");
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_numbers_are_no_time() {
+    fn out_of_range_retry_delay_is_capped_or_dropped() {
         let no = |after: &str| format!(r#"{{"accepted": false, "retry_after_seconds": {after}}}"#);
         check(Verb::Add, 0, &no("60"), "no no reason given Some(60s)");
         check(Verb::Add, 0, &no("-1"), "no no reason given None");
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_says_what_is_missing_and_how_to_join() {
+    fn request_includes_requirements_and_join_details() {
         let largest = Capacity { cpu_millis: 500, memory: 1 << 30 };
         let one = ServiceNeed { reserves: largest, revision: RevisionId::from("r") };
         let need = HostNeed {
@@ -217,7 +217,7 @@ mod tests {
             labels: BTreeMap::from([("disk".to_owned(), "ssd".to_owned())]),
             services: BTreeMap::from([("shop/web".to_owned(), one)]),
         };
-        let add = Ask { need: Some(need), ..ask(Verb::Add) };
+        let add = ProviderRequest { need: Some(need), ..ask(Verb::Add) };
         let text = request("c1", &add, Some("secret"));
         let expected = concat!(
             r#"{"version":1,"verb":"add","key":"c1-3","cluster":"c1","reason":"one replica has no room","#,
@@ -229,11 +229,11 @@ mod tests {
         );
         assert_eq!(text, expected);
         let host = Some(("00ff".into(), "h4".to_owned()));
-        let remove = Ask { machine: None, host, ..ask(Verb::Remove) };
+        let remove = ProviderRequest { machine: None, host, ..ask(Verb::Remove) };
         let text = request("c1", &remove, None);
         assert!(text.contains(r#""key":"c1-host-00ff""#), "{text}");
         assert!(text.contains(r#""host":{"id":"00ff","name":"h4"}"#), "{text}");
-        let list = Ask { machine: None, ..ask(Verb::List) };
+        let list = ProviderRequest { machine: None, ..ask(Verb::List) };
         assert!(!request("c1", &list, None).contains("key"));
     }
 }

@@ -1,11 +1,12 @@
 //! Changes and shows the provider's settings.
 
-use crate::agent::audit::Changed;
+use crate::agent::audit::AuditChange;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::programs::usable;
+use crate::agent::programs::check_executable;
 use crate::api::{
-    ApiError, Asker, Machines, ProviderChange, ProviderDecisionView, ProviderStepView, ProviderView,
+    ApiError, Machines, Principal, ProviderChange, ProviderDecisionView, ProviderStepView,
+    ProviderView,
 };
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
@@ -15,12 +16,12 @@ use crate::model::{Fleet, FleetStep, Provider};
 #[async_trait::async_trait]
 impl<E: Engine> Machines for Agent<E> {
     async fn provider(&self) -> Result<ProviderView, ApiError> {
-        self.cluster()?.core.look(view).await
+        self.cluster()?.core.query(view).await
     }
 
     async fn set_provider(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
         let cluster = self.cluster()?;
@@ -29,32 +30,33 @@ impl<E: Engine> Machines for Agent<E> {
             None if change.off => "node provider off".to_owned(),
             None => "node provider set".to_owned(),
         };
-        let result = self.take_provider(&cluster, change).await;
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        let result = self.store_provider(&cluster, change).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }
 
 impl<E: Engine> Agent<E> {
     /// Writes the settings to the disk of this host and another one.
-    async fn take_provider(
+    async fn store_provider(
         &self,
         cluster: &Cluster<E>,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
-        let provider = cluster.core.look(move |core| next_provider(core, &change)).await??;
+        let provider = cluster.core.query(move |core| next_provider(core, &change)).await??;
         if let Some(command) = &provider.command {
-            usable(command).map_err(|reason| {
+            check_executable(command).map_err(|reason| {
                 ApiError::user(reason)
                     .hint("install it on this host and the others, writable by root only")
             })?;
         }
         let command = provider.command.clone();
-        let delta = cluster.changes.make(Event::Provider(provider)).await?;
+        let delta = cluster.changes.apply(Event::Provider(provider)).await?;
         // The response must not depend on the next periodic check for the program.
         cluster.core.event(Event::Provides(command)).await;
-        self.copy(cluster, delta).await?;
-        cluster.core.look(view).await
+        self.replicate(cluster, delta).await?;
+        cluster.core.query(view).await
     }
 }
 
@@ -81,7 +83,7 @@ fn next_provider(core: &Core, change: &ProviderChange) -> Result<Provider, ApiEr
         join_ms: millis(change.join_seconds, before.join_ms),
         answer_ms: millis(change.answer_seconds, before.answer_ms),
     };
-    next.check().map_err(|(words, hint)| ApiError::user(words).hint(hint))?;
+    next.check().map_err(|(message, hint)| ApiError::user(message).hint(hint))?;
     if next.command.is_none() && !change.off {
         return Err(ApiError::user("no provider is set")
             .hint("set its program first: `muster node provider set /etc/muster/provider`"));

@@ -93,7 +93,7 @@ const ONE: ScaleTarget = ScaleTarget::PerReplica(10.0);
 /// Returns the source of a metric.
 #[track_caller]
 fn source(metric: ScaleMetric, running: bool) -> Source {
-    let wishes = wishes(&core(&[(metric, ONE)], running));
+    let wishes = collection_plan(&core(&[(metric, ONE)], running));
     let [wanted] = wishes.numbers.as_slice() else { panic!("one number: {wishes:?}") };
     assert_eq!((wanted.service.as_str(), wanted.aim), ("web", 10.0));
     wanted.source.clone()
@@ -105,7 +105,7 @@ fn pages(url: &str, of: &[u8]) -> Source {
 }
 
 #[test]
-fn names_of_services_lead_to_their_replicas_and_others_to_the_resolver() {
+fn service_names_resolve_to_replicas_and_others_through_dns() {
     // The replica of `queue` comes first by name.
     for name in ["queue", "queue.shop", "queue.shop.internal", "jobs.example"] {
         let url = format!("http://{name}:9090/metrics");
@@ -131,24 +131,24 @@ fn names_of_services_lead_to_their_replicas_and_others_to_the_resolver() {
 }
 
 #[test]
-fn replicas_here_are_measured_by_what_is_aimed_at() {
+fn local_replicas_are_measured_for_targeted_resources() {
     let rules =
         [(ScaleMetric::Cpu, ScaleTarget::Utilization(50.0)), (ScaleMetric::Connections, ONE)];
-    let wishes = wishes(&core(&rules, true));
+    let wishes = collection_plan(&core(&rules, true));
     assert_eq!(wishes.every, Duration::from_secs(2), "a third of the time between two decisions");
     assert_eq!(wishes.connections, [(app(), "web".into(), 10.0)]);
     assert_eq!(wishes.replicas.len(), 2);
     let first = &wishes.replicas[0];
     assert_eq!(first.container, "id-shop/web/1");
     assert_eq!((first.cpus, first.memory), (Some(0.25), None));
-    let told = measured(first, Taken { cpus: Some(0.123_456), memory: Some(5.0) });
+    let told = measured(first, ResourceUsage { cpus: Some(0.123_456), memory: Some(5.0) });
     assert_eq!((told.cpus, told.memory), (Some(0.12), None));
     assert_eq!(wishes.here, [(app(), "web".into())]);
-    assert!(super::wishes(&core(&rules[..1], false)).is_empty());
+    assert!(super::collection_plan(&core(&rules[..1], false)).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_in_a_replica_tells_a_number_or_why_not() {
+async fn exec_metric_yields_a_number_or_an_error() {
     use crate::docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage};
     use crate::docker::{CreateContainer, Engine};
     let engine = FakeEngine::default();

@@ -25,14 +25,14 @@ pub(super) fn volume_of(name: &str) -> String {
 
 /// Where a copy is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct CopyLocation {
     /// Folder with a folder for each volume.
     pub(super) root: PathBuf,
     /// Folder with the journal.
     pub(super) journal: PathBuf,
 }
 
-impl Place {
+impl CopyLocation {
     /// Returns the place of a copy on this host, if there is one. A volume of the user with its name does not count.
     pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<Option<Self>, String> {
         let all = engine.volumes().await.map_err(|error| error.sentence())?;

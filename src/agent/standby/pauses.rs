@@ -16,14 +16,14 @@ const FILE: &str = "paused.json";
 
 /// Containers that are paused briefly.
 #[derive(Debug)]
-pub(in crate::agent) struct Pauses {
+pub(in crate::agent) struct PausedContainers {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Only one host at a time copies volumes while services are paused, and holds this exclusively.
     pub(in crate::agent) turn: RwLock<()>,
 }
 
-impl Pauses {
+impl PausedContainers {
     /// Loads the containers that an earlier agent has paused.
     pub(in crate::agent) fn load(folder: &Path) -> Arc<Self> {
         let file = folder.join(FILE);

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::age::age;
-use crate::agent::ask::ASK;
+use super::age::format_age;
+use crate::agent::ask::RPC_TIMEOUT;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::hosts::other_host;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::hosts::unknown_host_hint;
+use crate::agent::rpc::{Request, Response};
 use crate::api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Event};
@@ -21,13 +21,13 @@ use crate::model::{
 };
 
 /// Maximum time until the coordinator has planned the change.
-const PLANNED: Duration = Duration::from_secs(10);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<E: Engine> Agent<E> {
     /// Lets a volume continue from its copy, or only returns what would be lost.
-    pub(in crate::agent) async fn promote_volume_from_here(
+    pub(in crate::agent) async fn handle_promote(
         &self,
         cluster: &Cluster<E>,
         request: PromoteVolume,
@@ -38,33 +38,33 @@ impl<E: Engine> Agent<E> {
             let coordinator = core.coordinator(&found.app).clone();
             Ok::<_, ApiError>((found, host, coordinator))
         };
-        let (found, host, coordinator) = cluster.core.look(look).await??;
+        let (found, host, coordinator) = cluster.core.query(look).await??;
         if dry_run {
             return Ok(found);
         }
         let (app, volume) = (found.app.clone(), found.volume.clone());
         if coordinator == cluster.host {
-            self.promote_here(cluster, &app, volume, host).await?;
+            self.plan_promotion(cluster, &app, volume, host).await?;
             return Ok(found);
         }
         let ask = Request::Promote { app, volume, host };
-        match self.ask(cluster, &coordinator, &ask, PLANNED + ASK).await {
-            Ok(Answer::Promoted) => Ok(found),
+        match self.call(cluster, &coordinator, &ask, PLAN_TIMEOUT + RPC_TIMEOUT).await {
+            Ok(Response::Promoted) => Ok(found),
             Ok(_) => Err(ApiError::cluster("unexpected type of response")),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
-    pub(in crate::agent) async fn promote_here(
+    pub(in crate::agent) async fn plan_promotion(
         &self,
         cluster: &Cluster<E>,
         app: &AppName,
         volume: String,
         host: HostId,
     ) -> Result<(), ApiError> {
-        cluster.core.keep(Event::Promoted(volume.clone(), host.clone())).await?;
-        let deadline = Instant::now() + PLANNED;
+        cluster.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
+        let deadline = Instant::now() + PLAN_TIMEOUT;
         loop {
             let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
             let look = move |core: &Core| {
@@ -72,14 +72,14 @@ impl<E: Engine> Agent<E> {
                 let takeover = takeovers.and_then(|all| all.get(&volume));
                 takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
             };
-            if cluster.core.look(look).await? {
+            if cluster.core.query(look).await? {
                 return Ok(());
             }
             if Instant::now() > deadline {
                 return Err(ApiError::cluster("the app's coordinator did not plan the change")
                     .hint("run `muster nodes` to see which hosts respond, and try again"));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -91,7 +91,7 @@ fn prepare(
     now: WallSeconds,
 ) -> Result<(VolumePromoted, HostId), ApiError> {
     let name = &request.volume;
-    let all = copied(view);
+    let all = standby_volumes(view);
     let Some((revision, plan, group)) =
         all.iter().find(|(_, _, group)| group.volumes.contains_key(name))
     else {
@@ -106,22 +106,21 @@ fn prepare(
     })?;
     let former = view.host_name(from);
     if view.liveness(from) != Liveness::Dead {
-        let words = format!("host `{former}` has volume `{name}`, and responds");
-        return Err(ApiError::user(words)
+        let message = format!("host `{former}` has volume `{name}`, and responds");
+        return Err(ApiError::user(message)
             .hint(format!("move the volume with `muster volume mv {name} HOST`")));
     }
     if let Some(app) = other_user(view, &group.app, &group.volumes.keys().cloned().collect()) {
-        let words = format!("app `{app}` also uses volume `{name}`, and would keep the old data");
-        return Err(ApiError::user(words).hint(format!(
+        let message = format!("app `{app}` also uses volume `{name}`, and would keep the old data");
+        return Err(ApiError::user(message).hint(format!(
             "run `muster down -p {app} --detach` first, and `muster up` afterwards"
         )));
     }
     let named = |host: &&HostId| request.host.as_ref() == Some(&view.host_name(host));
     let on = view.hosts.keys().copied().find(named);
     if let Some(host) = request.host.as_ref().filter(|_| on.is_none()) {
-        return Err(
-            ApiError::user(format!("there is no host `{host}`")).hint(other_host(view, host))
-        );
+        return Err(ApiError::user(format!("there is no host `{host}`"))
+            .hint(unknown_host_hint(view, host)));
     }
     let number = group.number(&plan.takeovers);
     let found = successor(view, (revision, group), (from, number), on);
@@ -147,7 +146,7 @@ fn prepare(
 }
 
 /// Returns all volumes with copies.
-fn copied<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a Plan, Group)> {
+fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a Plan, Group)> {
     let plans = view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty());
     let running = plans.filter_map(|(app, plan)| {
         let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run)?;
@@ -212,6 +211,6 @@ fn describe(
     copy: &StandbyCopy,
     now: WallSeconds,
 ) -> String {
-    let age = age(now.0.saturating_sub(copy.at.0));
+    let age = format_age(now.0.saturating_sub(copy.at.0));
     format!("`{}` has a copy of `{name}` that is {age} old", view.host_name(host))
 }

@@ -14,37 +14,37 @@ use muster_sync::{Journal, Pass, Progress};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::copies::{KEY, Place, blocking, name_of};
+use super::copies::{CopyLocation, KEY, blocking, name_of};
 use super::takeover::{self, remove_copy};
 use crate::agent::cluster::Cluster;
-use crate::agent::rpc::{Header, PauseNote, encode};
+use crate::agent::rpc::{PauseStatus, StreamHeader, encode};
 use crate::agent::volumes::aside::{Reason, set_aside, set_folder_aside};
 use crate::docker::Engine;
 use crate::doctor::space_of;
-use crate::logic::core::{Core, Event, StandbyNews};
+use crate::logic::core::{Core, Event, StandbyEvent};
 use crate::logic::standby::work::{Former, Order, Work, work};
 use crate::model::{PullPolicy, StandbyCopy, WallSeconds};
 use crate::swarm::RecvStream;
 
 /// How often this host checks what it has to do.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause after an update that failed.
-const RETRY: Duration = Duration::from_secs(30);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Once a pass has copied less than this, services can be paused, because little is left to copy.
-const SMALL: u64 = 16_000_000;
+const FINAL_PASS_THRESHOLD: u64 = 16_000_000;
 /// Maximum number of passes while services run.
-const PASSES: usize = 5;
+const PASSES_MAX: usize = 5;
 /// Number of attempts to copy the last changes while services are paused.
 const ATTEMPTS: usize = 3;
 
 /// A journal that a thread writes.
-type Shared = Arc<Mutex<Journal>>;
+type SharedJournal = Arc<Mutex<Journal>>;
 
 /// Runs until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
     // An earlier agent may have died while services were paused.
     cluster.resume().await;
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rounds = FuturesUnordered::new();
     // When each copy is due; `None` while it is updated.
@@ -66,7 +66,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
             continue;
         }
         let now = cluster.core.now().wall;
-        let Ok(found) = cluster.core.look(move |core: &Core| work(&core.view(), now)).await else {
+        let Ok(found) = cluster.core.query(move |core: &Core| work(&core.view(), now)).await else {
             return;
         };
         let Work { orders, unneeded, orphaned, former, takeovers } = found;
@@ -75,7 +75,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
             if let Err(failure) = takeover::complete(&*cluster.engine, agent, app, one).await {
                 log(&failure.reason);
             }
-            cluster.observer.look().await;
+            cluster.observer.observe().await;
         }
         for name in orphaned.iter().filter(|name| due.get(*name) != Some(&None)) {
             if let Err(reason) = cluster.set_copy_aside(name).await {
@@ -88,7 +88,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
             }
         }
         for one in former {
-            if let Err(reason) = cluster.give_up(one).await {
+            if let Err(reason) = cluster.retire_volume(one).await {
                 log(&reason);
             }
         }
@@ -114,7 +114,7 @@ async fn round<E: Engine>(cluster: Arc<Cluster<E>>, order: Order) -> (String, In
         Ok(()) => order.every,
         Err(reason) => {
             tracing::warn!(copy = order.name, reason, "cannot update a standby copy");
-            order.every.min(RETRY)
+            order.every.min(BACKOFF_MAX)
         }
     };
     (order.name, begun + pause)
@@ -141,11 +141,11 @@ impl<E: Engine> Cluster<E> {
         let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
         let copies = volumes.iter().filter(|volume| volume.key == KEY);
         for name in copies.filter_map(|volume| name_of(&volume.name)) {
-            let Some(place) = Place::find(engine, name).await? else { continue };
+            let Some(place) = CopyLocation::find(engine, name).await? else { continue };
             let Some(copy) = place.complete().await? else { continue };
             let is_there = copy.volumes.iter().any(|volume| place.root.join(volume).is_dir());
             if is_there {
-                self.note(StandbyNews::Copied(name.to_owned(), copy)).await?;
+                self.commit(StandbyEvent::Copied(name.to_owned(), copy)).await?;
             } else {
                 // It has taken over.
                 remove_copy(engine, name).await.map_err(|failure| failure.reason)?;
@@ -154,22 +154,22 @@ impl<E: Engine> Cluster<E> {
         Ok(())
     }
 
-    async fn note(&self, news: StandbyNews) -> Result<(), String> {
-        let noted = self.core.keep(Event::Standby(Box::new(news))).await;
+    async fn commit(&self, news: StandbyEvent) -> Result<(), String> {
+        let noted = self.core.commit(Event::Standby(Box::new(news))).await;
         noted.map_err(|error| error.message)
     }
 
     async fn drop_copy(&self, name: &str) -> Result<(), String> {
-        let _turn = self.mover.turn(name).map_err(|failure| failure.reason)?;
+        let _turn = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
         remove_copy(&*self.engine, name).await.map_err(|failure| failure.reason)?;
-        self.note(StandbyNews::Removed(name.to_owned())).await
+        self.commit(StandbyEvent::Removed(name.to_owned())).await
     }
 
     /// Keeps the data of a copy whose original is lost, and makes way for a copy of the new volumes.
     async fn set_copy_aside(&self, name: &str) -> Result<(), String> {
         let (engine, now) = (&*self.engine, self.core.now().wall);
-        let turn = self.mover.turn(name).map_err(|failure| failure.reason)?;
-        if let Some(place) = Place::find(engine, name).await? {
+        let turn = self.mover.try_lock(name).map_err(|failure| failure.reason)?;
+        if let Some(place) = CopyLocation::find(engine, name).await? {
             for volume in place.complete().await?.iter().flat_map(|copy| &copy.volumes) {
                 let data = (volume.as_str(), place.root.join(volume));
                 let aside = set_folder_aside(engine, data, Reason::HostLost, now).await;
@@ -178,40 +178,40 @@ impl<E: Engine> Cluster<E> {
         }
         drop(turn);
         self.drop_copy(name).await?;
-        self.observer.look().await;
+        self.observer.observe().await;
         Ok(())
     }
 
     /// Puts aside a volume that has continued on another host.
-    async fn give_up(&self, Former { spec, number, at }: Former) -> Result<(), String> {
-        let _turn = self.mover.turn(&spec.name).map_err(|failure| failure.reason)?;
+    async fn retire_volume(&self, Former { spec, number, at }: Former) -> Result<(), String> {
+        let _turn = self.mover.try_lock(&spec.name).map_err(|failure| failure.reason)?;
         let aside = set_aside(&*self.engine, &spec.name, Reason::Superseded, at).await;
         aside.map_err(|failure| failure.reason)?;
-        self.note(StandbyNews::TookOver([spec.name].into(), number)).await?;
-        self.observer.look().await;
+        self.commit(StandbyEvent::TookOver([spec.name].into(), number)).await?;
+        self.observer.observe().await;
         Ok(())
     }
 
     async fn update_copy(&self, order: &Order) -> Result<(), String> {
-        let _turn = self.mover.turn(&order.name).map_err(|failure| failure.reason)?;
-        let place = Place::create(&*self.engine, order.app.as_str(), &order.name).await?;
+        let _turn = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
+        let place = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
         if place.complete().await?.is_none() {
-            self.copy_first(order, &place).await?;
+            self.initial_copy(order, &place).await?;
         }
         let at = place.clone();
         let journal = blocking(move || Journal::begin(&at.root, &at.journal)).await?;
         let journal = Arc::new(Mutex::new(journal));
         let mut sent = 0;
-        for _ in 0..PASSES {
+        for _ in 0..PASSES_MAX {
             let passed = self.pass(order, &journal, Pass::Early).await?;
             sent += received(&passed);
-            if received(&passed) < SMALL {
+            if received(&passed) < FINAL_PASS_THRESHOLD {
                 break;
             }
         }
         let (mut attempts, begun) = (1, Instant::now());
         let (at, paused_ms, last) = loop {
-            match self.copy_moment(order, &journal).await {
+            match self.final_pass(order, &journal).await {
                 Ok(found) => break found,
                 Err(reason) if attempts == ATTEMPTS => return Err(reason),
                 Err(reason) => tracing::info!(copy = order.name, reason, "trying again"),
@@ -242,13 +242,13 @@ impl<E: Engine> Cluster<E> {
         blocking(write).await?;
         let (sent, took) = (copy.sent, begun.elapsed().as_millis());
         tracing::info!(copy = order.name, sent, paused_ms, took, "updated a standby copy");
-        self.note(StandbyNews::Copied(order.name.clone(), copy)).await
+        self.commit(StandbyEvent::Copied(order.name.clone(), copy)).await
     }
 
     /// Copies everything while services run. The copy is not complete afterwards.
-    async fn copy_first(&self, order: &Order, place: &Place) -> Result<(), String> {
+    async fn initial_copy(&self, order: &Order, place: &CopyLocation) -> Result<(), String> {
         let from = (order.from.clone(), order.address);
-        for _ in 0..PASSES {
+        for _ in 0..PASSES_MAX {
             let copied = Arc::new(Progress::default());
             for volume in &order.volumes {
                 let folder = place.root.join(volume);
@@ -257,7 +257,7 @@ impl<E: Engine> Cluster<E> {
                 let copy = self.mover.copy((volume.as_str(), folder), &from, Pass::Early, &copied);
                 copy.await.map_err(|failure| failure.reason)?;
             }
-            if received(&copied) < SMALL {
+            if received(&copied) < FINAL_PASS_THRESHOLD {
                 break;
             }
         }
@@ -268,7 +268,7 @@ impl<E: Engine> Cluster<E> {
     async fn pass(
         &self,
         order: &Order,
-        journal: &Shared,
+        journal: &SharedJournal,
         pass: Pass,
     ) -> Result<Arc<Progress>, String> {
         let progress = Arc::new(Progress::default());
@@ -289,27 +289,27 @@ impl<E: Engine> Cluster<E> {
 
     /// Copies the last changes while services are paused. Returns the time of the copy, how long they were paused in
     /// milliseconds, and what was copied.
-    async fn copy_moment(
+    async fn final_pass(
         &self,
         order: &Order,
-        journal: &Shared,
+        journal: &SharedJournal,
     ) -> Result<(WallSeconds, u64, Arc<Progress>), String> {
         let restarted = Arc::clone(journal);
         let restart = move || restarted.lock().unwrap_or_else(PoisonError::into_inner).restart();
         blocking(restart).await?;
-        let header = encode(&Header::Pause { volumes: order.volumes.clone() });
+        let header = encode(&StreamHeader::Pause { volumes: order.volumes.clone() });
         let opened = self.transport.open(&order.from, order.address, header).await;
         let (mut send, receive) = opened.map_err(|error| error.to_string())?;
         let mut notes = BufReader::new(receive).lines();
-        let PauseNote::Since(at) = next(&mut notes).await? else {
+        let PauseStatus::Since(at) = read_status(&mut notes).await? else {
             return Err("unexpected response".to_owned());
         };
         // If this fails, the other host notices the end of the stream.
         let progress = self.pass(order, journal, Pass::Last).await?;
         send.shutdown().await.map_err(|error| error.to_string())?;
-        match next(&mut notes).await? {
-            PauseNote::Over { millis } => Ok((at, millis, progress)),
-            PauseNote::Since(_) | PauseNote::Failed(_) => Err("unexpected response".to_owned()),
+        match read_status(&mut notes).await? {
+            PauseStatus::Over { millis } => Ok((at, millis, progress)),
+            PauseStatus::Since(_) | PauseStatus::Failed(_) => Err("unexpected response".to_owned()),
         }
     }
 }
@@ -319,11 +319,11 @@ fn received(progress: &Progress) -> u64 {
 }
 
 /// Reads what the other host says about its services.
-async fn next(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseNote, String> {
+async fn read_status(notes: &mut Lines<BufReader<RecvStream>>) -> Result<PauseStatus, String> {
     let line = notes.next_line().await.map_err(|error| error.to_string())?;
     let line = line.ok_or("the connection was closed")?;
     match serde_json::from_str(&line).map_err(|error| error.to_string())? {
-        PauseNote::Failed(reason) => Err(format!("cannot pause its services: {reason}")),
+        PauseStatus::Failed(reason) => Err(format!("cannot pause its services: {reason}")),
         note => Ok(note),
     }
 }

@@ -10,15 +10,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use crate::agent::cluster::Cluster;
-use crate::agent::rpc::{PauseNote, write_line};
+use crate::agent::rpc::{PauseStatus, write_line};
 use crate::docker::{Engine, EngineError};
 use crate::logic::core::Event;
 use crate::swarm::{RecvStream, SendStream};
 
 /// Maximum time for which services are paused. Clients and other members of a database wait longer for a response.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between attempts to let services continue while Docker does not respond.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pauses services until the other host closes its half of the stream.
 pub(in crate::agent) async fn serve<E: Engine>(
@@ -35,9 +35,9 @@ pub(in crate::agent) async fn serve<E: Engine>(
         Ok(begun) => {
             let paused = ended.duration_since(begun).as_millis();
             let millis = u64::try_from(paused).unwrap_or(u64::MAX);
-            PauseNote::Over { millis }
+            PauseStatus::Over { millis }
         }
-        Err(reason) => PauseNote::Failed(reason),
+        Err(reason) => PauseStatus::Failed(reason),
     };
     // The other host may be gone.
     let _ = write_line(&mut to, &note).await;
@@ -57,7 +57,7 @@ impl<E: Engine> Cluster<E> {
         let begun = Instant::now();
         let pause = names.iter().map(|name| self.engine.pause(name, true));
         try_join_all(pause).await.map_err(|error| error.sentence())?;
-        let note = PauseNote::Since(self.core.now().wall);
+        let note = PauseStatus::Since(self.core.now().wall);
         write_line(to, &note).await.map_err(|error| error.to_string())?;
         let stop = self.supervisor.stop_token();
         let mut rest = [0; 64];
@@ -68,8 +68,8 @@ impl<E: Engine> Cluster<E> {
                 Ok(_) => return Err("unexpected data".to_owned()),
                 Err(error) => return Err(error.to_string()),
             },
-            () = tokio::time::sleep(PAUSE_MAX) => {
-                return Err(format!("it took longer than {} s", PAUSE_MAX.as_secs()));
+            () = tokio::time::sleep(PAUSE_TIMEOUT) => {
+                return Err(format!("it took longer than {} s", PAUSE_TIMEOUT.as_secs()));
             }
             () = stop.cancelled() => return Err("the agent is stopping".to_owned()),
         }
@@ -97,11 +97,11 @@ impl<E: Engine> Cluster<E> {
                 // The next agent tries again.
                 return Instant::now();
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         let ended = Instant::now();
         // The core must not see them as paused.
-        self.observer.look().await;
+        self.observer.observe().await;
         if let Err(reason) = self.pauses.set(BTreeSet::new()).await {
             tracing::warn!(reason, "services that were paused may be resumed again");
         }

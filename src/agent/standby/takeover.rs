@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use super::copies::{Place, volume_of};
+use super::copies::{CopyLocation, volume_of};
 use crate::agent::core_handle::CoreHandle;
 use crate::agent::observer::ObserverHandle;
 use crate::agent::volumes::aside::{Reason, set_aside};
-use crate::agent::volumes::{Mover, TURN_TIMEOUT, find, rename};
+use crate::agent::volumes::{LOCK_TIMEOUT, Mover, find, rename};
 use crate::docker::{CreateVolume, Engine};
-use crate::logic::core::{Event, StandbyNews};
-use crate::logic::operation::{Continue, Failure};
+use crate::logic::core::{Event, StandbyEvent};
+use crate::logic::operation::{Failure, StandbyPromotion};
 use crate::model::AppName;
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
@@ -22,22 +22,22 @@ pub(in crate::agent) async fn complete<E: Engine>(
     engine: &E,
     (mover, core, observer): (&Mover<E>, &CoreHandle, &ObserverHandle),
     app: &AppName,
-    one: &Continue,
+    one: &StandbyPromotion,
 ) -> Result<(), Failure> {
-    let keep = async |event| core.keep(event).await.map_err(|error| Failure::from(error.message));
-    let _turn = mover.wait_for_turn(&one.copy, TURN_TIMEOUT).await?;
+    let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
+    let _turn = mover.lock(&one.copy, LOCK_TIMEOUT).await?;
     // A plan that this host has made but cannot store would be lost in a crash.
     keep(Event::Timer).await?;
-    carry_out(engine, app.as_str(), one).await?;
+    execute(engine, app.as_str(), one).await?;
     // To other hosts, a takeover that is done without its volume means that the volume was removed.
-    observer.look().await;
+    observer.observe().await;
     let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
-    keep(Event::Standby(Box::new(StandbyNews::TookOver(volumes, one.number)))).await?;
+    keep(Event::Standby(Box::new(StandbyEvent::TookOver(volumes, one.number)))).await?;
     remove_copy(engine, &one.copy).await
 }
 
-async fn carry_out<E: Engine>(engine: &E, app: &str, one: &Continue) -> Result<(), Failure> {
-    let place = Place::find(engine, &one.copy).await?;
+async fn execute<E: Engine>(engine: &E, app: &str, one: &StandbyPromotion) -> Result<(), Failure> {
+    let place = CopyLocation::find(engine, &one.copy).await?;
     let lost = || format!("this host has lost its copy `{}`", volume_of(&one.copy));
     let place = place.ok_or_else(lost)?;
     place.complete().await?.ok_or_else(lost)?;
@@ -62,7 +62,7 @@ async fn carry_out<E: Engine>(engine: &E, app: &str, one: &Continue) -> Result<(
 ///
 /// If a container uses it, or Docker does not respond.
 pub(super) async fn remove_copy<E: Engine>(engine: &E, name: &str) -> Result<(), Failure> {
-    if Place::find(engine, name).await?.is_some() {
+    if CopyLocation::find(engine, name).await?.is_some() {
         engine.remove_volume(&volume_of(name)).await?;
     }
     Ok(())

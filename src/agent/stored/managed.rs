@@ -64,11 +64,11 @@ impl<E: Engine> Agent<E> {
             });
             Ok((Some(Event::Stored(Box::new(StoredChange { name, file }))), true))
         };
-        let (changed, written) = cluster.changes.draft(draft).await?;
+        let (changed, written) = cluster.changes.apply_with(draft).await?;
         if !changed {
             return Ok(StoredChanged { changed, stored: 0, alive: 0 });
         }
-        let (stored, alive) = self.copy(cluster, written).await?;
+        let (stored, alive) = self.replicate(cluster, written).await?;
         Ok(StoredChanged { changed, stored, alive })
     }
 }

@@ -21,7 +21,7 @@ fn request(name: StoredName, content: &[u8], replace: bool) -> StoreRequest {
 /// Applies a request.
 #[track_caller]
 fn store(state: &mut State, request: StoreRequest, at: u64) -> bool {
-    let change = next(state, request, WallSeconds(at)).unwrap();
+    let change = next_change(state, request, WallSeconds(at)).unwrap();
     let changed = change.is_some();
     change.iter().for_each(|change| _ = state.store(change));
     changed
@@ -49,11 +49,11 @@ fn file(name: &str, secret: bool, content: &str) -> FileSpec {
 }
 
 #[test]
-fn what_agents_manage_is_not_changed_like_a_secret() {
+fn managed_objects_cannot_be_changed_as_secrets() {
     let state = state();
     for kind in [StoredKind::Ingress, StoredKind::Certificate, StoredKind::Backup] {
         let request = request(name(kind, "acme"), b"{}", false);
-        let error = next(&state, request, WallSeconds(1)).unwrap_err();
+        let error = next_change(&state, request, WallSeconds(1)).unwrap_err();
         assert!(error.hint.unwrap().contains(kind.command()));
         let names = vec!["acme".to_owned()];
         assert!(removals(&state, UnstoreRequest { kind, names }).is_err());
@@ -71,7 +71,7 @@ fn with_files(sequence: u64, files: &[FileSpec]) -> Revision {
 }
 
 #[test]
-fn a_request_is_refused_with_its_reason() {
+fn invalid_request_is_refused_with_the_reason() {
     let state = state();
     let cases = [
         (request(secret("key"), b"x", false), "secret `key` already exists"),
@@ -88,15 +88,15 @@ fn a_request_is_refused_with_its_reason() {
         ),
     ];
     for (request, expected) in cases {
-        let error = next(&state, request, WallSeconds(1)).unwrap_err();
+        let error = next_change(&state, request, WallSeconds(1)).unwrap_err();
         assert_eq!(error.message, expected);
     }
     let largest = request(name(StoredKind::Config, "new"), &vec![0; 1000 * 1024], false);
-    assert!(next(&state, largest, WallSeconds(1)).is_ok());
+    assert!(next_change(&state, largest, WallSeconds(1)).is_ok());
 }
 
 #[test]
-fn a_rotation_keeps_labels_and_the_time_of_creation() {
+fn rotation_keeps_labels_and_creation_time() {
     let mut state = state();
     let labels: BTreeMap<_, _> = [("team".to_owned(), "a".to_owned())].into();
     let create = StoreRequest { labels: labels.clone(), ..request(secret("db"), b"one", false) };
@@ -124,7 +124,7 @@ fn contents_are_filled_in_unless_the_revision_has_them() {
 }
 
 #[test]
-fn what_is_missing_is_named_once_with_the_command_that_creates_it() {
+fn missing_object_is_reported_once_with_a_create_hint() {
     let mut revision = with_files(1, &[file("db", true, ""), file("site", false, "")]);
     let missing = fill(&state(), &mut revision);
     let told: Vec<_> = missing.into_iter().map(|one| (one.message, one.hint.unwrap())).collect();
@@ -136,7 +136,7 @@ fn what_is_missing_is_named_once_with_the_command_that_creates_it() {
 }
 
 #[test]
-fn what_an_app_uses_is_not_removed_and_nothing_else_either() {
+fn object_in_use_fails_the_whole_removal() {
     let mut state = state();
     store(&mut state, request(secret("free"), b"x", false), 10);
     state.add_revision(with_files(1, &[file("key", true, "eA==")]));

@@ -1,5 +1,5 @@
 //! Reads a stream from every other host, including hosts that join later, and reconnects when a host comes back.
-//! Reports each host once when it goes missing and once when it is back. A [`Reading`] defines the content.
+//! Reports each host once when it goes missing and once when it is back. A [`RemoteStream`] defines the content.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::mpsc;
 
 use crate::agent::core_handle::CoreHandle;
-use crate::agent::rpc::{Header, encode};
+use crate::agent::rpc::{StreamHeader, encode};
 use crate::api::{ApiError, HostNote};
 use crate::logic::core::Core;
 use crate::model::{HostId, Liveness, Moment};
@@ -19,21 +19,21 @@ use crate::swarm::Transport;
 use crate::telemetry::chain;
 
 /// Interval between checks for new hosts, and between attempts to reconnect.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a reconnected host counts as back, unless it sends a line earlier. Avoids flapping when streams
 /// keep breaking immediately.
-const STEADY: Duration = Duration::from_secs(1);
+const STABLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Grace period after the start of the agent, during which it may not have heard from all hosts.
-const HEARD: Moment = Moment(3_000);
+const STARTUP_GRACE_PERIOD: Moment = Moment(3_000);
 
 /// The content to read from one host.
-pub(super) trait Reading: Clone + Send + 'static {
+pub(super) trait RemoteStream: Clone + Send + 'static {
     /// A parsed item.
     type Item: From<HostNote> + Send;
 
     /// Returns the request for the host. Called again after each disconnect.
-    fn ask(&mut self) -> Header;
+    fn ask(&mut self) -> StreamHeader;
 
     /// Parses a line. Returns `None` if it contains nothing new.
     fn take(&mut self, line: &str) -> Option<Result<Self::Item, ApiError>>;
@@ -41,7 +41,7 @@ pub(super) trait Reading: Clone + Send + 'static {
 
 /// Reads from the other hosts on behalf of a client.
 #[derive(Debug)]
-pub(super) struct Hosts<T> {
+pub(super) struct PeerReader<T> {
     pub(super) core: CoreHandle,
     pub(super) transport: Transport,
     pub(super) supervisor: Supervisor,
@@ -53,7 +53,7 @@ pub(super) struct Hosts<T> {
 }
 
 /// How a stream ended.
-enum End {
+enum StreamEnd {
     /// The client disconnected.
     Unread,
     /// The stream is complete.
@@ -63,7 +63,7 @@ enum End {
 }
 
 /// Next result from a host.
-enum Next {
+enum ReadResult {
     Unread,
     Line(std::io::Result<Option<String>>),
     Steady,
@@ -76,13 +76,13 @@ struct Peer {
     liveness: Liveness,
 }
 
-impl<T: From<HostNote> + Send + 'static> Hosts<T> {
+impl<T: From<HostNote> + Send + 'static> PeerReader<T> {
     /// Reads from every other host.
-    pub(super) async fn read<R: Reading<Item = T>>(self, reading: R) {
+    pub(super) async fn read<R: RemoteStream<Item = T>>(self, reading: R) {
         let hosts = Arc::new(self);
         let mut known = BTreeSet::new();
         loop {
-            let Ok(others) = hosts.core.look(members).await else { return };
+            let Ok(others) = hosts.core.query(members).await else { return };
             for host in others {
                 if known.insert(host.clone()) {
                     let reader = Arc::clone(&hosts).read_host(host, reading.clone());
@@ -95,14 +95,14 @@ impl<T: From<HostNote> + Send + 'static> Hosts<T> {
         }
     }
 
-    async fn read_host<R: Reading<Item = T>>(self: Arc<Self>, host: HostId, mut reading: R) {
+    async fn read_host<R: RemoteStream<Item = T>>(self: Arc<Self>, host: HostId, mut reading: R) {
         let mut is_missing = false;
         loop {
             let of = host.clone();
-            let Ok(found) = self.core.look(move |core| peer(core, &of)).await else { return };
+            let Ok(found) = self.core.query(move |core| peer(core, &of)).await else { return };
             // It was removed from the cluster.
             let Some(peer) = found else { return };
-            let is_unheard = self.core.now().moment < HEARD;
+            let is_unheard = self.core.now().moment < STARTUP_GRACE_PERIOD;
             if peer.liveness == Liveness::Dead && is_unheard && self.follow {
                 if self.pause().await {
                     return;
@@ -110,21 +110,21 @@ impl<T: From<HostNote> + Send + 'static> Hosts<T> {
                 continue;
             }
             let end = match peer.liveness {
-                Liveness::Dead => End::Missing("it is considered dead".to_owned()),
+                Liveness::Dead => StreamEnd::Missing("it is considered dead".to_owned()),
                 Liveness::Alive | Liveness::Suspect => {
                     self.read_once(&host, &peer, &mut reading, &mut is_missing).await
                 }
             };
             let why = match end {
-                End::Unread => return,
-                End::Over if !self.follow => return,
-                End::Over => "its agent stopped".to_owned(),
-                End::Missing(why) => why,
+                StreamEnd::Unread => return,
+                StreamEnd::Over if !self.follow => return,
+                StreamEnd::Over => "its agent stopped".to_owned(),
+                StreamEnd::Missing(why) => why,
             };
             if !is_missing {
                 tracing::info!(%host, why, "lost the stream from a host");
                 is_missing = true;
-                if !self.note(&peer, Some(why)).await {
+                if !self.notify(&peer, Some(why)).await {
                     return;
                 }
             }
@@ -134,51 +134,51 @@ impl<T: From<HostNote> + Send + 'static> Hosts<T> {
         }
     }
 
-    async fn read_once<R: Reading<Item = T>>(
+    async fn read_once<R: RemoteStream<Item = T>>(
         &self,
         host: &HostId,
         peer: &Peer,
         reading: &mut R,
         is_missing: &mut bool,
-    ) -> End {
+    ) -> StreamEnd {
         let header = encode(&reading.ask());
         let opened = self.transport.open(host, peer.address, header).await;
         // Keep our half open while reading: the host stops sending when it closes.
         let (_ours, from) = match opened {
             Ok(streams) => streams,
-            Err(error) => return End::Missing(chain(&error)),
+            Err(error) => return StreamEnd::Missing(chain(&error)),
         };
         let mut lines = BufReader::new(from).lines();
-        let steady = tokio::time::sleep(STEADY);
+        let steady = tokio::time::sleep(STABLE_PERIOD);
         tokio::pin!(steady);
         loop {
             // All branches are cancel-safe.
             let next = tokio::select! {
-                () = self.to.closed() => Next::Unread,
-                line = lines.next_line() => Next::Line(line),
-                () = &mut steady, if *is_missing => Next::Steady,
+                () = self.to.closed() => ReadResult::Unread,
+                line = lines.next_line() => ReadResult::Line(line),
+                () = &mut steady, if *is_missing => ReadResult::Steady,
             };
             let line = match next {
-                Next::Unread => return End::Unread,
-                Next::Line(Ok(None)) => return End::Over,
-                Next::Line(Err(error)) => return End::Missing(chain(&error)),
-                Next::Line(Ok(Some(line))) => Some(line),
-                Next::Steady => None,
+                ReadResult::Unread => return StreamEnd::Unread,
+                ReadResult::Line(Ok(None)) => return StreamEnd::Over,
+                ReadResult::Line(Err(error)) => return StreamEnd::Missing(chain(&error)),
+                ReadResult::Line(Ok(Some(line))) => Some(line),
+                ReadResult::Steady => None,
             };
-            if std::mem::take(is_missing) && !self.note(peer, None).await {
-                return End::Unread;
+            if std::mem::take(is_missing) && !self.notify(peer, None).await {
+                return StreamEnd::Unread;
             }
             let item = line.and_then(|line| reading.take(&line));
             if let Some(item) = item
                 && self.to.send(item).await.is_err()
             {
-                return End::Unread;
+                return StreamEnd::Unread;
             }
         }
     }
 
     /// Reports that a host is missing or back. Returns false if the client has disconnected.
-    async fn note(&self, peer: &Peer, missing: Option<String>) -> bool {
+    async fn notify(&self, peer: &Peer, missing: Option<String>) -> bool {
         let note = HostNote { host: peer.name.clone(), missing };
         !self.notes || self.to.send(Ok(note.into())).await.is_ok()
     }
@@ -187,7 +187,7 @@ impl<T: From<HostNote> + Send + 'static> Hosts<T> {
     async fn pause(&self) -> bool {
         tokio::select! {
             () = self.to.closed() => true,
-            () = tokio::time::sleep(LOOK) => false,
+            () = tokio::time::sleep(POLL_INTERVAL) => false,
         }
     }
 }

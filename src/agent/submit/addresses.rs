@@ -1,11 +1,11 @@
 //! Checks that the addresses of published ports exist.
 
-use super::asking::ask_all;
+use super::asking::query_all;
 use super::ports;
-use crate::agent::ask::ASK;
+use crate::agent::ask::RPC_TIMEOUT;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::docker::Engine;
 use crate::model::{HostId, PublishedPort};
 use crate::network;
@@ -13,7 +13,7 @@ use crate::network;
 impl<E: Engine> Agent<E> {
     /// Returns those of `ports` whose address no live host has. Hosts that do not respond or do not support the request
     /// may have it.
-    pub(super) async fn addresses_nowhere(
+    pub(super) async fn unknown_addresses(
         &self,
         cluster: &Cluster<E>,
         peers: &[HostId],
@@ -27,11 +27,11 @@ impl<E: Engine> Agent<E> {
         }
         let request = &Request::CheckAddresses(left.clone());
         let others = peers.iter().filter(|peer| **peer != cluster.host);
-        let ask = |peer| self.ask(cluster, peer, request, ASK);
+        let ask = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
         let mut is_known = true;
-        for answer in ask_all(others, ASK, ask).await {
+        for answer in query_all(others, RPC_TIMEOUT, ask).await {
             match answer {
-                Some(Ok(Answer::AddressesHeld(held))) => {
+                Some(Ok(Response::AddressesHeld(held))) => {
                     left.retain(|address| !held.contains(address));
                 }
                 Some(Ok(_) | Err(_)) | None => is_known = false,

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Queries all `hosts` in parallel and returns their answers in the same order, with `None` for hosts that exceed
 /// `limit`.
-pub(super) async fn ask_all<H, T, F>(
+pub(super) async fn query_all<H, T, F>(
     hosts: impl IntoIterator<Item = H>,
     limit: Duration,
     ask: impl Fn(H) -> F,
@@ -26,15 +26,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn hosts_that_hang_cost_one_limit_together_and_no_answer_of_others() {
-        const LIMIT: Duration = Duration::from_secs(3);
+    async fn hanging_hosts_share_one_timeout_and_do_not_block_others() {
+        const TIMEOUT: Duration = Duration::from_secs(3);
         let began = Instant::now();
         // Response time of each host in seconds.
-        let answers = ask_all([9, 0, 60, 2, 9, 1], LIMIT, |seconds| async move {
+        let answers = query_all([9, 0, 60, 2, 9, 1], TIMEOUT, |seconds| async move {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             seconds
         });
         assert_eq!(answers.await, [None, Some(0), None, Some(2), None, Some(1)]);
-        assert_eq!(began.elapsed(), LIMIT);
+        assert_eq!(began.elapsed(), TIMEOUT);
     }
 }

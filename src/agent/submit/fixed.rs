@@ -7,10 +7,10 @@ use crate::logic::core::Core;
 use crate::model::{Intent, NetworkName, Revision, ServiceName};
 
 /// A static address of a service on a network.
-type Fixed<'r> = (&'r ServiceName, &'r NetworkName, Ipv4Addr);
+type StaticAddress<'r> = (&'r ServiceName, &'r NetworkName, Ipv4Addr);
 
 /// Rejects addresses in the cluster's pool, and those that another app uses on a shared network.
-pub(super) fn refused(core: &Core, revision: &Revision) -> Vec<Refusal> {
+pub(super) fn check(core: &Core, revision: &Revision) -> Vec<Refusal> {
     let pool = core.view().pool;
     let mut refusals = Vec::new();
     for (service, network, fixed) in all(revision) {
@@ -34,7 +34,7 @@ pub(super) fn refused(core: &Core, revision: &Revision) -> Vec<Refusal> {
     refusals
 }
 
-fn all(revision: &Revision) -> impl Iterator<Item = Fixed<'_>> {
+fn all(revision: &Revision) -> impl Iterator<Item = StaticAddress<'_>> {
     revision.deployments.iter().flat_map(|(service, deployment)| {
         let attached = deployment.networks.iter();
         attached.filter_map(move |(network, attached)| Some((service, network, attached.fixed?)))
@@ -51,7 +51,7 @@ fn holder(
     let name = revision.networks.get(network)?.common_name();
     let others = core.state().apps().filter(|app| **app != revision.app);
     others.filter_map(|app| core.state().winner(app)).find_map(|other| {
-        let is_same = |(_, at, address): &Fixed<'_>| {
+        let is_same = |(_, at, address): &StaticAddress<'_>| {
             *address == fixed
                 && other.networks.get(*at).is_some_and(|spec| spec.common_name() == name)
         };

@@ -1,6 +1,6 @@
 //! Checks and describes changes in who serves web addresses: the ingress, or a reverse proxy of the user. Pure.
 
-use crate::api::{Advice, ApiError, Asker, forbidden};
+use crate::api::{Advice, ApiError, Principal, forbidden};
 use crate::logic::proxies::{has_label_routes, is_from_labels, is_web_port, proxy_app};
 use crate::logic::view::ClusterView;
 use crate::model::{HANDOVER_COMMAND, Revision};
@@ -10,7 +10,7 @@ use crate::model::{HANDOVER_COMMAND, Revision};
 /// # Errors
 ///
 /// For a member: the proxy that protected the sites is not theirs.
-pub(super) fn permitted(asker: &Asker) -> Result<(), ApiError> {
+pub(super) fn check_permitted(asker: &Principal) -> Result<(), ApiError> {
     if asker.member().is_none() {
         return Ok(());
     }
@@ -23,7 +23,7 @@ pub(super) fn permitted(asker: &Asker) -> Result<(), ApiError> {
 /// # Errors
 ///
 /// If there are none, or an app publishes a port of the ingress.
-pub(super) fn possible(view: &ClusterView<'_>, revision: &Revision) -> Result<(), ApiError> {
+pub(super) fn check_supported(view: &ClusterView<'_>, revision: &Revision) -> Result<(), ApiError> {
     let app = &revision.app;
     if !has_label_routes(revision) {
         let message =

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::agent::ask::{ASK, alive};
+use crate::agent::ask::{RPC_TIMEOUT, live_members};
 use crate::agent::cluster::Cluster;
-use crate::agent::handle::{Agent, at_once};
+use crate::agent::handle::{Agent, with_short_timeout};
 use crate::agent::logins::login;
-use crate::agent::preview::opened;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::preview::unseal;
+use crate::agent::rpc::{Request, Response};
 use crate::api::{ApiError, Refusal};
 use crate::docker::{Engine, EngineError};
 use crate::model::{
@@ -18,7 +18,7 @@ use crate::model::{
 };
 
 /// Maximum number of registry requests in parallel.
-const IMAGES_AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Returns why an image is not available from its registry, and a hint.
 pub(in crate::agent) fn not_in_registry(error: &EngineError) -> (String, String) {
@@ -37,7 +37,7 @@ pub(in crate::agent) fn not_in_registry(error: &EngineError) -> (String, String)
 }
 
 impl<E: Engine> Agent<E> {
-    pub(super) async fn images_refused(
+    pub(super) async fn image_refusals(
         &self,
         cluster: &Cluster<E>,
         revision: &Revision,
@@ -49,22 +49,22 @@ impl<E: Engine> Agent<E> {
             .collect();
         let missing: Vec<Option<(String, PullPolicy, Refusal)>> = stream::iter(images)
             .map(|(image, policy)| async move {
-                let refusal = self.image_refused(cluster, &image, policy).await?;
+                let refusal = self.image_refusal(cluster, &image, policy).await?;
                 Ok::<_, ApiError>(refusal.map(|refusal| (image, policy, refusal)))
             })
-            .buffered(IMAGES_AT_ONCE)
+            .buffered(CONCURRENCY)
             .try_collect()
             .await?;
         // Query all images in parallel, so that a hanging host costs its timeout only once.
         let asked = missing.into_iter().flatten().map(|(image, policy, refusal)| async move {
-            let came = policy != PullPolicy::Always && self.came_elsewhere(cluster, &image).await?;
+            let came = policy != PullPolicy::Always && self.is_on_peer(cluster, &image).await?;
             Ok::<_, ApiError>((!came).then_some(refusal))
         });
         Ok(try_join_all(asked).await?.into_iter().flatten().collect())
     }
 
     /// Returns why an image is unavailable, as far as this host knows.
-    async fn image_refused(
+    async fn image_refusal(
         &self,
         cluster: &Cluster<E>,
         image: &str,
@@ -80,7 +80,7 @@ impl<E: Engine> Agent<E> {
             (message, hint.to_owned())
         } else {
             let login = login(&cluster.core, image).await;
-            match self.lookups.recent(&*self.engine, image, login.as_ref()).await {
+            match self.lookups.get_or_fetch(&*self.engine, image, login.as_ref()).await {
                 Ok(_) => return Ok(None),
                 Err(error) => not_in_registry(&error),
             }
@@ -95,7 +95,7 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         revision: &SealedRevision,
     ) -> Result<Option<Revision>, ApiError> {
-        let differ = cluster.core.look(|core| {
+        let differ = cluster.core.query(|core| {
             let view = core.view();
             let live = view.hosts.values().filter(|host| host.liveness == Liveness::Alive);
             let platforms = live.map(|host| host.facts.platform.clone());
@@ -104,7 +104,7 @@ impl<E: Engine> Agent<E> {
         if revision.intent != Intent::Run || !differ.await? {
             return Ok(None);
         }
-        let mut revision = opened(revision)?;
+        let mut revision = unseal(revision)?;
         let images: BTreeSet<String> =
             revision.deployments.values().map(|d| d.container.image.clone()).collect();
         let known: BTreeMap<String, BTreeSet<String>> = stream::iter(images)
@@ -112,7 +112,7 @@ impl<E: Engine> Agent<E> {
                 let platforms = self.platforms_of(cluster, &image).await;
                 (image, platforms)
             })
-            .buffered(IMAGES_AT_ONCE)
+            .buffered(CONCURRENCY)
             .collect()
             .await;
         for deployment in revision.deployments.values_mut() {
@@ -125,16 +125,17 @@ impl<E: Engine> Agent<E> {
     /// Returns the platforms of an image from its registry, or else of the hosts that have it; empty if unknown.
     async fn platforms_of(&self, cluster: &Cluster<E>, image: &str) -> BTreeSet<String> {
         let login = login(&cluster.core, image).await;
-        let registry = self.lookups.recent(&*self.engine, image, login.as_ref());
-        let registry = tokio::time::timeout(ASK, registry).await;
+        let registry = self.lookups.get_or_fetch(&*self.engine, image, login.as_ref());
+        let registry = tokio::time::timeout(RPC_TIMEOUT, registry).await;
         if let Ok(Ok(image)) = registry
             && !image.platforms.is_empty()
         {
             return image.platforms;
         }
-        let here = at_once(self.engine.image(image)).await.and_then(Result::ok).flatten();
+        let here =
+            with_short_timeout(self.engine.image(image)).await.and_then(Result::ok).flatten();
         // An image that was built on several hosts exists for the platform of each of them.
-        let others = cluster.core.look(|core| {
+        let others = cluster.core.query(|core| {
             let view = core.view();
             let live = view.hosts.iter().filter(|&(id, host)| {
                 *id != core.me()
@@ -147,26 +148,26 @@ impl<E: Engine> Agent<E> {
         let request = &Request::CheckImage(image.to_owned());
         let others =
             others.await.unwrap_or_default().into_iter().map(|(host, platform)| async move {
-                let answer = self.ask(cluster, &host, request, ASK).await;
-                matches!(answer, Ok(Answer::ImageHere(true))).then_some(platform)
+                let answer = self.call(cluster, &host, request, RPC_TIMEOUT).await;
+                matches!(answer, Ok(Response::ImageHere(true))).then_some(platform)
             });
         let there = join_all(others).await.into_iter().flatten();
         here.into_iter().map(|image| image.platform).chain(there).collect()
     }
 
     /// Returns true if another live host has received the image so recently that this one does not know it yet.
-    async fn came_elsewhere(&self, cluster: &Cluster<E>, image: &str) -> Result<bool, ApiError> {
+    async fn is_on_peer(&self, cluster: &Cluster<E>, image: &str) -> Result<bool, ApiError> {
         let request = Request::CheckImage(image.to_owned());
-        let peers = cluster.core.look(alive).await?;
+        let peers = cluster.core.query(live_members).await?;
         let others = peers.iter().filter(|peer| **peer != cluster.host);
-        let answers = others.map(|peer| self.ask(cluster, peer, &request, ASK));
+        let answers = others.map(|peer| self.call(cluster, peer, &request, RPC_TIMEOUT));
         let answers = join_all(answers).await;
-        Ok(answers.iter().any(|answer| matches!(answer, Ok(Answer::ImageHere(true)))))
+        Ok(answers.iter().any(|answer| matches!(answer, Ok(Response::ImageHere(true)))))
     }
 
     /// Returns true if this host's engine has the image now.
     pub(in crate::agent) async fn has_image(&self, reference: &str) -> bool {
-        let image = at_once(self.engine.image(reference)).await;
+        let image = with_short_timeout(self.engine.image(reference)).await;
         image.is_some_and(|image| image.is_ok_and(|image| image.is_some()))
     }
 
@@ -181,7 +182,7 @@ impl<E: Engine> Agent<E> {
         let reference = normal_reference(reference);
         cluster
             .core
-            .look(move |core| {
+            .query(move |core| {
                 let view = core.view();
                 let hosts = view.hosts.iter().filter(|&(id, host)| {
                     host.liveness == Liveness::Alive

@@ -29,7 +29,7 @@ pub(super) fn addresses(ports: &[PublishedPort]) -> BTreeSet<IpAddr> {
 }
 
 /// Returns why a port with an address that no host has is rejected.
-pub(super) fn nowhere(port: PublishedPort) -> Refusal {
+pub(super) fn unknown_address(port: PublishedPort) -> Refusal {
     let address = port.host_ip.map(|at| at.to_string()).unwrap_or_default();
     let (published, protocol) = (port.published, port.protocol.as_str());
     Refusal {
@@ -53,7 +53,7 @@ pub(super) fn ports_of(core: &Core, app: &AppName) -> BTreeSet<PublishedPort> {
 }
 
 /// Returns those of `wanted` that another app publishes, with the app.
-pub(super) fn ports_of_others(
+pub(super) fn port_conflicts(
     core: &Core,
     app: &AppName,
     wanted: &BTreeSet<PublishedPort>,
@@ -75,7 +75,7 @@ mod tests {
     use crate::model::PortMode;
 
     #[test]
-    fn only_addresses_of_one_host_have_to_be_somewhere() {
+    fn only_host_specific_addresses_must_exist() {
         let at = |text: Option<&str>| PublishedPort {
             host_ip: text.map(|text| text.parse().unwrap()),
             published: 80,
@@ -88,7 +88,7 @@ mod tests {
             all.into_iter().chain([Some("192.0.2.7"), Some("::ffff:192.0.2.8")]).map(at).collect();
         let expected = ["192.0.2.7", "192.0.2.8"].map(|text| text.parse().unwrap());
         assert_eq!(addresses(&ports), BTreeSet::from(expected));
-        let refusal = nowhere(at(Some("192.0.2.7"))).message;
+        let refusal = unknown_address(at(Some("192.0.2.7"))).message;
         assert_eq!(
             refusal,
             "cannot publish port 80/tcp on `192.0.2.7`: no live host has this address"
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn sctp_is_refused_where_the_kernel_of_a_live_host_lacks_it() {
+    fn sctp_is_refused_if_a_live_host_lacks_support() {
         let port = |protocol| PublishedPort {
             host_ip: None,
             published: 3868,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::asking::ask_all;
-use crate::agent::ask::{ASK, alive};
+use super::asking::query_all;
+use crate::agent::ask::{RPC_TIMEOUT, live_members};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -17,7 +17,7 @@ use crate::logic::proxies::has_label_routes;
 use crate::model::{HANDOVER_COMMAND, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
 
 /// Polling interval while the facts of a host are on their way.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl<E: Engine> Agent<E> {
     /// If a revision brings an app's first labels or hands them over, waits until this host knows which proxies are
@@ -32,21 +32,21 @@ impl<E: Engine> Agent<E> {
         }
         let (app, is_handover) =
             (revision.app.clone(), revision.origin.command == HANDOVER_COMMAND);
-        let hosts = cluster.core.look(move |core| match core.state().winner(&app) {
+        let hosts = cluster.core.query(move |core| match core.state().winner(&app) {
             Some(current) if runs_labels(current) && !is_handover => Vec::new(),
-            Some(_) | None => alive(core),
+            Some(_) | None => live_members(core),
         });
         let has_proxy = async |host: HostId| {
             let has = match host == cluster.host {
                 true => cluster.has_proxy().await,
-                false => match self.ask(cluster, &host, &Request::CheckProxy, ASK).await {
-                    Ok(Answer::HasProxy(has)) => has,
+                false => match self.call(cluster, &host, &Request::CheckProxy, RPC_TIMEOUT).await {
+                    Ok(Response::HasProxy(has)) => has,
                     Ok(_) | Err(_) => return None,
                 },
             };
             Some((host, has))
         };
-        let answers = ask_all(hosts.await?, ASK, has_proxy).await;
+        let answers = query_all(hosts.await?, RPC_TIMEOUT, has_proxy).await;
         for (host, has_proxy) in answers.into_iter().flatten().flatten() {
             cluster.await_report(&host, has_proxy).await?;
         }
@@ -57,26 +57,26 @@ impl<E: Engine> Agent<E> {
 impl<E> Cluster<E> {
     /// Updates the facts of this host, and returns true if another program listens on a port of the ingress.
     pub(in crate::agent) async fn has_proxy(&self) -> bool {
-        self.observer.look_at_host().await;
-        self.core.look(|core| reports_proxy(core.facts())).await.unwrap_or_default()
+        self.observer.observe_host().await;
+        self.core.query(|core| reports_proxy(core.facts())).await.unwrap_or_default()
     }
 
     /// Waits until the facts of a host agree with its answer.
     async fn await_report(&self, host: &HostId, has_proxy: bool) -> Result<(), ApiError> {
-        let deadline = Instant::now() + ASK;
+        let deadline = Instant::now() + RPC_TIMEOUT;
         loop {
             let host = host.clone();
             let unreported = move |core: &Core| {
                 let facts = core.view().hosts.get(&host)?.facts;
                 (reports_proxy(facts) != has_proxy).then(|| facts.name.clone())
             };
-            let Some(name) = self.core.look(unreported).await? else { return Ok(()) };
+            let Some(name) = self.core.query(unreported).await? else { return Ok(()) };
             if Instant::now() > deadline {
                 let message =
                     format!("a program has just opened or closed port 80 or 443 on host `{name}`");
                 return Err(ApiError::cluster(message).hint("try again in a moment"));
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

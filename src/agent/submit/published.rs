@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::asking::ask_all;
-use super::ports::{nowhere, ports_of, ports_of_others, without_sctp};
-use crate::agent::ask::{ASK, alive};
+use super::asking::query_all;
+use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
+use crate::agent::ask::{RPC_TIMEOUT, live_members};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::api::{ApiError, Refusal};
 use crate::docker::Engine;
 use crate::model::{AppName, HostId, PortMode, PublishedPort, Revision};
 
 impl<E: Engine> Agent<E> {
     /// Returns why ports of a revision are unavailable: first by cluster state, then by the answers of all live hosts.
-    pub(super) async fn ports_refused(
+    pub(super) async fn port_refusals(
         &self,
         cluster: &Cluster<E>,
         revision: &Revision,
@@ -36,7 +36,12 @@ impl<E: Engine> Agent<E> {
             .core
             .on_snapshot(move |core| {
                 let lacking = without_sctp(&core.view(), &asked);
-                (lacking, ports_of_others(core, &app, &asked), ports_of(core, &app), alive(core))
+                (
+                    lacking,
+                    port_conflicts(core, &app, &asked),
+                    ports_of(core, &app),
+                    live_members(core),
+                )
             })
             .await?;
         let lacking = lacking.into_iter().map(|(port, hosts)| {
@@ -69,12 +74,12 @@ impl<E: Engine> Agent<E> {
         if new.is_empty() || !refusals.is_empty() {
             return Ok(refusals);
         }
-        let ask = |host| self.ports_taken_on(cluster, host, &new);
-        let addresses = self.addresses_nowhere(cluster, &peers, &new);
-        let (unheld, taken) = tokio::join!(addresses, ask_all(&peers, ASK, ask));
-        refusals.extend(unheld.into_iter().map(nowhere));
+        let ask = |host| self.ports_in_use_on(cluster, host, &new);
+        let addresses = self.unknown_addresses(cluster, &peers, &new);
+        let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, ask));
+        refusals.extend(unheld.into_iter().map(unknown_address));
         let n_peers = peers.len();
-        let names = cluster.core.look(move |core| {
+        let names = cluster.core.query(move |core| {
             let view = core.view();
             peers.iter().map(|peer| view.host_name(peer)).collect::<Vec<_>>()
         });
@@ -102,17 +107,17 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns the ports that are in use on a host, or nothing if it does not respond in time.
-    async fn ports_taken_on(
+    async fn ports_in_use_on(
         &self,
         cluster: &Cluster<E>,
         host: &HostId,
         ports: &[PublishedPort],
     ) -> Vec<(PublishedPort, String)> {
         if *host == cluster.host {
-            return cluster.ports_taken(ports);
+            return cluster.ports_in_use(ports);
         }
-        match self.ask(cluster, host, &Request::CheckPorts(ports.to_vec()), ASK).await {
-            Ok(Answer::PortsTaken(taken)) => taken,
+        match self.call(cluster, host, &Request::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await {
+            Ok(Response::PortsTaken(taken)) => taken,
             Ok(_) => Vec::new(),
             Err(error) => {
                 tracing::warn!(%error, "cannot check the ports of a host");

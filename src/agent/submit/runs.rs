@@ -25,7 +25,7 @@ impl<E: Engine> Agent<E> {
         extras: &Extras,
     ) -> Result<(), ApiError> {
         let (name, of, extras) = (app.clone(), of.clone(), extras.clone());
-        let found = cluster.core.look(move |core| {
+        let found = cluster.core.query(move |core| {
             let revision = core.state().winner(&name);
             let ports = revision.map(|revision| run_ports(revision, &of, &extras));
             let wanted: BTreeSet<PublishedPort> = ports.into_iter().flatten().collect();
@@ -38,8 +38,8 @@ impl<E: Engine> Agent<E> {
         }
         if let Some((port, user)) = user {
             let (published, protocol) = (port.published, port.protocol.as_str());
-            let words = format!("port {published}/{protocol} is already published by {user}");
-            return Err(ApiError::user(words).hint("stop it, or publish another port"));
+            let message = format!("port {published}/{protocol} is already published by {user}");
+            return Err(ApiError::user(message).hint("stop it, or publish another port"));
         }
         let refusals = self.unavailable_ports(cluster, app.clone(), wanted).await?;
         match refusals.into_iter().next() {
@@ -91,10 +91,10 @@ pub(in crate::agent) fn check_extras(core: &Core, extras: &Extras) -> Result<(),
         });
         let holder = runs.find(|(_, _, run)| run.variant.extras.name.as_ref() == Some(name));
         if let Some((service, number, _)) = holder {
-            let words =
+            let message =
                 format!("container name `{name}` is already in use by `{service}/{number}`");
             let hint = format!("remove it with `muster job rm {service} {number}`, or use `--rm`");
-            return Err(ApiError::user(words).hint(hint));
+            return Err(ApiError::user(message).hint(hint));
         }
     }
     Ok(())

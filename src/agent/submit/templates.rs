@@ -6,7 +6,7 @@ use crate::model::{Liveness, Revision};
 
 /// Rejects templates while a live host has an older version: as the coordinator, it would place all replicas with the
 /// data of the first one.
-pub(super) fn refused(view: &ClusterView<'_>, revision: &Revision) -> Option<Refusal> {
+pub(super) fn check(view: &ClusterView<'_>, revision: &Revision) -> Option<Refusal> {
     let mut all = revision.all_deployments();
     let (service, _) = all.find(|(_, deployment)| deployment.container.templates.is_some())?;
     let is_old = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.templates;
@@ -28,7 +28,7 @@ mod tests {
     use crate::model::Templates;
 
     #[test]
-    fn templates_wait_until_every_live_host_is_new() {
+    fn templates_are_refused_until_all_live_hosts_are_upgraded() {
         let mut cluster = Cluster::new(3);
         let mut db = deployment("db", 3);
         let plain = revision(1, &[("db", db.clone())]);
@@ -36,11 +36,11 @@ mod tests {
             Some(Templates { service: "db".into(), slot: None, labels: Default::default() });
         let numbered = revision(1, &[("db", db)]);
         let said = |cluster: &Cluster, revision: &Revision| {
-            cluster.look(|view| refused(view, revision)).map(|refusal| refusal.message)
+            cluster.look(|view| check(view, revision)).map(|refusal| refusal.message)
         };
         assert_eq!(said(&cluster, &numbered), None);
         cluster.change(2, |facts| facts.templates = false);
-        assert!(said(&cluster, &numbered).is_some_and(|words| words.contains("host `name2`")));
+        assert!(said(&cluster, &numbered).is_some_and(|message| message.contains("host `name2`")));
         assert_eq!(said(&cluster, &plain), None);
         cluster.kill(2);
         assert_eq!(said(&cluster, &numbered), None);

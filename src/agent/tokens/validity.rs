@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use crate::agent::dashboard::stored::Session;
-use crate::api::{ApiError, Asker, forbidden};
+use crate::api::{ApiError, Principal, forbidden};
 use crate::logic::core::Core;
 use crate::logic::state::State;
 use crate::model::{Fact, HostId, RecordKey, WallSeconds};
-use crate::swarm::{Dependencies, Issued, Purpose};
+use crate::swarm::{Dependencies, IssuedToken, Purpose};
 
 /// Returns what a token that `asker` creates now depends on.
 ///
@@ -17,13 +17,13 @@ use crate::swarm::{Dependencies, Issued, Purpose};
 /// If the asker's dashboard session has just ended.
 pub(super) fn dependencies(
     state: &State,
-    asker: &Asker,
+    asker: &Principal,
     purpose: &Purpose,
     now: WallSeconds,
 ) -> Result<Dependencies, ApiError> {
     let (operators, session) = match asker {
-        Asker::Local => (Vec::new(), None),
-        Asker::Operator(caller) => match Session::hash_of(caller) {
+        Principal::Local => (Vec::new(), None),
+        Principal::Operator(caller) => match Session::hash_of(caller) {
             None => (vec![caller.id.clone()], None),
             Some(hash) => {
                 let session = Session::with_hash(state, &hash, now);
@@ -39,12 +39,12 @@ pub(super) fn dependencies(
 /// # Errors
 ///
 /// Why it has ended.
-pub(super) fn check(core: &Core, token: &Issued, now: WallSeconds) -> Result<(), ApiError> {
+pub(super) fn check(core: &Core, token: &IssuedToken, now: WallSeconds) -> Result<(), ApiError> {
     let state = core.state();
     check_removals(state, core.me(), token)?;
     match &token.dependencies.session {
         Some(hash) if Session::with_hash(state, hash, now).is_none() => {
-            Err(ended("the dashboard session that created it has ended"))
+            Err(invalid_token("the dashboard session that created it has ended"))
         }
         Some(_) | None => Ok(()),
     }
@@ -59,18 +59,18 @@ pub(super) fn check(core: &Core, token: &Issued, now: WallSeconds) -> Result<(),
 pub(in crate::agent) fn check_removals(
     state: &State,
     issuer: &HostId,
-    token: &Issued,
+    token: &IssuedToken,
 ) -> Result<(), ApiError> {
     let Dependencies { operators, session: _, former_namesakes } = &token.dependencies;
     if state.is_removed(issuer) {
-        return Err(ended("the host that issued it was removed from the cluster"));
+        return Err(invalid_token("the host that issued it was removed from the cluster"));
     }
     if operators.iter().any(|id| state.is_removed(id)) {
-        return Err(ended("the person who created it was removed from the cluster"));
+        return Err(invalid_token("the person who created it was removed from the cluster"));
     }
     // Otherwise, a second invitation would let a removed person back in.
     if !removed_namesakes(state, &token.purpose).is_subset(former_namesakes) {
-        return Err(ended("the person that it invites was removed from the cluster"));
+        return Err(invalid_token("the person that it invites was removed from the cluster"));
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ fn removed_namesakes(state: &State, purpose: &Purpose) -> BTreeSet<HostId> {
     namesakes.filter(|id| state.is_removed(id)).cloned().collect()
 }
 
-fn ended(reason: &str) -> ApiError {
+fn invalid_token(reason: &str) -> ApiError {
     forbidden(format!("this token is no longer valid: {reason}"))
         .hint("ask an operator for a new one")
 }

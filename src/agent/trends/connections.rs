@@ -6,23 +6,27 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A container's id and the time of its last start.
-pub(super) type Started = (String, i64);
+pub(super) type ContainerStart = (String, i64);
 
 /// Remembers a process of each container.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     /// Its folder in `/proc`, or `None` if the container has no visible process.
-    processes: BTreeMap<Started, Option<PathBuf>>,
+    processes: BTreeMap<ContainerStart, Option<PathBuf>>,
 }
 
 impl Connections {
     /// Returns the number of established connections by container id. Skips containers that use the host network or
     /// have no process in `proc`. Blocks on file I/O.
-    pub(super) fn count(&mut self, proc: &Path, running: &[Started]) -> BTreeMap<String, u64> {
+    pub(super) fn count(
+        &mut self,
+        proc: &Path,
+        running: &[ContainerStart],
+    ) -> BTreeMap<String, u64> {
         // Process ids are reused.
         self.processes.retain(|container, process| {
             running.contains(container)
-                && process.as_ref().is_none_or(|process| groups(process).contains(&container.0))
+                && process.as_ref().is_none_or(|process| cgroups(process).contains(&container.0))
         });
         self.find(proc, running);
         let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
@@ -36,14 +40,14 @@ impl Connections {
     }
 
     /// Scans the processes of the host if a container is new.
-    fn find(&mut self, proc: &Path, running: &[Started]) {
-        let mut new: Vec<&Started> =
+    fn find(&mut self, proc: &Path, running: &[ContainerStart]) {
+        let mut new: Vec<&ContainerStart> =
             running.iter().filter(|one| !self.processes.contains_key(*one)).collect();
         let mut entries = fs::read_dir(proc).into_iter().flatten().flatten();
         while !new.is_empty()
             && let Some(entry) = entries.next()
         {
-            let groups = groups(&entry.path());
+            let groups = cgroups(&entry.path());
             if let Some(n) = new.iter().position(|(id, _)| groups.contains(id)) {
                 self.processes.insert(new.swap_remove(n).clone(), Some(entry.path()));
             }
@@ -53,7 +57,7 @@ impl Connections {
 }
 
 /// Returns the control groups of a process, whose names contain the id of its container.
-fn groups(process: &Path) -> String {
+fn cgroups(process: &Path) -> String {
     fs::read_to_string(process.join("cgroup")).unwrap_or_default()
 }
 
@@ -81,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn only_containers_with_a_network_of_their_own_are_counted() {
+    fn only_containers_with_their_own_network_are_counted() {
         let folder = tempfile::tempdir().unwrap();
         let proc = folder.path();
         process(proc, "self", "", "net:[1]", 50);

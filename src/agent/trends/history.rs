@@ -10,15 +10,16 @@ use crate::api::{Series, TREND_SECONDS_MAX};
 use crate::model::{AppName, ServiceName, WallSeconds};
 
 /// Time between two samples in seconds. Slot `n` starts `n` such steps after 1970, so all hosts use the same slots.
-pub(super) const STEP: u32 = 15;
+pub(super) const STEP_SECONDS: u32 = 15;
 /// Number of samples that are kept: one hour.
 const N_SAMPLES: usize = 240;
 /// Number of samples in an average: five minutes.
 const SAMPLES_PER_AVERAGE: u64 = 20;
 /// Number of averages that are kept: one day.
-const N_AVERAGES: usize = (TREND_SECONDS_MAX / STEP) as usize / SAMPLES_PER_AVERAGE as usize;
+const N_AVERAGES: usize =
+    (TREND_SECONDS_MAX / STEP_SECONDS) as usize / SAMPLES_PER_AVERAGE as usize;
 /// Seconds that hosts get to take their sample after a slot has ended, including the difference between their clocks.
-const GRACE: u64 = 3;
+const GRACE_SECONDS: u64 = 3;
 /// Maximum number of services with a history on one host. Each takes up to 4.3 kB.
 pub(super) const SERVICES_MAX: usize = 400;
 
@@ -26,7 +27,7 @@ pub(super) const SERVICES_MAX: usize = 400;
 pub(super) type Values = [Option<f64>; 4];
 
 /// Adds `values` to `sums` element by element. A sum is `None` only if all its inputs were.
-pub(super) fn add_up(sums: &mut [Option<f64>], values: &[Option<f64>]) {
+pub(super) fn accumulate(sums: &mut [Option<f64>], values: &[Option<f64>]) {
     for (sum, value) in sums.iter_mut().zip(values) {
         *sum = value.map(|value| value + sum.unwrap_or(0.0)).or(*sum);
     }
@@ -53,8 +54,8 @@ pub(in crate::agent) struct Window {
 impl Window {
     /// Returns the shortest window that covers the last `seconds` for which all hosts have taken their samples.
     pub(super) fn covering(seconds: u32, now: WallSeconds) -> Self {
-        let slot = last_slot(WallSeconds(now.0.saturating_sub(GRACE)));
-        Self { slot, is_day: seconds > STEP * N_SAMPLES as u32 }
+        let slot = last_slot(WallSeconds(now.0.saturating_sub(GRACE_SECONDS)));
+        Self { slot, is_day: seconds > STEP_SECONDS * N_SAMPLES as u32 }
     }
 
     /// Returns the number of its steps.
@@ -64,7 +65,7 @@ impl Window {
 
     /// Returns the length of a step.
     pub(super) fn step_seconds(self) -> u32 {
-        if self.is_day { STEP * SAMPLES_PER_AVERAGE as u32 } else { STEP }
+        if self.is_day { STEP_SECONDS * SAMPLES_PER_AVERAGE as u32 } else { STEP_SECONDS }
     }
 
     /// Returns the start of the first step in seconds since 1970.
@@ -81,7 +82,7 @@ impl Window {
 
 /// Returns the last slot that has ended.
 pub(super) fn last_slot(now: WallSeconds) -> u64 {
-    (now.0 / u64::from(STEP)).saturating_sub(1)
+    (now.0 / u64::from(STEP_SECONDS)).saturating_sub(1)
 }
 
 /// The history of a host.
@@ -119,7 +120,7 @@ impl History {
         }
         seen.sort();
         let n_surplus = seen.len().saturating_sub(SERVICES_MAX);
-        let oldest = slot.saturating_sub(u64::from(TREND_SECONDS_MAX / STEP));
+        let oldest = slot.saturating_sub(u64::from(TREND_SECONDS_MAX / STEP_SECONDS));
         for (n, (last_seen, (app, service))) in seen.into_iter().enumerate() {
             if n < n_surplus || last_seen <= oldest {
                 self.services.entry(app).or_default().remove(&service);
@@ -129,14 +130,14 @@ impl History {
     }
 
     /// Returns the usage of the whole host.
-    pub(super) fn of_host(&self, name: &str, window: Window) -> Series {
+    pub(super) fn host_series(&self, name: &str, window: Window) -> Series {
         self.host.read(name, window)
     }
 
     /// Returns the services of an app that were measured during the window.
-    pub(super) fn of_app(&self, app: &AppName, window: Window) -> Vec<Series> {
+    pub(super) fn app_series(&self, app: &AppName, window: Window) -> Vec<Series> {
         let services = self.services.get(app).into_iter().flatten();
-        let first = window.start() / u64::from(STEP);
+        let first = window.start() / u64::from(STEP_SECONDS);
         let seen = services.filter(|(_, metrics)| metrics.last_seen() >= first);
         seen.map(|(service, metrics)| metrics.read(service.as_str(), window)).collect()
     }

@@ -14,7 +14,7 @@ const LOGARITHM_MIN: f64 = -16.0;
 
 /// The last `N` slots, up to the one that was set last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "Saved", try_from = "Saved")]
+#[serde(into = "StoredRing", try_from = "StoredRing")]
 pub(super) struct Ring<const N: usize> {
     newest: u64,
     codes: [u16; N],
@@ -79,18 +79,18 @@ pub(super) fn rounded(value: f64) -> f64 {
 
 /// A ring on disk: the newest slot, and the little-endian codes in Base64.
 #[derive(Serialize, Deserialize)]
-struct Saved(u64, String);
+struct StoredRing(u64, String);
 
-impl<const N: usize> From<Ring<N>> for Saved {
+impl<const N: usize> From<Ring<N>> for StoredRing {
     fn from(Ring { newest, codes }: Ring<N>) -> Self {
         Self(newest, BASE64.encode(codes.map(u16::to_le_bytes).as_flattened()))
     }
 }
 
-impl<const N: usize> TryFrom<Saved> for Ring<N> {
+impl<const N: usize> TryFrom<StoredRing> for Ring<N> {
     type Error = String;
 
-    fn try_from(Saved(newest, text): Saved) -> Result<Self, String> {
+    fn try_from(StoredRing(newest, text): StoredRing) -> Result<Self, String> {
         let bytes = BASE64.decode(text.as_bytes()).map_err(|error| error.to_string())?;
         let (pairs, _) = bytes.as_chunks::<2>();
         let pairs = <[[u8; 2]; N]>::try_from(pairs).map_err(|_| format!("expected {N} values"))?;
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_drops_what_lies_in_the_future() {
+    fn clock_rollback_drops_future_slots() {
         check(&[5, 6, 7, 8, 6], &[5, 6]);
         check(&[15, 16, 17, 18, 3, 4], &[3, 4]);
     }

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::connections::{Connections, Started};
-use super::history::{STEP, Sample, add_up, last_slot};
+use super::connections::{Connections, ContainerStart};
+use super::history::{STEP_SECONDS, Sample, accumulate, last_slot};
 use crate::agent::clock::wall_millis;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::measures::Taken;
+use crate::agent::measures::ResourceUsage;
 use crate::docker::Engine;
 use crate::ingress::report::Report;
 use crate::logic::core::Core;
@@ -24,9 +24,9 @@ const AGE_MAX_MS: u64 = 30_000;
 /// Delay after the end of a slot in milliseconds, so that a timer that fires early does not skip it.
 const DELAY_MS: u64 = 100;
 /// Time between two writes to disk, and so the history that a crash can lose.
-const SAVE: Duration = Duration::from_secs(30 * 60);
+const SAVE_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-type Place = (AppName, ServiceName);
+type ServiceKey = (AppName, ServiceName);
 
 /// Samples until the agent stops, and then saves the history.
 pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
@@ -35,7 +35,7 @@ pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster
     cluster.supervisor.spawn("save trends", async move {
         let stop = own.supervisor.stop_token();
         while !stop.is_cancelled() {
-            stop.run_until_cancelled(sleep(SAVE)).await;
+            stop.run_until_cancelled(sleep(SAVE_INTERVAL)).await;
             save(&own, &folder).await;
         }
     });
@@ -59,22 +59,23 @@ async fn save<E: Engine>(cluster: &Arc<Cluster<E>>, folder: &Path) {
 #[derive(Debug, Default)]
 struct Sampler {
     connections: Connections,
-    requests: Requests,
+    requests: RequestCounters,
 }
 
 impl Sampler {
     /// Waits for the end of the current slot and returns it with its sample, or `None` if the agent is stopping.
     async fn next<E: Engine>(&mut self, cluster: &Cluster<E>) -> Option<(u64, Sample)> {
-        let step_ms = u64::from(STEP) * 1000;
+        let step_ms = u64::from(STEP_SECONDS) * 1000;
         sleep(Duration::from_millis(step_ms - wall_millis() % step_ms + DELAY_MS)).await;
         let now = cluster.core.now();
-        let running = cluster.core.look(running).await.ok()?;
+        let running = cluster.core.query(running).await.ok()?;
         let report = cluster.ingress.report().await;
         let requests = self.requests.rates(cluster.core.now().moment, report);
         let open = self.count_connections(&running).await;
         let since = Moment(now.moment.0.saturating_sub(AGE_MAX_MS));
         let replicas = running.into_iter().map(|Container { id, replica, .. }| {
-            let taken = cluster.measures.taken(&id, Duration::from_secs(STEP.into()), since);
+            let taken =
+                cluster.measures.usage(&id, Duration::from_secs(STEP_SECONDS.into()), since);
             ((replica.app, replica.service), taken, open.get(&id).copied())
         });
         Some((last_slot(now.wall), sample(replicas.collect(), requests)))
@@ -83,7 +84,7 @@ impl Sampler {
     async fn count_connections(&mut self, running: &[Container]) -> BTreeMap<String, u64> {
         // The connections of a pod count for the replica that owns its network.
         let owners = running.iter().filter(|container| container.joins.is_none());
-        let owners: Vec<Started> = owners.map(|one| (one.id.clone(), one.started)).collect();
+        let owners: Vec<ContainerStart> = owners.map(|one| (one.id.clone(), one.started)).collect();
         let mut connections = std::mem::take(&mut self.connections);
         let count = move || (connections.count(Path::new("/proc"), &owners), connections);
         let (open, connections) = tokio::task::spawn_blocking(count).await.unwrap_or_default();
@@ -99,37 +100,41 @@ fn running(core: &Core) -> Vec<Container> {
 
 /// Adds up the usage and open connections of replicas, and the request rates of services.
 pub(super) fn sample(
-    replicas: Vec<(Place, Taken, Option<u64>)>,
-    requests: BTreeMap<Place, f64>,
+    replicas: Vec<(ServiceKey, ResourceUsage, Option<u64>)>,
+    requests: BTreeMap<ServiceKey, f64>,
 ) -> Sample {
     let mut sample = Sample::default();
     if replicas.is_empty() {
         // Zero rather than a gap: the host is known to be idle.
         sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
     }
-    let replicas = replicas.into_iter().map(|(place, Taken { cpus, memory }, open)| {
+    let replicas = replicas.into_iter().map(|(place, ResourceUsage { cpus, memory }, open)| {
         (place, [cpus, memory, None, open.map(|open| open as f64)])
     });
     let requests =
         requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
     for (place, values) in replicas.chain(requests) {
-        add_up(&mut sample.host, &values);
-        add_up(sample.services.entry(place).or_default(), &values);
+        accumulate(&mut sample.host, &values);
+        accumulate(sample.services.entry(place).or_default(), &values);
     }
     sample
 }
 
 /// The counters of the ingress at the last sample.
 #[derive(Debug, Default)]
-pub(super) struct Requests {
-    before: Option<(Moment, BTreeMap<Place, u64>)>,
+pub(super) struct RequestCounters {
+    before: Option<(Moment, BTreeMap<ServiceKey, u64>)>,
 }
 
-impl Requests {
+impl RequestCounters {
     /// Returns the requests per second since the last call. Skips services whose counter is new or was reset.
-    pub(super) fn rates(&mut self, now: Moment, report: Option<Report>) -> BTreeMap<Place, f64> {
+    pub(super) fn rates(
+        &mut self,
+        now: Moment,
+        report: Option<Report>,
+    ) -> BTreeMap<ServiceKey, f64> {
         let sites = report.iter().flat_map(|report| &report.sites);
-        let totals: BTreeMap<Place, u64> =
+        let totals: BTreeMap<ServiceKey, u64> =
             sites.map(|site| ((site.app.clone(), site.service.clone()), site.requests())).collect();
         let Some((then, before)) = self.before.replace((now, totals.clone())) else {
             return BTreeMap::new();

@@ -18,7 +18,7 @@ const FILE: &str = "trends.json";
 const CACHED_MAX: usize = 16;
 
 /// The merged answer of all hosts. Requests that arrive together wait for the same one.
-type Cached = Arc<OnceCell<TrendsView>>;
+type CacheEntry = Arc<OnceCell<TrendsView>>;
 
 /// The trends of this host.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(in crate::agent) struct SharedTrends {
     /// Whether this process has added a sample.
     has_changed: AtomicBool,
     /// By app, or `None` for the hosts.
-    cache: Mutex<BTreeMap<(Option<AppName>, Window), Cached>>,
+    cache: Mutex<BTreeMap<(Option<AppName>, Window), CacheEntry>>,
 }
 
 impl SharedTrends {
@@ -52,16 +52,16 @@ impl SharedTrends {
         if !self.has_changed.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let text = serde_json::to_vec(&(host, &*locked(&self.history)))?;
+        let text = serde_json::to_vec(&(host, &*lock(&self.history)))?;
         let file = folder.join(FILE);
         write_private(&file.with_extension("new"), &file, &text)
     }
 
     /// Adds a sample, and frees answers that no request will use again.
     pub(super) fn add(&self, slot: u64, sample: &Sample) {
-        locked(&self.history).add(slot, sample);
+        lock(&self.history).add(slot, sample);
         self.has_changed.store(true, Ordering::Relaxed);
-        locked(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
+        lock(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
     }
 
     /// Returns this host's share of an app's services, or the usage of the whole host under the name `host`.
@@ -71,22 +71,25 @@ impl SharedTrends {
         window: Window,
         host: &str,
     ) -> Vec<Series> {
-        let history = locked(&self.history);
-        app.map_or_else(|| vec![history.of_host(host, window)], |app| history.of_app(app, window))
+        let history = lock(&self.history);
+        app.map_or_else(
+            || vec![history.host_series(host, window)],
+            |app| history.app_series(app, window),
+        )
     }
 
     /// Returns the cache entry for the merged answer. It expires when the window advances.
-    pub(super) fn cached(&self, app: Option<&AppName>, window: Window) -> Cached {
-        let (mut cache, key) = (locked(&self.cache), (app.cloned(), window));
+    pub(super) fn cached(&self, app: Option<&AppName>, window: Window) -> CacheEntry {
+        let (mut cache, key) = (lock(&self.cache), (app.cloned(), window));
         cache.retain(|(_, other), _| other.slot == window.slot);
         if cache.len() >= CACHED_MAX && !cache.contains_key(&key) {
-            return Cached::default();
+            return CacheEntry::default();
         }
         Arc::clone(cache.entry(key).or_default())
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // A panic can only leave a partial sample.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

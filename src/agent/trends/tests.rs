@@ -3,52 +3,55 @@
 use std::sync::Arc;
 
 use super::history::{History, SERVICES_MAX, Sample};
-use super::sampler::{Requests, sample};
+use super::sampler::{RequestCounters, sample};
 use super::shared::SharedTrends;
 use super::*;
-use crate::agent::measures::Taken;
+use crate::agent::measures::ResourceUsage;
 use crate::ingress::report::{Report, SiteReport};
 use crate::model::{Moment, ServiceName, WallSeconds};
 
 /// A slot with which an average starts.
-const FIRST: u64 = 120_000_000;
+const FIRST_SLOT: u64 = 120_000_000;
 const SLOTS_PER_DAY: u64 = 5760;
 
-fn place(service: &str) -> (AppName, ServiceName) {
+fn service_key(service: &str) -> (AppName, ServiceName) {
     ("shop".into(), service.into())
 }
 
 /// Returns a sample with one replica of each service, which uses 100 bytes.
 fn running(services: &[&str]) -> Sample {
-    let taken = Taken { cpus: Some(0.5), memory: Some(100.0) };
-    sample(services.iter().map(|name| (place(name), taken, Some(2))).collect(), BTreeMap::new())
+    let taken = ResourceUsage { cpus: Some(0.5), memory: Some(100.0) };
+    sample(
+        services.iter().map(|name| (service_key(name), taken, Some(2))).collect(),
+        BTreeMap::new(),
+    )
 }
 
 fn history(slots: impl IntoIterator<Item = u64>, at: impl Fn(u64) -> Sample) -> History {
     let mut history = History::default();
     for slot in slots {
-        history.add(FIRST + slot, &at(slot));
+        history.add(FIRST_SLOT + slot, &at(slot));
     }
     history
 }
 
 /// Returns the window of a request shortly after a slot has ended.
 fn window(seconds: u32, slot: u64) -> Window {
-    Window::covering(seconds, WallSeconds((FIRST + slot + 1) * 15 + 5))
+    Window::covering(seconds, WallSeconds((FIRST_SLOT + slot + 1) * 15 + 5))
 }
 
 fn merged(hosts: &[&History], seconds: u32, slot: u64) -> TrendsView {
     let window = window(seconds, slot);
-    let parts = hosts.iter().flat_map(|history| history.of_app(&"shop".into(), window));
+    let parts = hosts.iter().flat_map(|history| history.app_series(&"shop".into(), window));
     last(merge(window, &["web".to_owned()], parts, Vec::new()), window, seconds)
 }
 
 #[test]
-fn hosts_are_added_up_and_gaps_stay_gaps() {
+fn hosts_are_summed_and_gaps_are_preserved() {
     let alpha = history([0, 1, 3], |_| running(&["web", "web"]));
     let beta = history([1], |_| running(&["web"]));
     let view = merged(&[&alpha, &beta], 75, 3);
-    assert_eq!((view.start, view.step_seconds), ((FIRST - 1) * 15, 15));
+    assert_eq!((view.start, view.step_seconds), ((FIRST_SLOT - 1) * 15, 15));
     let web = &view.series[0];
     assert_eq!(web.memory, [None, Some(200.0), Some(300.0), None, Some(200.0)]);
     assert_eq!((web.cpu[2], web.connections[2]), (Some(1.5), Some(6.0)));
@@ -56,21 +59,21 @@ fn hosts_are_added_up_and_gaps_stay_gaps() {
 }
 
 #[test]
-fn a_service_without_data_has_only_gaps() {
+fn service_without_data_has_only_gaps() {
     assert_eq!(merged(&[], 3600, 0).series, [Series::unknown("web".to_owned(), 240)]);
 }
 
 #[test]
-fn a_day_has_averages_of_five_minutes() {
+fn day_window_uses_five_minute_averages() {
     let two_or_one = |slot| running(&["web", "web"][..1 + slot as usize % 2]);
     let alpha = history(0..SLOTS_PER_DAY + 40, two_or_one);
     let view = merged(&[&alpha], 86_400, SLOTS_PER_DAY + 39);
-    assert_eq!((view.start, view.step_seconds), ((FIRST + 40) * 15, 300));
+    assert_eq!((view.start, view.step_seconds), ((FIRST_SLOT + 40) * 15, 300));
     assert_eq!(view.series[0].memory, [Some(150.0); 288]);
 }
 
 #[test]
-fn a_replica_that_moves_counts_once_in_the_average() {
+fn moved_replica_counts_once_in_the_average() {
     let alpha = history(0..20, |slot| running(if slot < 5 { &["web"] } else { &[] }));
     let beta = history(0..20, |slot| running(if slot < 5 { &[] } else { &["web"] }));
     let view = merged(&[&alpha, &beta], 86_400, 19);
@@ -78,32 +81,32 @@ fn a_replica_that_moves_counts_once_in_the_average() {
 }
 
 #[test]
-fn an_empty_host_uses_nothing_but_a_silent_engine_leaves_a_gap() {
+fn empty_host_reports_zero_but_unresponsive_engine_leaves_a_gap() {
     assert_eq!(running(&[]).host, [Some(0.0), Some(0.0), None, Some(0.0)]);
-    let unmeasured = vec![(place("web"), Taken::default(), None)];
+    let unmeasured = vec![(service_key("web"), ResourceUsage::default(), None)];
     assert_eq!(sample(unmeasured, BTreeMap::new()).host, [None; 4]);
 }
 
 #[test]
-fn services_are_forgotten_after_a_day_or_to_make_room() {
+fn services_are_evicted_after_a_day_or_at_capacity() {
     let names = |history: &History| -> Vec<String> {
-        let series = history.of_app(&"shop".into(), window(3600, 1));
+        let series = history.app_series(&"shop".into(), window(3600, 1));
         series.into_iter().map(|series| series.name).collect()
     };
     let mut alpha = history([0], |_| running(&["old"]));
-    alpha.add(FIRST + SLOTS_PER_DAY - 1, &running(&[]));
+    alpha.add(FIRST_SLOT + SLOTS_PER_DAY - 1, &running(&[]));
     assert_eq!(names(&alpha), ["old"]);
-    alpha.add(FIRST + SLOTS_PER_DAY, &running(&[]));
+    alpha.add(FIRST_SLOT + SLOTS_PER_DAY, &running(&[]));
     assert_eq!(names(&alpha), [""; 0]);
     let many: Vec<String> = (0..SERVICES_MAX).map(|n| format!("new{n:03}")).collect();
     let mut alpha = history([0], |_| running(&["old"]));
-    alpha.add(FIRST + 1, &running(&many.iter().map(String::as_str).collect::<Vec<_>>()));
+    alpha.add(FIRST_SLOT + 1, &running(&many.iter().map(String::as_str).collect::<Vec<_>>()));
     assert_eq!(names(&alpha), many);
 }
 
 #[test]
 fn request_rates_need_two_readings_of_the_same_counter() {
-    let mut requests = Requests::default();
+    let mut requests = RequestCounters::default();
     let mut rate = |seconds: u64, total: Option<u64>| {
         let site = |total| SiteReport {
             app: "shop".into(),
@@ -115,7 +118,7 @@ fn request_rates_need_two_readings_of_the_same_counter() {
             open: 0,
         };
         let report = total.map(|total| Report { sites: vec![site(total)], ..Report::default() });
-        requests.rates(Moment(seconds * 1000), report).get(&place("web")).copied()
+        requests.rates(Moment(seconds * 1000), report).get(&service_key("web")).copied()
     };
     assert_eq!(rate(0, Some(1000)), None);
     assert_eq!(rate(15, Some(1030)), Some(2.0));
@@ -126,10 +129,10 @@ fn request_rates_need_two_readings_of_the_same_counter() {
 }
 
 #[test]
-fn a_host_reads_only_its_own_intact_file() {
+fn host_loads_only_its_own_intact_file() {
     let folder = tempfile::tempdir().unwrap();
     let trends = SharedTrends::default();
-    trends.add(FIRST, &running(&["web"]));
+    trends.add(FIRST_SLOT, &running(&["web"]));
     trends.save(folder.path(), &"h1".into()).unwrap();
     let read = |trends: &SharedTrends| trends.read(Some(&"shop".into()), window(60, 0), "alpha");
     let loaded = |host: &str| read(&SharedTrends::load(folder.path(), &host.into()));
@@ -142,7 +145,7 @@ fn a_host_reads_only_its_own_intact_file() {
 }
 
 #[test]
-fn requests_share_an_answer_until_the_next_slot() {
+fn responses_are_cached_until_the_next_slot() {
     let (trends, shop) = (SharedTrends::default(), AppName::from("shop"));
     let first = trends.cached(Some(&shop), window(3600, 0));
     assert!(Arc::ptr_eq(&first, &trends.cached(Some(&shop), window(60, 0))));

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::has_completed;
 use super::replicas::parse_replica;
-use super::rollouts::targets_now;
+use super::rollouts::current_targets;
 use crate::logic::core::Core;
-use crate::logic::restart::watch;
+use crate::logic::restart::stable_period;
 use crate::logic::targets::{Target, Targets};
 use crate::logic::view::ClusterView;
 use crate::model::{
@@ -17,16 +17,16 @@ use crate::model::{
 
 /// How long a new replica must be ready to count as serving. Long enough for its host to report an immediate crash, and
 /// for the other hosts to start routing to it.
-const SERVING: Duration = Duration::from_millis(500);
+const MIN_READY_PERIOD: Duration = Duration::from_millis(500);
 
 /// Returns replicas of an app that still exist on hosts but are no longer wanted.
-pub(super) fn left_over(core: &Core, app: &AppName) -> usize {
+pub(super) fn leftover_replicas(core: &Core, app: &AppName) -> usize {
     core.view().statuses().filter(|(_, status)| status.replica.app == *app).count()
 }
 
 /// Progress of an app towards its desired state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Course {
+pub(super) enum RolloutProgress {
     /// Something differs from the desired state.
     Moving,
     /// The desired state is reached, but recently started replicas are still being observed for this long.
@@ -36,46 +36,46 @@ pub(super) enum Course {
 }
 
 /// Returns the progress: complete if all planned replicas are up with the current spec, and nothing else is left.
-pub(super) fn course(
+pub(super) fn rollout_progress(
     core: &Core,
     view: &ClusterView<'_>,
     app: &AppName,
     revision: &SealedRevision,
     plan: Option<&Plan>,
-) -> Course {
+) -> RolloutProgress {
     let Some(plan) = plan.filter(|plan| plan.revision == *revision.id()) else {
-        return Course::Moving;
+        return RolloutProgress::Moving;
     };
     if revision.intent != Intent::Run {
-        let is_gone = left_over(core, app) == 0 && network_left(core, app).is_none();
-        return if is_gone { Course::Settled } else { Course::Moving };
+        let is_gone = leftover_replicas(core, app) == 0 && leftover_network(core, app).is_none();
+        return if is_gone { RolloutProgress::Settled } else { RolloutProgress::Moving };
     }
     let is_held = |service: &ServiceName| revision.hold(service).is_some();
     let mut rollouts = plan.rollouts.iter().filter(|(service, _)| !is_held(service));
     if rollouts.any(|(_, rollout)| rollout.stage.is_moving())
         || !plan.requests.values().all(|progress| progress.done)
     {
-        return Course::Moving;
+        return RolloutProgress::Moving;
     }
-    let targets = targets_now(view, revision, Some(plan));
+    let targets = current_targets(view, revision, Some(plan));
     // A running replica that only waits to move off a drained host is complete.
     let is_good = |a: &Assignment| is_up(view, targets.get(&a.replica.service), a);
-    if !are_all(view, revision, plan, &targets, is_good) {
-        return Course::Moving;
+    if !all_replicas_match(view, revision, plan, &targets, is_good) {
+        return RolloutProgress::Moving;
     }
     let is_run = |replica: &ReplicaId| plan.runs.contains_key(&replica.service);
     let counted = plan.assignments.iter().filter(|a| !is_run(&a.replica));
     let left =
-        counted.filter_map(|a| Some(left_to_watch(view, targets.get(&a.replica.service)?, a)));
+        counted.filter_map(|a| Some(monitor_time_left(view, targets.get(&a.replica.service)?, a)));
     match left.max().unwrap_or_default() {
-        Duration::ZERO => Course::Settled,
-        left => Course::Watched(left),
+        Duration::ZERO => RolloutProgress::Settled,
+        left => RolloutProgress::Watched(left),
     }
 }
 
 /// Returns the services whose new replicas are serving, but are still being monitored or have old replicas left.
 /// Returns `None` if anything else is pending.
-pub(super) fn watched(
+pub(super) fn monitored_services(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: Option<&Plan>,
@@ -96,11 +96,11 @@ pub(super) fn watched(
         }
         watched.insert(service.clone());
     }
-    let targets = targets_now(view, revision, Some(plan));
+    let targets = current_targets(view, revision, Some(plan));
     for a in plan.assignments.iter().filter(|a| !is_run(&a.replica)) {
         let service = &a.replica.service;
         if let Some(hold) = revision.hold(service) {
-            is_as_held(view, a, hold.state).then_some(())?;
+            matches_hold(view, a, hold.state).then_some(())?;
             continue;
         }
         let is_updated = plan.rollouts.contains_key(revision.leader(service));
@@ -110,7 +110,7 @@ pub(super) fn watched(
         }
         let target = targets.get(service)?;
         (target.spec_hash == a.spec_hash && is_up(view, Some(target), a)).then_some(())?;
-        if is_updated || !left_to_watch(view, target, a).is_zero() {
+        if is_updated || !monitor_time_left(view, target, a).is_zero() {
             is_serving(view, target, a, is_updated).then_some(())?;
             watched.insert(service.clone());
         }
@@ -148,13 +148,17 @@ fn is_serving(
     assignment.reload.is_none()
         && status.restarts == 0
         && view.companions(assignment).next().is_none()
-        && view.ready_for(assignment) >= SERVING
+        && view.ready_for(assignment) >= MIN_READY_PERIOD
         && (view.has_answered(assignment) || is_updated && has_no_ports)
 }
 
 /// Returns true if a replica is ready, or has completed if the deployment waits for that.
 fn is_up(view: &ClusterView<'_>, target: Option<&Target<'_>>, assignment: &Assignment) -> bool {
-    if target.is_some_and(ends) { has_completed(view, assignment) } else { view.is_up(assignment) }
+    if target.is_some_and(runs_to_completion) {
+        has_completed(view, assignment)
+    } else {
+        view.is_up(assignment)
+    }
 }
 
 /// Returns true if a replica may be without a host: runs come and go, and stopped services need none.
@@ -164,7 +168,7 @@ fn is_ignored(revision: &SealedRevision, plan: &Plan, replica: &ReplicaId) -> bo
 
 /// Returns true if every container of the current revision has been started, whether or not it is ready or has exited
 /// since.
-pub(super) fn started(
+pub(super) fn all_started(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: Option<&Plan>,
@@ -176,7 +180,7 @@ pub(super) fn started(
     if rollouts.any(|(service, one)| one.stage.is_back() && revision.hold(service).is_none()) {
         return false;
     }
-    are_all(view, revision, plan, &targets_now(view, revision, Some(plan)), |a| {
+    all_replicas_match(view, revision, plan, &current_targets(view, revision, Some(plan)), |a| {
         let status = view.status(a);
         let request = plan.requests.get(&a.replica.service).filter(|progress| !progress.done);
         let has_request = request.is_none_or(|progress| {
@@ -197,7 +201,7 @@ fn has_started(status: &ReplicaStatus) -> bool {
 }
 
 /// Returns true if every planned replica has the current spec and meets `is_good`, and no other containers are left.
-fn are_all(
+fn all_replicas_match(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: &Plan,
@@ -206,7 +210,7 @@ fn are_all(
 ) -> bool {
     let is_as_wanted = |a: &Assignment| {
         if let Some(hold) = revision.hold(&a.replica.service) {
-            return is_as_held(view, a, hold.state);
+            return matches_hold(view, a, hold.state);
         }
         // With a canary, the other replicas stay as they are.
         let stage = plan.rollouts.get(&a.replica.service).map(|rollout| rollout.stage);
@@ -240,7 +244,7 @@ fn are_all(
 
 /// Returns true if a replica is stopped or paused as requested, or had already ended. A replica on a dead host counts
 /// as stopped, because it stops when the host returns.
-fn is_as_held(view: &ClusterView<'_>, assignment: &Assignment, held: Held) -> bool {
+fn matches_hold(view: &ClusterView<'_>, assignment: &Assignment, held: Held) -> bool {
     let status = view.status(assignment);
     assignment.is_over()
         || status.is_some_and(|status| status.held == Some(held))
@@ -249,22 +253,26 @@ fn is_as_held(view: &ClusterView<'_>, assignment: &Assignment, held: Held) -> bo
 
 /// Returns how much longer a replica has to be observed. A successful health check proves that it works. Without one,
 /// only its process is known to run, and misconfigured programs often exit shortly after the start.
-fn left_to_watch(view: &ClusterView<'_>, target: &Target<'_>, assignment: &Assignment) -> Duration {
+fn monitor_time_left(
+    view: &ClusterView<'_>,
+    target: &Target<'_>,
+    assignment: &Assignment,
+) -> Duration {
     let status = view.status(assignment).filter(|status| status.ready && !assignment.done);
     let Some(status) = status.filter(|status| status.health != Health::Healthy) else {
         return Duration::ZERO;
     };
-    let needed = watch(target.policy.monitor(), status.restarts);
+    let needed = stable_period(target.policy.monitor(), status.restarts);
     needed.saturating_sub(view.ready_for(assignment))
 }
 
 /// Returns true if the deployment waits for the replica to exit. It does not for a training, which may take days.
-fn ends(target: &Target<'_>) -> bool {
+fn runs_to_completion(target: &Target<'_>) -> bool {
     target.deployment.life == Life::OneShot && target.deployment.gang.is_none()
 }
 
 /// Returns a network of the app that a live host is still removing.
-fn network_left<'c>(core: &'c Core, app: &AppName) -> Option<&'c NetworkName> {
+fn leftover_network<'c>(core: &'c Core, app: &AppName) -> Option<&'c NetworkName> {
     core.state().facts().find_map(|(owner, key, fact)| match (key, fact) {
         (RecordKey::Host, Fact::Host(facts))
             if core.membership().liveness(owner) != Liveness::Dead
@@ -293,16 +301,16 @@ pub(super) fn stuck_networks(view: &ClusterView<'_>, app: &AppName) -> Vec<Strin
 
 /// Returns true if there is a failure that needs a user: a one-shot service failed, a container cannot be created, or a
 /// replica keeps crashing. Excludes updates that are about to be rolled back.
-pub(super) fn failed(
+pub(super) fn has_failed(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: Option<&Plan>,
 ) -> bool {
-    const RESTARTS_THAT_TELL: u32 = 3;
+    const RESTART_THRESHOLD: u32 = 3;
     // The first attempts may fail because the hosts with the image are not known yet.
-    const FAILURES_THAT_TELL: u32 = 4;
+    const FAILURE_THRESHOLD: u32 = 4;
     let Some(plan) = plan.filter(|plan| plan.revision == *revision.id()) else { return false };
-    let targets = targets_now(view, revision, Some(plan));
+    let targets = current_targets(view, revision, Some(plan));
     let counts = |a: &&Assignment| {
         let service = &a.replica.service;
         let Some(target) = targets.get(service) else { return false };
@@ -324,8 +332,8 @@ pub(super) fn failed(
         };
         let status = view.status(assignment).filter(|status| !is_old(status));
         status.is_some_and(|status| match status.phase {
-            Phase::Failed => status.container.is_some() || status.failures >= FAILURES_THAT_TELL,
-            Phase::Backoff => status.restarts >= RESTARTS_THAT_TELL,
+            Phase::Failed => status.container.is_some() || status.failures >= FAILURE_THRESHOLD,
+            Phase::Backoff => status.restarts >= RESTART_THRESHOLD,
             Phase::Pending
             | Phase::Pulling
             | Phase::Starting

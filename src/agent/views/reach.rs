@@ -9,7 +9,7 @@ use crate::model::{HostId, Liveness, NetworkName, Plan, Revision, ServiceName};
 
 /// Returns the warnings for an app.
 pub(super) fn warnings(view: &ClusterView<'_>, revision: &Revision, plan: &Plan) -> Vec<String> {
-    let mut warnings = cut_off(view, plan);
+    let mut warnings = partition_warnings(view, plan);
     // While the proxy exists, this is what the user wants.
     warnings.extend(explanation(view, &plan.app).filter(|_| proxy_app(view).is_none()));
     let with_ipv6 = revision.networks.iter().filter(|(_, spec)| spec.ipv6);
@@ -29,7 +29,7 @@ pub(super) fn warnings(view: &ClusterView<'_>, revision: &Revision, plan: &Plan)
 }
 
 /// Returns a warning for each pair of live hosts that cannot reach each other and run services on the same network.
-fn cut_off(view: &ClusterView<'_>, plan: &Plan) -> Vec<String> {
+fn partition_warnings(view: &ClusterView<'_>, plan: &Plan) -> Vec<String> {
     let reported = view.hosts.iter().flat_map(|(id, host)| {
         let others = host.facts.location.unreachable.iter();
         others.map(move |other| ((*id).min(other), (*id).max(other)))

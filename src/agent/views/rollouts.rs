@@ -8,7 +8,7 @@ use crate::logic::view::ClusterView;
 use crate::model::{Assignment, Plan, SealedRevision, ServiceName};
 
 /// Returns the desired state of each deployment, according to the coordinator's last decision.
-pub(super) fn targets_now<'v>(
+pub(super) fn current_targets<'v>(
     view: &ClusterView<'v>,
     revision: &'v SealedRevision,
     plan: Option<&Plan>,

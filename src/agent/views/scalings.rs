@@ -6,7 +6,7 @@ use crate::api::{
     SizeDecisionView, SizeProblem, SizeView, VerticalView,
 };
 use crate::logic::autoscale::{
-    Basis, Reading, advise, aim, amount, peaks, readings, target_words, with_rules,
+    Basis, Reading, advise, aim, amount, describe_target, peaks, readings, with_rules,
 };
 use crate::logic::core::Core;
 use crate::logic::recommender::recommended;
@@ -28,7 +28,7 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
     let plan = view.plans.get(app).copied();
     let vertical = |service: &ServiceName| {
         let vertical = revision.deployments.get(service)?.vertical?;
-        Some(sized(&view, revision, plan, service, &vertical))
+        Some(sizing_view(&view, revision, plan, service, &vertical))
     };
     let one = |(service, rules, replicas): (&ServiceName, &Autoscale, u32)| {
         let scaling = plan.and_then(|plan| plan.scalings.get(service));
@@ -44,7 +44,7 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
             min: rules.min,
             max: rules.max,
             interval_seconds: rules.interval().as_secs_f64(),
-            rules: both.map(|(rule, reading)| shown(rules, rule, reading, target)).collect(),
+            rules: both.map(|(rule, reading)| rule_view(rules, rule, reading, target)).collect(),
             recommended: recommended(peaks(&view, app, service).iter()).map(reserved),
             hold: scaling.and_then(|scaling| scaling.hold.clone()),
             decisions: scaling.map(newest_first).unwrap_or_default(),
@@ -78,7 +78,7 @@ pub fn autoscale(core: &Core, app: &AppName) -> Result<Vec<AutoscaleView>, ApiEr
 }
 
 /// Returns the limits of a service's replicas, and where they could not be applied.
-fn sized(
+fn sizing_view(
     view: &ClusterView<'_>,
     revision: &Revision,
     plan: Option<&Plan>,
@@ -123,7 +123,7 @@ fn size_view(Size { cpu_millis, memory }: Size) -> SizeView {
     SizeView { cpus: cpu_millis.map(|millis| millis as f64 / 1_000.0), memory }
 }
 
-fn shown(rules: &Autoscale, rule: &ScaleRule, reading: &Reading, target: u32) -> ScaleRuleView {
+fn rule_view(rules: &Autoscale, rule: &ScaleRule, reading: &Reading, target: u32) -> ScaleRuleView {
     let advice = advise(rule, reading, target, rules.tolerance);
     // Without load, only external metrics are relevant.
     let at_rest = target == 0 && !rule.metric.is_from_outside();
@@ -133,7 +133,7 @@ fn shown(rules: &Autoscale, rule: &ScaleRule, reading: &Reading, target: u32) ->
         value,
         aim: aim(rule),
         shown: value.map_or_else(|| "-".to_owned(), |value| amount(rule, value)),
-        target: target_words(rule),
+        target: describe_target(rule),
         wants: advice.as_ref().ok().copied(),
         problem: advice.err().filter(|_| !at_rest),
     }

@@ -1,16 +1,16 @@
 //! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
 //! another one continued. Pure.
 
-use crate::agent::standby::age;
+use crate::agent::standby::format_age;
 use crate::api::ReplicaView;
 use crate::logic::standby::{groups, successor};
 use crate::logic::view::ClusterView;
 use crate::model::{Plan, SealedRevision, Waiting, WallSeconds};
 
 /// Seconds for which a takeover is mentioned.
-const RECENT: u64 = 24 * 3600;
+const RECENT_SECONDS: u64 = 24 * 3600;
 
-pub(super) fn tell_of_copies(
+pub(super) fn annotate_standbys(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     plan: Option<&Plan>,
@@ -20,7 +20,7 @@ pub(super) fn tell_of_copies(
     let Some(plan) = plan.filter(|plan| !plan.pins.is_empty()) else { return };
     for group in groups(revision) {
         let takeover = group.volumes.keys().find_map(|volume| plan.takeovers.get(volume));
-        let takeover = takeover.filter(|one| wall.0.saturating_sub(one.at.0) < RECENT);
+        let takeover = takeover.filter(|one| wall.0.saturating_sub(one.at.0) < RECENT_SECONDS);
         let from = group.host(&plan.pins);
         let number = group.number(&plan.takeovers);
         let copy = from.and_then(|from| successor(view, (revision, &group), (from, number), None));
@@ -30,14 +30,14 @@ pub(super) fn tell_of_copies(
             let (name, is_waiting) =
                 (group.name(), matches!(waits, Some(Waiting::DataOnDeadHost { .. })));
             if let Some((host, copy)) = copy.filter(|_| is_waiting) {
-                let age = age(wall.0.saturating_sub(copy.at.0));
+                let age = format_age(wall.0.saturating_sub(copy.at.0));
                 let host = view.host_name(host);
                 replica.reason.get_or_insert_default().push_str(&format!(
                     "; `muster volume promote {name}` continues with the copy on `{host}`, which is \
                      {age} old"
                 ));
             } else if let Some(takeover) = takeover {
-                let age = age(takeover.at.0.saturating_sub(takeover.copied.0));
+                let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
                 let from = view.host_name(&takeover.from);
                 // The reason why it is not running is more important.
                 replica.reason.get_or_insert_with(|| {

@@ -15,11 +15,11 @@ use futures_util::FutureExt;
 use muster_sync::{Pass, Progress};
 use rustix::fs::syncfs;
 
-use super::temporary::Temporary;
+use super::temporary::TempVolume;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::volumes::size::disk_usage;
-use crate::agent::volumes::{STOP, await_others, blocking};
+use crate::agent::volumes::{STOP_TIMEOUT, await_others, blocking};
 use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::{Event, Freeze};
@@ -28,9 +28,9 @@ use crate::logic::volume_backup::together::Step;
 use crate::model::{ReplicaId, WallSeconds};
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
-const SMALL: u64 = 64_000_000;
+const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
 /// Maximum number of passes while services run.
-const ROUNDS: usize = 4;
+const PASSES_MAX: usize = 4;
 
 /// Returns the folder of a volume whose files are always there.
 pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf, String> {
@@ -64,33 +64,33 @@ impl<E: Engine> Cluster<E> {
         agent: &Agent<E>,
         sources: &[&Source],
         members: &BTreeSet<ReplicaId>,
-    ) -> Result<(WallSeconds, Vec<Temporary>), String> {
+    ) -> Result<(WallSeconds, Vec<TempVolume>), String> {
         let engine = &*self.engine;
         let (mut folders, mut copies) = (Vec::new(), Vec::new());
         for source in sources {
             let from = folder(engine, &source.name).await?;
-            let to = Temporary::create(engine, &source.name).await?;
+            let to = TempVolume::create(engine, &source.name).await?;
             folders.push((from, to.folder.clone()));
             copies.push(to);
         }
-        check_room(folders.clone()).await?;
+        check_disk_space(folders.clone()).await?;
         let names: Vec<String> = sources.iter().map(|one| format!("`{}`", one.name)).collect();
         let names = names.join(", ");
-        self.tell_backup(Some(format!("copying {names}"))).await;
-        for _ in 0..ROUNDS {
-            if copy_all(&folders, Pass::Early).await? < SMALL {
+        self.report_backup_progress(Some(format!("copying {names}"))).await;
+        for _ in 0..PASSES_MAX {
+            if copy_all(&folders, Pass::Early).await? < FINAL_PASS_THRESHOLD {
                 break;
             }
         }
-        agent.meet(self, members, Step::Ready).await?;
-        self.tell_backup(Some(format!("copying the last changes of {names}"))).await;
+        agent.await_barrier(self, members, Step::Ready).await?;
+        self.report_backup_progress(Some(format!("copying the last changes of {names}"))).await;
         let frozen = sources.iter().map(|one| (one.name.clone(), Freeze::Writers));
         let copy = async {
             for source in sources {
-                let wait = await_others(engine, &source.name, &source.readers, STOP);
+                let wait = await_others(engine, &source.name, &source.readers, STOP_TIMEOUT);
                 wait.await.map_err(|reason| format!("{reason}, so it cannot be copied"))?;
             }
-            agent.meet(self, members, Step::Stopped).await?;
+            agent.await_barrier(self, members, Step::Stopped).await?;
             let now = self.core.now().wall;
             copy_all(&folders, Pass::Last).await?;
             let _blocked = self.mover.starts.block().await;
@@ -109,7 +109,7 @@ impl<E: Engine> Cluster<E> {
 }
 
 /// Checks that the copies fit on the disk.
-async fn check_room(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
+async fn check_disk_space(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
     let measure = move || {
         let needed: u64 = folders.iter().map(|(from, _)| disk_usage(from).bytes).sum();
         Ok((needed, folders.first().and_then(|(_, to)| space_of(to))))
@@ -136,9 +136,9 @@ async fn copy_all(folders: &[(PathBuf, PathBuf)], pass: Pass) -> Result<u64, Str
 }
 
 /// Cancels a copy when dropped.
-struct Cut(UnixStream);
+struct CancelGuard(UnixStream);
 
-impl Drop for Cut {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         // Fails if the copy has ended.
         let _ = self.0.shutdown(Shutdown::Both);
@@ -147,7 +147,7 @@ impl Drop for Cut {
 
 async fn copy(from: PathBuf, to: PathBuf, pass: Pass) -> io::Result<u64> {
     let link = UnixStream::pair()?;
-    let _cut = Cut(link.0.try_clone()?);
+    let _cut = CancelGuard(link.0.try_clone()?);
     let progress = Arc::new(Progress::default());
     let copied = Arc::clone(&progress);
     let work = move || muster_sync::copy(&from, &to, pass, &copied, link);
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holes_and_links_need_no_room() {
+    fn holes_and_links_take_no_space() {
         let root = tempfile::tempdir().unwrap();
         let path = |name: &str| root.path().join(name);
         std::fs::create_dir(path("inner")).unwrap();
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_has_the_content_of_the_last_pass() {
+    async fn copy_matches_the_last_pass() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::fs::write(from.path().join("file"), "one").unwrap();
         let folders = [(from.path().to_owned(), to.path().to_owned())];

@@ -9,19 +9,19 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 
-use super::restic::{Restic, Saved};
-use super::temporary::Temporary;
+use super::restic::{Restic, SavedSnapshot};
+use super::temporary::TempVolume;
 use crate::agent::cluster::Cluster;
 use crate::docker::Engine;
 use crate::logic::volume_backup::images::Images;
 use crate::model::{PullPolicy, Snapshot, WallSeconds};
 
 /// Name of the temporary volume with the archives, without its suffix.
-const ARCHIVES: &str = "muster-images";
+const ARCHIVE_VOLUME: &str = "muster-images";
 const NOT_IN_BACKUP: &str =
     "it is not in this backup; choose another with `--at`, or build it with `muster up`";
 /// Bytes to read from an archive at a time.
-const CHUNK: usize = 256 << 10;
+const CHUNK_SIZE: usize = 256 << 10;
 
 impl<E: Engine> Cluster<E> {
     /// Backs up the images of an app. The caller holds [`Cluster::backing_up`].
@@ -29,13 +29,13 @@ impl<E: Engine> Cluster<E> {
         &self,
         restic: &Restic<'_, E>,
         images: &Images,
-    ) -> Result<(WallSeconds, Saved), String> {
-        let _turn = self.mover.turn(ARCHIVES).map_err(|failure| failure.reason)?;
+    ) -> Result<(WallSeconds, SavedSnapshot), String> {
+        let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
         let (now, archives) =
-            (self.core.now().wall, Temporary::create(&*self.engine, ARCHIVES).await?);
+            (self.core.now().wall, TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?);
         let save = async {
             for image in &images.references {
-                self.tell_backup(Some(format!("exporting image `{image}`"))).await;
+                self.report_backup_progress(Some(format!("exporting image `{image}`"))).await;
                 let exported = self.export(image, &archives.folder).await;
                 exported.map_err(|reason| format!("cannot export image `{image}`: {reason}"))?;
             }
@@ -66,8 +66,8 @@ impl<E: Engine> Cluster<E> {
         references: &BTreeSet<String>,
     ) -> Result<(), String> {
         let _backup = self.backing_up.acquire().await.map_err(|error| error.to_string())?;
-        let _turn = self.mover.turn(ARCHIVES).map_err(|failure| failure.reason)?;
-        let archives = Temporary::create(&*self.engine, ARCHIVES).await?;
+        let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
+        let archives = TempVolume::create(&*self.engine, ARCHIVE_VOLUME).await?;
         let load = async {
             let restored = restic.restore(snapshot, &archives.name, false).await;
             restored.map_err(|error| error.to_string())?;
@@ -82,7 +82,7 @@ impl<E: Engine> Cluster<E> {
         };
         let result = load.await;
         archives.remove(&*self.engine).await;
-        self.tell_backup(None).await;
+        self.report_backup_progress(None).await;
         self.observer.refresh().await;
         result
     }
@@ -94,7 +94,8 @@ impl<E: Engine> Cluster<E> {
         };
         let file = File::open(archive(folder, image)).await.map_err(unreadable)?;
         // A read error truncates the stream, which makes the load fail.
-        let chunks = ReaderStream::with_capacity(file, CHUNK).filter_map(async |chunk| chunk.ok());
+        let chunks =
+            ReaderStream::with_capacity(file, CHUNK_SIZE).filter_map(async |chunk| chunk.ok());
         self.engine.load_image(Box::pin(chunks)).await.map_err(|error| error.sentence())?;
         let found = self.engine.image(image).await.map_err(|error| error.sentence())?;
         found.map(drop).ok_or_else(|| "its archive is incomplete".to_owned())

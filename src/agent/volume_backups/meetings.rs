@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::agent::ask::{ASK, AskError};
+use crate::agent::ask::{RPC_TIMEOUT, RpcError};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
-use crate::agent::volumes::STOP;
+use crate::agent::rpc::{Request, Response};
+use crate::agent::volumes::STOP_TIMEOUT;
 use crate::api::ApiError;
 use crate::docker::Engine;
 use crate::logic::core::Core;
@@ -17,40 +17,40 @@ use crate::logic::volume_backup::together::Step;
 use crate::model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time until other hosts have copied most files of their volumes.
-const COPIES: Duration = Duration::from_secs(3600);
+const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long the host that has started a restore may be silent.
-const SILENCE: Duration = Duration::from_secs(60);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<E: Engine> Agent<E> {
     /// Waits until all hosts have completed a step in the backup of the services of these replicas.
-    pub(super) async fn meet(
+    pub(super) async fn await_barrier(
         &self,
         cluster: &Cluster<E>,
         members: &BTreeSet<ReplicaId>,
         step: Step,
     ) -> Result<(), String> {
-        let limit = if step == Step::Ready { COPIES } else { STOP };
+        let limit = if step == Step::Ready { COPY_TIMEOUT } else { STOP_TIMEOUT };
         let deadline = Instant::now() + limit;
         for (app, service) in services(members) {
             loop {
-                let all = self.tell_step(cluster, (&app, &service), Some(step)).await;
+                let all = self.report_step(cluster, (&app, &service), Some(step)).await;
                 if all.map_err(|error| error.message)? {
                     break;
                 }
                 if Instant::now() > deadline {
-                    let words = "did not back it up at the same time";
-                    return Err(format!("other hosts with replicas of `{service}` {words}"));
+                    let message = "did not back it up at the same time";
+                    return Err(format!("other hosts with replicas of `{service}` {message}"));
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
     }
 
     /// Tells other hosts that this one has copied its volumes, or has failed.
-    pub(super) async fn end_meeting(
+    pub(super) async fn leave_barrier(
         &self,
         cluster: &Cluster<E>,
         members: &BTreeSet<ReplicaId>,
@@ -58,14 +58,14 @@ impl<E: Engine> Agent<E> {
     ) {
         for (app, service) in services(members) {
             let step = is_copied.then_some(Step::Done);
-            if let Err(error) = self.tell_step(cluster, (&app, &service), step).await {
+            if let Err(error) = self.report_step(cluster, (&app, &service), step).await {
                 tracing::info!(%app, %service, %error, "cannot report the end of a copy");
             }
         }
     }
 
     /// Returns true if all hosts with replicas of a service have completed the step.
-    async fn tell_step(
+    async fn report_step(
         &self,
         cluster: &Cluster<E>,
         (app, service): (&AppName, &ServiceName),
@@ -81,17 +81,17 @@ impl<E: Engine> Agent<E> {
             let hosts: BTreeSet<HostId> = live.map(|one| one.host.clone()).collect();
             (hosts, core.coordinator(&app).clone())
         };
-        let (hosts, coordinator) = cluster.core.look(look).await?;
+        let (hosts, coordinator) = cluster.core.query(look).await?;
         if hosts.len() < 2 {
             return Ok(true);
         }
         if coordinator == cluster.host {
-            let mut meetings = cluster.together.meetings();
+            let mut meetings = cluster.together.barriers();
             return Ok(meetings.complete((app, service), (&cluster.host, step), &hosts));
         }
         let ask = Request::BackingUp { app, service, step, hosts };
-        let answer = self.ask(cluster, &coordinator, &ask, ASK).await?;
-        Ok(matches!(answer, Answer::GoOn(true)))
+        let answer = self.call(cluster, &coordinator, &ask, RPC_TIMEOUT).await?;
+        Ok(matches!(answer, Response::GoOn(true)))
     }
 
     /// Reports a step of a restore, and waits until all other hosts have completed it.
@@ -110,21 +110,21 @@ impl<E: Engine> Agent<E> {
         loop {
             let answer = if *starter == cluster.host {
                 let all = cluster.together.complete(*restore, &cluster.host, step);
-                all.map(Answer::GoOn).map_err(AskError::from)
+                all.map(Response::GoOn).map_err(RpcError::from)
             } else {
                 let ask = Request::Restoring { restore: *restore, step };
-                self.ask(cluster, starter, &ask, ASK).await
+                self.call(cluster, starter, &ask, RPC_TIMEOUT).await
             };
             match answer {
-                Ok(Answer::GoOn(true)) => return Ok(()),
+                Ok(Response::GoOn(true)) => return Ok(()),
                 Ok(_) => heard = Instant::now(),
-                Err(AskError::Refused(error)) => return Err(error.message),
-                Err(AskError::Silent(error)) if heard.elapsed() > SILENCE => {
+                Err(RpcError::Refused(error)) => return Err(error.message),
+                Err(RpcError::Silent(error)) if heard.elapsed() > COORDINATOR_TIMEOUT => {
                     return Err(error.message);
                 }
-                Err(AskError::Silent(_)) => {}
+                Err(RpcError::Silent(_)) => {}
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -17,16 +17,16 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::errors::ResticError;
-use self::files::{NEW_SERVER_KEYS, VARIABLES, files};
+use self::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
 use self::locks::Locks;
-pub(super) use self::output::Saved;
-use self::output::{Ended, Output, Summary};
-use super::settings::{missing, read};
+pub(super) use self::output::SavedSnapshot;
+use self::output::{Output, RunResult, Summary};
+use super::settings::{not_configured, read};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::volumes::size::DiskUsage;
 use crate::api::ApiError;
-use crate::docker::{Console, CreateContainer, Engine, Said};
+use crate::docker::{Console, CreateContainer, Engine, ExecOutput};
 use crate::logic::volume_backup::Source;
 use crate::model::{
     BackupSettings, ContainerSpec, Generation, HealthSpec, Mount, MountSource, PullPolicy,
@@ -36,23 +36,23 @@ use crate::model::{
 /// The app in the labels of our containers and temporary volumes. No app can have this name.
 pub(super) const APP: &str = "muster.backup";
 /// Where restored files appear in the container.
-const RESTORED: &str = "/restored";
+const RESTORE_PATH: &str = "/restored";
 /// Cache of the repository's metadata in the container.
-const CACHE: &str = "/cache";
+const CACHE_PATH: &str = "/cache";
 /// How long to wait for a locked repository. restic considers a lock stale after 30 minutes.
-const LOCK_MAX: Duration = Duration::from_secs(40 * 60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
 /// Pause between attempts.
-const LOCK_PAUSE: Duration = Duration::from_secs(10);
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How often the progress is reported.
-const REPORT: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// After so many failed attempts to reach the repository, a user who waits is told. Backups by schedule go on trying for
 /// a quarter of an hour.
 const ATTEMPTS: usize = 3;
 /// Stands for the exit code of a call that was ended because its repository cannot be used.
-const GIVEN_UP: i64 = -1;
+const EXIT_ABORTED: i64 = -1;
 
 /// Numbers the containers of this process.
-static RUNS: AtomicU32 = AtomicU32::new(0);
+static RUN_COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// The repository.
 pub(super) struct Restic<'r, E> {
@@ -63,7 +63,7 @@ pub(super) struct Restic<'r, E> {
 
 /// Arguments and mounts of a call.
 #[derive(Debug, Default)]
-struct Call {
+struct Invocation {
     arguments: Vec<String>,
     /// Docker name of a volume, and where it is mounted.
     volume: Option<(String, String)>,
@@ -76,7 +76,7 @@ struct Call {
     doing: Option<String>,
 }
 
-impl Call {
+impl Invocation {
     fn new(arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|one| (*one).to_owned()).collect();
         Self { arguments, ..Self::default() }
@@ -97,12 +97,12 @@ impl<'r, E: Engine> Restic<'r, E> {
         agent: &'r Agent<E>,
         cluster: &'r Cluster<E>,
     ) -> Result<Self, ApiError> {
-        let settings = cluster.core.look(|core| read(core.state())).await?;
-        Ok(Self::with(agent, cluster, settings.ok_or_else(missing)?))
+        let settings = cluster.core.query(|core| read(core.state())).await?;
+        Ok(Self::with_settings(agent, cluster, settings.ok_or_else(not_configured)?))
     }
 
     /// Returns the repository of these settings.
-    pub(super) fn with(
+    pub(super) fn with_settings(
         agent: &'r Agent<E>,
         cluster: &'r Cluster<E>,
         settings: BackupSettings,
@@ -112,14 +112,16 @@ impl<'r, E: Engine> Restic<'r, E> {
 
     /// Opens the repository, or creates it if it does not exist. Returns the keys of a new SFTP server.
     pub(super) async fn prepare(&self) -> Result<Option<String>, ResticError> {
-        let keys = self.cache().join(NEW_SERVER_KEYS);
+        let keys = self.cache().join(NEW_KNOWN_HOSTS);
         let is_unknown = self.settings.is_sftp() && self.settings.known_hosts.is_none();
         if is_unknown {
             // Fails if there are none of an earlier server.
             let _ = tokio::fs::remove_file(&keys).await;
         }
         match self.open().await {
-            Err(ResticError::NoRepository) => self.run(&Call::quick(&["init"])).await.map(|_| ()),
+            Err(ResticError::NoRepository) => {
+                self.run(&Invocation::quick(&["init"])).await.map(|_| ())
+            }
             opened => opened,
         }?;
         let keys = match is_unknown {
@@ -131,12 +133,12 @@ impl<'r, E: Engine> Restic<'r, E> {
 
     /// Checks that this host can use the repository.
     pub(super) async fn open(&self) -> Result<(), ResticError> {
-        self.run(&Call::quick(&["cat", "config", "--no-lock"])).await.map(|_| ())
+        self.run(&Invocation::quick(&["cat", "config", "--no-lock"])).await.map(|_| ())
     }
 
     /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backing_up`].
     pub(super) async fn await_open(&self) -> Result<(), ResticError> {
-        let mut call = Call::new(&["cat", "config", "--no-lock"]);
+        let mut call = Invocation::new(&["cat", "config", "--no-lock"]);
         call.doing = Some("opening the repository".to_owned());
         self.run(&call).await.map(|_| ())
     }
@@ -147,15 +149,15 @@ impl<'r, E: Engine> Restic<'r, E> {
         source: &Source,
         from: &str,
         copied: Option<WallSeconds>,
-    ) -> Result<Saved, ResticError> {
+    ) -> Result<SavedSnapshot, ResticError> {
         let Source { name, apps, exclude, .. } = source;
         let path = format!("/{name}");
         let apps = apps.iter().map(|app| format!(",app={app}")).collect::<String>();
         let tags = format!("{}{apps},volume={name}", self.tags());
         let host = &self.cluster.settings.name;
-        let mut call = Call::new(&["backup", "--json", "--host", host, "--tag", &tags]);
+        let mut call = Invocation::new(&["backup", "--json", "--host", host, "--tag", &tags]);
         if let Some(at) = copied {
-            call.arguments.extend(["--time".to_owned(), time(at)]);
+            call.arguments.extend(["--time".to_owned(), format_time(at)]);
         }
         for pattern in exclude {
             let inside = if pattern.starts_with('/') { path.as_str() } else { "" };
@@ -167,13 +169,13 @@ impl<'r, E: Engine> Restic<'r, E> {
         call.usage = memory::measure(&*self.agent.engine, from).await;
         call.doing = Some(format!("uploading volume `{name}`"));
         let ended = self.run_to_end(&call).await?;
-        let saved = Summary::of(&ended.output).ok_or_else(|| ended.error())?;
+        let saved = Summary::parse(&ended.output).ok_or_else(|| ended.error())?;
         // Files can disappear from a volume that is in use. The snapshot has all others.
         if ended.code == 0 || ended.only_lacks_removed_files() && copied.is_none() {
             return Ok(saved);
         }
         // A restore would choose the incomplete snapshot, and it would displace a complete one.
-        let mut forget = Call::new(&["forget", &saved.id]);
+        let mut forget = Invocation::new(&["forget", &saved.id]);
         forget.doing = Some(format!("removing the incomplete backup of volume `{name}`"));
         let reason = ended.error().to_string();
         Err(ResticError::Incomplete(match self.run(&forget).await {
@@ -192,9 +194,10 @@ impl<'r, E: Engine> Restic<'r, E> {
         to: &str,
         verify: bool,
     ) -> Result<(), ResticError> {
-        let mut call = Call::new(&["restore", &snapshot.id, "--target", RESTORED, "--sparse"]);
+        let mut call =
+            Invocation::new(&["restore", &snapshot.id, "--target", RESTORE_PATH, "--sparse"]);
         call.arguments.extend(verify.then(|| "--verify".to_owned()));
-        call.volume = Some((to.to_owned(), format!("{RESTORED}{}", snapshot.path)));
+        call.volume = Some((to.to_owned(), format!("{RESTORE_PATH}{}", snapshot.path)));
         call.doing = Some(format!("restoring volume `{}`", snapshot.volume));
         self.run(&call).await.map(|_| ())
     }
@@ -202,7 +205,7 @@ impl<'r, E: Engine> Restic<'r, E> {
     /// Returns all snapshots of volumes, oldest first.
     pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, ResticError> {
         // Reading needs no lock, so this also works while another host is writing.
-        let call = Call::quick(&["snapshots", "--json", "--no-lock", "--tag", "muster"]);
+        let call = Invocation::quick(&["snapshots", "--json", "--no-lock", "--tag", "muster"]);
         output::snapshots(&self.run(&call).await?)
     }
 
@@ -210,15 +213,15 @@ impl<'r, E: Engine> Restic<'r, E> {
     pub(super) async fn clean_up(&self) -> Result<(), ResticError> {
         let tags = self.tags();
         let by = ["forget", "--prune", "--tag", &tags, "--group-by", "host,tags"];
-        let mut call = Call::new(&by);
-        call.arguments.extend(kept(&self.settings.keep));
+        let mut call = Invocation::new(&by);
+        call.arguments.extend(retention_args(&self.settings.keep));
         call.doing = Some("removing old backups".to_owned());
         self.run(&call).await.map(|_| ())
     }
 
     /// Checks the structure of the repository.
     pub(super) async fn check(&self) -> Result<(), ResticError> {
-        let mut call = Call::new(&["check"]);
+        let mut call = Invocation::new(&["check"]);
         call.doing = Some("checking the repository".to_owned());
         self.run(&call).await.map(|_| ())
     }
@@ -234,15 +237,15 @@ impl<'r, E: Engine> Restic<'r, E> {
     }
 
     /// Returns the output of a call that must succeed.
-    async fn run(&self, call: &Call) -> Result<String, ResticError> {
+    async fn run(&self, call: &Invocation) -> Result<String, ResticError> {
         let ended = self.run_to_end(call).await?;
         if ended.code == 0 { Ok(ended.output) } else { Err(ended.error()) }
     }
 
     /// Runs restic, and waits while the repository is locked.
-    async fn run_to_end(&self, call: &Call) -> Result<Ended, ResticError> {
+    async fn run_to_end(&self, call: &Invocation) -> Result<RunResult, ResticError> {
         self.fetch_image().await?;
-        let deadline = Instant::now() + LOCK_MAX;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
         let mut locks = Locks::default();
         loop {
             let ended = self.run_once(call).await?;
@@ -251,14 +254,14 @@ impl<'r, E: Engine> Restic<'r, E> {
             }
             if call.doing.is_some() {
                 let doing = "waiting for the locked repository".to_owned();
-                self.cluster.tell_backup(Some(doing)).await;
+                self.cluster.report_backup_progress(Some(doing)).await;
             }
-            let listed = self.run_once(&Call::new(&["list", "locks", "--no-lock"])).await?;
-            if listed.code == 0 && locks.are_abandoned(&listed.output, Instant::now()) {
+            let listed = self.run_once(&Invocation::new(&["list", "locks", "--no-lock"])).await?;
+            if listed.code == 0 && locks.are_stale(&listed.output, Instant::now()) {
                 // Of these, it removes only those that are at least half an hour old.
-                self.run_once(&Call::new(&["unlock"])).await?;
+                self.run_once(&Invocation::new(&["unlock"])).await?;
             }
-            sleep(LOCK_PAUSE).await;
+            sleep(LOCK_RETRY_DELAY).await;
         }
     }
 
@@ -267,16 +270,16 @@ impl<'r, E: Engine> Restic<'r, E> {
         fetched.map_err(ResticError::NotRun)
     }
 
-    async fn run_once(&self, call: &Call) -> Result<Ended, ResticError> {
+    async fn run_once(&self, call: &Invocation) -> Result<RunResult, ResticError> {
         let engine = &*self.agent.engine;
         let container = self.container(call);
         let id = engine.run(&container).await?;
-        let ended = self.listen(&id, call).await;
+        let ended = self.collect_output(&id, call).await;
         engine.remove(&id).await?;
         ended
     }
 
-    async fn listen(&self, id: &str, call: &Call) -> Result<Ended, ResticError> {
+    async fn collect_output(&self, id: &str, call: &Invocation) -> Result<RunResult, ResticError> {
         let lost = || ResticError::NotRun("the connection to the container broke".to_owned());
         let console = self.agent.engine.attach(id).await?.ok_or_else(lost)?;
         // Dropping the input would end the connection of some engines.
@@ -284,38 +287,39 @@ impl<'r, E: Engine> Restic<'r, E> {
         let (mut output, mut told) = (Output::default(), Instant::now());
         let mut trouble = None;
         if let Some(doing) = &call.doing {
-            self.cluster.tell_backup(Some(doing.clone())).await;
+            self.cluster.report_backup_progress(Some(doing.clone())).await;
         }
         while let Some(one) = said.next().await {
             match one? {
-                Said::Output(bytes) => output.add(&bytes)?,
-                Said::Errors(bytes) => output.add_errors(&bytes),
-                Said::Ended(code) => return Ok(output.end(code)),
+                ExecOutput::Output(bytes) => output.add(&bytes)?,
+                ExecOutput::Errors(bytes) => output.add_errors(&bytes),
+                ExecOutput::Ended(code) => return Ok(output.finish(code)),
             }
-            let before = std::mem::replace(&mut trouble, output.trouble());
+            let before = std::mem::replace(&mut trouble, output.retried_request());
             if let Some(now) = &trouble {
                 if now.is_permanent || call.is_quick && now.attempts >= ATTEMPTS {
-                    return Ok(output.end(GIVEN_UP));
+                    return Ok(output.finish(EXIT_ABORTED));
                 }
                 if let Some(doing) = call.doing.as_ref().filter(|_| trouble != before) {
-                    let words = format!("{doing}, and trying again after an error: {}", now.reason);
-                    self.cluster.tell_backup(Some(words)).await;
+                    let message =
+                        format!("{doing}, and trying again after an error: {}", now.reason);
+                    self.cluster.report_backup_progress(Some(message)).await;
                 }
                 continue;
             }
             if let (Some(doing), Some(percent)) = (&call.doing, output.percent)
-                && told.elapsed() >= REPORT
+                && told.elapsed() >= PROGRESS_INTERVAL
             {
                 told = Instant::now();
-                self.cluster.tell_backup(Some(format!("{doing}: {percent} %"))).await;
+                self.cluster.report_backup_progress(Some(format!("{doing}: {percent} %"))).await;
             }
         }
         Err(lost())
     }
 
-    fn container(&self, call: &Call) -> CreateContainer {
+    fn container(&self, call: &Invocation) -> CreateContainer {
         let Self { cluster, settings, .. } = self;
-        let (index, now) = (RUNS.fetch_add(1, Ordering::Relaxed), cluster.core.now().wall);
+        let (index, now) = (RUN_COUNTER.fetch_add(1, Ordering::Relaxed), cluster.core.now().wall);
         let bind = |path: &str, target: &str, create| Mount {
             target: target.to_owned(),
             read_only: false,
@@ -333,10 +337,10 @@ impl<'r, E: Engine> Restic<'r, E> {
             source: MountSource::Volume { name: "volume".to_owned(), nocopy: true, subpath: None },
         });
         let repository = settings.folder().map(|path| bind(path, path, false));
-        let mounts = [bind(&self.cache().to_string_lossy(), CACHE, true)].into_iter();
+        let mounts = [bind(&self.cache().to_string_lossy(), CACHE_PATH, true)].into_iter();
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-        let script = format!(". {VARIABLES} && exec restic \"$@\"");
-        let environment = [("RESTIC_CACHE_DIR", CACHE), ("RESTIC_PROGRESS_FPS", "0.5")];
+        let script = format!(". {ENV_FILE} && exec restic \"$@\"");
+        let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
         let environment = environment.iter().chain(memory::variables(call.usage));
         let spec = ContainerSpec {
             image: settings.image.clone(),
@@ -379,7 +383,7 @@ impl<'r, E: Engine> Restic<'r, E> {
 }
 
 /// Returns the options for `forget`.
-fn kept(keep: &Retention) -> Vec<String> {
+fn retention_args(keep: &Retention) -> Vec<String> {
     let Retention { last, hourly, daily, weekly, monthly, yearly } = keep;
     let all = [
         ("last", last),
@@ -394,7 +398,7 @@ fn kept(keep: &Retention) -> Vec<String> {
 }
 
 /// Formats a time for `--time`. Containers use UTC.
-fn time(at: WallSeconds) -> String {
+fn format_time(at: WallSeconds) -> String {
     let at = i64::try_from(at.0).ok().and_then(|at| Timestamp::from_second(at).ok());
     at.unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
@@ -404,9 +408,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_those_of_restic() {
-        assert_eq!(time(WallSeconds(1_790_000_000)), "2026-09-21 14:13:20");
+    fn options_use_restic_syntax() {
+        assert_eq!(format_time(WallSeconds(1_790_000_000)), "2026-09-21 14:13:20");
         let keep = Retention { last: 3, daily: 7, ..Retention::NONE };
-        assert_eq!(kept(&keep), ["--keep-last=3", "--keep-daily=7"]);
+        assert_eq!(retention_args(&keep), ["--keep-last=3", "--keep-daily=7"]);
     }
 }

@@ -5,34 +5,36 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::copies::{flush, folder};
 use super::restic::Restic;
-use super::temporary::Temporary;
-use crate::agent::ask::ASK;
+use super::temporary::TempVolume;
+use crate::agent::ask::RPC_TIMEOUT;
 use crate::agent::clock::wall_millis;
 use crate::agent::cluster::Cluster;
 use crate::agent::core_handle::stopping;
 use crate::agent::handle::Agent;
 use crate::agent::jobs::running;
-use crate::agent::rpc::{Answer, Request, RestoreHere};
-use crate::agent::volumes::STOP;
+use crate::agent::rpc::{HostRestore, Request, Response};
+use crate::agent::volumes::STOP_TIMEOUT;
 use crate::agent::volumes::starts::await_all;
 use crate::api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
 use crate::docker::{CreateVolume, Engine};
 use crate::logic::Delta;
 use crate::logic::core::{Core, Freeze};
-use crate::logic::volume_backup::restore::{Wish, choose, is_moving, sample, spec_here};
+use crate::logic::volume_backup::restore::{
+    SnapshotSelector, choose, is_moving, sample, spec_here,
+};
 use crate::logic::volume_backup::together::Step;
 use crate::model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 
 /// Name of the temporary volume for test restores, without its suffix.
-const SAMPLE: &str = "muster-check";
+const TEST_VOLUME: &str = "muster-check";
 
 /// What each host restores.
-type Orders = BTreeMap<HostId, RestoreHere>;
+type HostRestores = BTreeMap<HostId, HostRestore>;
 
 /// A restore that has not begun.
-struct Prepared {
+struct PreparedRestore {
     restored: VolumesRestored,
-    orders: Orders,
+    orders: HostRestores,
     /// Images to load on this host, and their snapshot.
     images: Option<(BTreeSet<String>, Snapshot)>,
 }
@@ -49,7 +51,8 @@ impl<E: Engine> Agent<E> {
         let dry_run = request.dry_run;
         let id = cluster.identity.cluster().to_owned();
         let look = move |core: &Core| prepare(core, &id, &request, &snapshots);
-        let Prepared { mut restored, mut orders, images } = cluster.core.look(look).await??;
+        let PreparedRestore { mut restored, mut orders, images } =
+            cluster.core.query(look).await??;
         if dry_run {
             return Ok(restored);
         }
@@ -66,17 +69,17 @@ impl<E: Engine> Agent<E> {
         }
         let done = orders.into_iter().map(|(host, order)| async move {
             let result = if host == cluster.host {
-                self.restore_here(cluster, &order).await
+                self.restore_local(cluster, &order).await
             } else {
                 let ask = Request::RestoreVolumes(Box::new(order.clone()));
-                match self.ask(cluster, &host, &ask, super::COPY).await {
-                    Ok(Answer::Restored) => Ok(()),
+                match self.call(cluster, &host, &ask, super::COPY_TIMEOUT).await {
+                    Ok(Response::Restored) => Ok(()),
                     Ok(_) => Err(ApiError::cluster("unexpected type of response")),
                     Err(error) => Err(error.into()),
                 }
             };
             let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
-            cluster.together.end_part(number, &host, result.as_ref().err().map(failed));
+            cluster.together.finish_host(number, &host, result.as_ref().err().map(failed));
             (order, result)
         });
         for (order, result) in futures_util::future::join_all(done).await {
@@ -92,30 +95,32 @@ impl<E: Engine> Agent<E> {
 
     /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could
     /// still see them running as before the restore, and its client would not wait for them.
-    pub(in crate::agent) async fn restore_for(
+    pub(in crate::agent) async fn restore_for_peer(
         &self,
         cluster: &Cluster<E>,
         peer: &HostId,
-        order: &RestoreHere,
+        order: &HostRestore,
     ) -> Result<(), ApiError> {
-        self.restore_here(cluster, order).await?;
+        self.restore_local(cluster, order).await?;
         let key = RecordKey::Replicas(order.app.clone());
         let own = move |core: &Core| {
             let is_it = |record: &&Record| record.owner == *core.me() && record.key == key;
             core.state().records().filter(is_it).cloned().collect()
         };
-        let delta = Delta { records: cluster.core.look(own).await?, revisions: Vec::new() };
-        if let Err(error) = self.ask(cluster, peer, &Request::Store(Box::new(delta)), ASK).await {
+        let delta = Delta { records: cluster.core.query(own).await?, revisions: Vec::new() };
+        if let Err(error) =
+            self.call(cluster, peer, &Request::Store(Box::new(delta)), RPC_TIMEOUT).await
+        {
             tracing::info!(%peer, %error, "cannot report the replicas after a restore");
         }
         Ok(())
     }
 
     /// Restores volumes on this host: all of them, or none.
-    async fn restore_here(
+    async fn restore_local(
         &self,
         cluster: &Cluster<E>,
-        order: &RestoreHere,
+        order: &HostRestore,
     ) -> Result<(), ApiError> {
         let _turn = cluster.backing_up.try_acquire().map_err(|_| {
             ApiError::user("the host is already backing up or restoring volumes")
@@ -123,26 +128,26 @@ impl<E: Engine> Agent<E> {
         })?;
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
-        cluster.observer.look().await;
+        cluster.observer.observe().await;
         let volumes = cluster.volumes_of(order).await?;
-        let turns = volumes.iter().map(|(volume, _)| cluster.mover.turn(&volume.spec.name));
+        let turns = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));
         let turns = turns.collect::<Result<Vec<_>, _>>();
         let _turns = turns.map_err(|failure| ApiError::cluster(failure.reason))?;
         let result = self.replace_volumes(cluster, &restic, &volumes, order).await;
         self.clean_up().await;
-        cluster.tell_backup(None).await;
-        cluster.observer.look().await;
+        cluster.report_backup_progress(None).await;
+        cluster.observer.observe().await;
         result.map_err(ApiError::cluster)
     }
 
     /// Checks the repository, and restores one of the last snapshots into a temporary volume.
-    pub(super) async fn check_backups_here(
+    pub(super) async fn verify_backups(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<BackupsChecked, ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
         let result = self.check_repository(cluster).await;
-        cluster.tell_backup(None).await;
+        cluster.report_backup_progress(None).await;
         result
     }
 
@@ -154,9 +159,10 @@ impl<E: Engine> Agent<E> {
         let snapshots = restic.snapshots().await?;
         let restored = sample(&snapshots, cluster.core.now().wall).cloned();
         if let Some(snapshot) = &restored {
-            let turn = cluster.mover.turn(SAMPLE);
+            let turn = cluster.mover.try_lock(TEST_VOLUME);
             let _turn = turn.map_err(|failure| ApiError::cluster(failure.reason))?;
-            let test = Temporary::create(&*self.engine, SAMPLE).await.map_err(ApiError::cluster)?;
+            let test =
+                TempVolume::create(&*self.engine, TEST_VOLUME).await.map_err(ApiError::cluster)?;
             let result = restic.restore(snapshot, &test.name, true).await;
             test.remove(&*self.engine).await;
             result?;
@@ -169,7 +175,7 @@ impl<E: Engine> Agent<E> {
         cluster: &Cluster<E>,
         restic: &Restic<'_, E>,
         volumes: &[(CreateVolume, Snapshot)],
-        order: &RestoreHere,
+        order: &HostRestore,
     ) -> Result<(), String> {
         let (engine, together) = (&*self.engine, order.together.as_ref());
         let mut restored = Vec::new();
@@ -179,13 +185,15 @@ impl<E: Engine> Agent<E> {
                 engine.ensure_volume(volume).await.map_err(|error| error.sentence())?;
             }
             folder(engine, name).await.map_err(|reason| format!("volume `{name}`: {reason}"))?;
-            let new = Temporary::create(engine, name).await?;
+            let new = TempVolume::create(engine, name).await?;
             restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
             flush(new.folder.clone()).await?;
             restored.push((name, new));
         }
         if together.is_some() {
-            cluster.tell_backup(Some("waiting for other hosts to restore files".to_owned())).await;
+            cluster
+                .report_backup_progress(Some("waiting for other hosts to restore files".to_owned()))
+                .await;
         }
         // A move may have begun during the download.
         let check = async || cluster.volumes_of(order).await.map_err(|error| error.message);
@@ -194,7 +202,7 @@ impl<E: Engine> Agent<E> {
         let names: Vec<&str> = restored.iter().map(|(name, _)| name.as_str()).collect();
         let frozen = names.iter().map(|name| ((*name).to_owned(), Freeze::Everyone)).collect();
         let replace = async {
-            await_all(engine, &names, STOP).await?;
+            await_all(engine, &names, STOP_TIMEOUT).await?;
             check().await?;
             self.complete(cluster, together, Step::Stopped).await?;
             // A start that was ordered before the freeze may only now reach Docker.
@@ -214,15 +222,15 @@ impl<E: Engine> Agent<E> {
 impl<E: Engine> Cluster<E> {
     async fn volumes_of(
         &self,
-        order: &RestoreHere,
+        order: &HostRestore,
     ) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
         let order = order.clone();
-        self.core.look(move |core| volumes_of(core, &order)).await?
+        self.core.query(move |core| volumes_of(core, &order)).await?
     }
 }
 
 /// Returns the volumes of an order as this host creates them. Fails unless all of them are on this host and stay there.
-fn volumes_of(core: &Core, order: &RestoreHere) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
+fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
     let revision = running(core.state(), &order.app)?;
     let view = core.view();
     let plan = core.state().plan(&order.app);
@@ -248,13 +256,13 @@ fn prepare(
     cluster: &str,
     request: &RestoreVolumes,
     snapshots: &[Snapshot],
-) -> Result<Prepared, ApiError> {
+) -> Result<PreparedRestore, ApiError> {
     let app = AppName::from(request.app.as_str());
     let revision = running(core.state(), &app)?;
     let plan = core.state().plan(&app).ok_or_else(|| {
         ApiError::cluster(format!("app `{app}` has no plan yet")).hint("try again in a moment")
     })?;
-    let wish = Wish {
+    let wish = SnapshotSelector {
         volume: request.volume.clone(),
         host: request.host.clone(),
         at: request.at.clone(),
@@ -264,7 +272,7 @@ fn prepare(
     let view = core.view();
     let chosen = choose(&view, (revision, plan), &wish, snapshots)
         .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
-    let (mut volumes, mut orders) = (Vec::new(), Orders::new());
+    let (mut volumes, mut orders) = (Vec::new(), HostRestores::new());
     volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
         volume: snapshot.volume.clone(),
         host: view.host_name(view.me),
@@ -285,7 +293,7 @@ fn prepare(
             sets_aside: view.hosts.get(&restore.host).is_some_and(|host| host.facts.sets_aside),
             failure: None,
         });
-        let new = || RestoreHere {
+        let new = || HostRestore {
             app: app.clone(),
             host: name,
             volumes: BTreeMap::new(),
@@ -295,5 +303,5 @@ fn prepare(
         order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
     }
     let restored = VolumesRestored { volumes, without: chosen.without };
-    Ok(Prepared { restored, orders, images: chosen.images })
+    Ok(PreparedRestore { restored, orders, images: chosen.images })
 }

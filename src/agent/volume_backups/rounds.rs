@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use super::own_report;
+use super::local_report;
 use super::restic::{APP, Restic};
 use super::settings::read;
 use crate::agent::cluster::Cluster;
@@ -18,19 +18,19 @@ use crate::logic::volume_backup::rounds::{cleanup_due, due};
 use crate::model::{Container, HostBackups, WallSeconds};
 
 /// How often the schedule is checked.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Makes all scheduled backups of this host until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     let started = cluster.core.now().wall;
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_tidy = false;
     loop {
         look.tick().await;
         let result = match is_tidy {
             true => agent.follow_schedule(&cluster).await,
-            false => agent.tidy(&cluster, started).await,
+            false => agent.clean_up_after_crash(&cluster, started).await,
         };
         match result {
             Ok(()) => is_tidy = true,
@@ -41,7 +41,11 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
 
 impl<E: Engine> Agent<E> {
     /// Cleans up after an agent that died during a backup or restore. `started` is the start of this agent.
-    async fn tidy(&self, cluster: &Cluster<E>, started: WallSeconds) -> Result<(), ApiError> {
+    async fn clean_up_after_crash(
+        &self,
+        cluster: &Cluster<E>,
+        started: WallSeconds,
+    ) -> Result<(), ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
         let failed = |error: EngineError| ApiError::cluster(error.sentence());
         let is_old =
@@ -50,7 +54,7 @@ impl<E: Engine> Agent<E> {
             self.engine.remove(&container.id).await.map_err(failed)?;
         }
         self.recover(cluster).await.map_err(ApiError::cluster)?;
-        if cluster.core.look(|core| own_report(core).doing.is_some()).await? {
+        if cluster.core.query(|core| local_report(core).doing.is_some()).await? {
             cluster.report_backups(|report| report.doing = None).await?;
         }
         Ok(())
@@ -60,12 +64,12 @@ impl<E: Engine> Agent<E> {
         let now = cluster.core.now().wall;
         let look = move |core: &Core| {
             let schedule = read(core.state())?.schedule?;
-            let report = own_report(core);
+            let report = local_report(core);
             let (next, at) = due(&schedule, &report, now);
             let cleanup = cleanup_due(&core.view(), &schedule);
             Some((schedule, next != report, at, cleanup))
         };
-        let Some((schedule, is_new, at, cleanup)) = cluster.core.look(look).await? else {
+        let Some((schedule, is_new, at, cleanup)) = cluster.core.query(look).await? else {
             return Ok(());
         };
         // First, so that frequent backups do not prevent it.
@@ -77,7 +81,7 @@ impl<E: Engine> Agent<E> {
             cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
         }
         if let Some(at) = at {
-            self.back_up_here(cluster, &BackUp::default(), true).await?;
+            self.back_up_local(cluster, &BackUp::default(), true).await?;
             let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
             cluster.report_backups(|report| report.finished = at).await?;
         }

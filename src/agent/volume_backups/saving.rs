@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::restic::{Restic, Saved};
+use super::restic::{Restic, SavedSnapshot};
 use crate::agent::cluster::Cluster;
 use crate::agent::core_handle::stopping;
-use crate::agent::executor::why_failed;
+use crate::agent::executor::failure_reason;
 use crate::agent::handle::Agent;
 use crate::api::{ApiError, BackUp, HostBackedUp, SavedVolume};
 use crate::docker::{Engine, Exec};
@@ -20,21 +20,21 @@ use crate::model::{
 };
 
 /// Timeout of a command before or after a backup. The dump of a large database takes hours.
-const COMMAND: Duration = Duration::from_secs(6 * 3600);
+const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// Maximum time until a service runs, so that its commands can run in the container.
-const START: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time to wait for a program that writes to a volume and runs to its end.
-const PROGRAM: Duration = Duration::from_secs(3600);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Polling interval for these.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result for a volume: the time of its data, and the snapshot.
-type Outcome = Result<(WallSeconds, Saved), String>;
+type Outcome = Result<(WallSeconds, SavedSnapshot), String>;
 
 impl<E: Engine> Agent<E> {
     /// Backs up the volumes of this host, or only those of some apps. Failures are part of the result. If the repository
     /// does not respond, a scheduled backup waits for it longer.
-    pub(in crate::agent) async fn back_up_here(
+    pub(in crate::agent) async fn back_up_local(
         &self,
         cluster: &Cluster<E>,
         request: &BackUp,
@@ -44,13 +44,13 @@ impl<E: Engine> Agent<E> {
         let restic = Restic::new(self, cluster).await?;
         self.recover(cluster).await.map_err(ApiError::cluster)?;
         // A container may have started or stopped a moment ago.
-        cluster.observer.look().await;
+        cluster.observer.observe().await;
         let apps = request.apps.clone();
         let look = move |core: &Core| {
             let view = core.view();
             (work(&view, &apps), images::local_only(&view, &apps))
         };
-        let (mut found, images) = cluster.core.look(look).await?;
+        let (mut found, images) = cluster.core.query(look).await?;
         for group in &mut found.groups {
             drop_missing(&*self.engine, group).await;
         }
@@ -74,8 +74,8 @@ impl<E: Engine> Agent<E> {
                 (source.clone(), outcomes.remove(&source.name).unwrap_or_else(lost))
             };
             let results: Vec<(Source, Outcome)> = group.volumes.iter().map(of).collect();
-            volumes.extend(results.iter().map(shown));
-            cluster.report_backups(|report| note(report, &results, now)).await?;
+            volumes.extend(results.iter().map(volume_view));
+            cluster.report_backups(|report| record_results(report, &results, now)).await?;
         }
         for one in images {
             let outcome = match &opened {
@@ -83,8 +83,8 @@ impl<E: Engine> Agent<E> {
                 Err(reason) => Err(reason.clone()),
             };
             let (results, now) = ([(one.source, outcome)], cluster.core.now().wall);
-            volumes.extend(results.iter().map(shown));
-            cluster.report_backups(|report| note(report, &results, now)).await?;
+            volumes.extend(results.iter().map(volume_view));
+            cluster.report_backups(|report| record_results(report, &results, now)).await?;
         }
         let is_all = request.apps.is_empty();
         let finish = |report: &mut HostBackups| {
@@ -118,7 +118,7 @@ fn all_failed<'s>(
     sources.into_iter().map(move |source| (source.name.clone(), Err(reason.to_owned())))
 }
 
-fn shown((source, outcome): &(Source, Outcome)) -> SavedVolume {
+fn volume_view((source, outcome): &(Source, Outcome)) -> SavedVolume {
     let saved = outcome.as_ref().ok().map(|(_, saved)| saved);
     SavedVolume {
         volume: source.name.clone(),
@@ -131,7 +131,7 @@ fn shown((source, outcome): &(Source, Outcome)) -> SavedVolume {
 }
 
 /// Adds results to the report of this host. After a failure, the last successful backup remains in it.
-fn note(report: &mut HostBackups, results: &[(Source, Outcome)], now: WallSeconds) {
+fn record_results(report: &mut HostBackups, results: &[(Source, Outcome)], now: WallSeconds) {
     for (source, outcome) in results {
         let entry = report.volumes.entry(source.name.clone()).or_default();
         entry.apps.clone_from(&source.apps);
@@ -164,7 +164,7 @@ impl<E: Engine> Agent<E> {
         }
         let (copied, live): (Vec<&Source>, Vec<&Source>) =
             group.volumes.iter().partition(|source| source.stops);
-        let turns = group.volumes.iter().map(|source| cluster.mover.turn(&source.name));
+        let turns = group.volumes.iter().map(|source| cluster.mover.try_lock(&source.name));
         let turns = turns.collect::<Result<Vec<_>, _>>();
         let mut outcomes = BTreeMap::new();
         let begun = match &turns {
@@ -177,7 +177,7 @@ impl<E: Engine> Agent<E> {
                     true => Ok((WallSeconds::default(), Vec::new())),
                     false => {
                         let copy = cluster.copy_volumes(self, &copied, &group.members).await;
-                        self.end_meeting(cluster, &group.members, copy.is_ok()).await;
+                        self.leave_barrier(cluster, &group.members, copy.is_ok()).await;
                         copy
                     }
                 };
@@ -193,7 +193,7 @@ impl<E: Engine> Agent<E> {
             }
         };
         // They clean up, so they also run after a failure.
-        let ended = cluster.call(&group.callers, |caller| &caller.after, "after").await;
+        let ended = cluster.run_hooks(&group.callers, |caller| &caller.after, "after").await;
         match copy {
             Ok((at, copies)) => {
                 for (source, copy) in copied.iter().zip(copies) {
@@ -221,11 +221,11 @@ impl<E: Engine> Cluster<E> {
     /// Waits for a program that writes to the volumes, and runs the commands before the backup.
     async fn begin(&self, group: &Group) -> Result<(), String> {
         if let Some(program) = &group.busy {
-            let words = format!("waiting for `{}` to finish", program.service);
-            self.tell_backup(Some(words)).await;
-            self.await_end(program).await?;
+            let message = format!("waiting for `{}` to finish", program.service);
+            self.report_backup_progress(Some(message)).await;
+            self.await_exit(program).await?;
         }
-        self.call(&group.callers, |caller| &caller.before, "before").await
+        self.run_hooks(&group.callers, |caller| &caller.before, "before").await
     }
 
     /// Backs up a volume while it is in use.
@@ -234,7 +234,7 @@ impl<E: Engine> Cluster<E> {
         let saved = restic.back_up(source, &source.name, None).await;
         let saved = saved.map_err(|error| error.to_string())?;
         let name = source.name.clone();
-        let is_written = self.core.look(move |core| {
+        let is_written = self.core.query(move |core| {
             let found = work(&core.view(), &Default::default());
             found
                 .groups
@@ -249,7 +249,7 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Runs commands of all services in their containers.
-    async fn call(
+    async fn run_hooks(
         &self,
         callers: &[Caller],
         hooks: impl Fn(&Caller) -> &Vec<Hook>,
@@ -258,12 +258,12 @@ impl<E: Engine> Cluster<E> {
         for caller in callers.iter().filter(|caller| !hooks(caller).is_empty()) {
             let service = &caller.replica.service;
             let doing = format!("running the `{name}` commands of service `{service}`");
-            self.tell_backup(Some(doing)).await;
+            self.report_backup_progress(Some(doing)).await;
             let container = self.container_of(&caller.replica, caller.generation).await?;
             for hook in hooks(caller) {
-                let exec = Exec { hook: hook.clone(), limit: COMMAND };
+                let exec = Exec { hook: hook.clone(), limit: HOOK_TIMEOUT };
                 let result = self.engine.exec(&container, &exec).await;
-                if let Some(reason) = why_failed(result) {
+                if let Some(reason) = failure_reason(result) {
                     return Err(format!("the `{name}` command of service `{service}` {reason}"));
                 }
             }
@@ -277,7 +277,7 @@ impl<E: Engine> Cluster<E> {
         replica: &ReplicaId,
         generation: Generation,
     ) -> Result<String, String> {
-        let deadline = Instant::now() + START;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let all = self.engine.containers().await.map_err(|error| error.sentence())?;
             let mut own = all.into_iter().filter(|one| {
@@ -290,12 +290,12 @@ impl<E: Engine> Cluster<E> {
                 let service = &replica.service;
                 return Err(format!("service `{service}` does not run, so its commands cannot"));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn await_end(&self, program: &ReplicaId) -> Result<(), String> {
-        let deadline = Instant::now() + PROGRAM;
+    async fn await_exit(&self, program: &ReplicaId) -> Result<(), String> {
+        let deadline = Instant::now() + COMPLETION_TIMEOUT;
         loop {
             let all = self.engine.containers().await.map_err(|error| error.sentence())?;
             let runs = all
@@ -307,7 +307,7 @@ impl<E: Engine> Cluster<E> {
             if Instant::now() > deadline {
                 return Err(format!("`{}` has been writing to it for too long", program.service));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -7,7 +7,7 @@ use data_encoding::BASE64;
 use super::restic::Restic;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::api::{ApiError, BackupSettingsView, SetBackups, StoredChanged};
 use crate::docker::Engine;
 use crate::logic::cron::Times;
@@ -18,9 +18,9 @@ use crate::model::{
 };
 
 /// Maximum time until other hosts have tried a new repository. Each of them may have to fetch the image first.
-const TRY: Duration = Duration::from_secs(60);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Default schedule: at night, in UTC.
-const NIGHTLY: &str = "0 3 * * *";
+const DEFAULT_SCHEDULE: &str = "0 3 * * *";
 
 fn name() -> StoredName {
     StoredName { kind: StoredKind::Backup, name: "volumes".to_owned() }
@@ -33,7 +33,7 @@ pub(super) fn read(state: &State) -> Option<BackupSettings> {
 }
 
 /// Returns the error for requests that need settings.
-pub(super) fn missing() -> ApiError {
+pub(super) fn not_configured() -> ApiError {
     ApiError::user("no repository for backups is set")
         .hint("set one with `muster backup set REPOSITORY`")
 }
@@ -51,29 +51,30 @@ pub(super) fn view(settings: &BackupSettings) -> BackupSettingsView {
 
 impl<E: Engine> Agent<E> {
     /// Stores new settings after trying them.
-    pub(super) async fn set_backups_here(
+    pub(super) async fn store_backup_settings(
         &self,
         cluster: &Cluster<E>,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
-        let before = cluster.core.look(|core| read(core.state())).await?;
-        let mut settings = next(before, request)?;
-        let keys = Restic::with(self, cluster, settings.clone()).prepare().await?;
+        let before = cluster.core.query(|core| read(core.state())).await?;
+        let mut settings = next_settings(before, request)?;
+        let keys = Restic::with_settings(self, cluster, settings.clone()).prepare().await?;
         // All hosts expect the server that this one has found.
         settings.known_hosts = settings.known_hosts.or(keys);
         let content = serde_json::to_vec(&settings)
             .map_err(|error| ApiError::cluster(format!("bug: cannot encode settings: {error}")))?;
         let (name, now) = (name(), cluster.core.now().wall);
-        let known = cluster.core.look(move |core| core.state().stored_info(&name).cloned()).await?;
+        let known =
+            cluster.core.query(move |core| core.state().stored_info(&name).cloned()).await?;
         let created = known.map_or(now, |known| known.created);
         let size = content.len() as u64;
         let info = StoredInfo { created, updated: now, size, ..StoredInfo::default() };
         let file = Some((info, BASE64.encode(&content)));
         self.change_stored(cluster, vec![StoredChange { name: self::name(), file }]).await?;
-        let read = |answer| matches!(answer, Answer::GoOn(true)).then_some(());
+        let read = |answer| matches!(answer, Response::GoOn(true)).then_some(());
         let here = async { Ok(()) };
         let (_, unreachable_from) =
-            self.ask_all(cluster, here, &Request::TryRepository, TRY, read).await?;
+            self.call_all(cluster, here, &Request::TryRepository, CHECK_TIMEOUT, read).await?;
         Ok(BackupSettingsView { unreachable_from, ..view(&settings) })
     }
 
@@ -86,12 +87,12 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes the settings. The repository is kept.
-    pub(super) async fn forget_backup_settings(
+    pub(super) async fn remove_backup_settings(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<StoredChanged, ApiError> {
-        if cluster.core.look(|core| core.state().stored_info(&name()).is_none()).await? {
-            return Err(missing());
+        if cluster.core.query(|core| core.state().stored_info(&name()).is_none()).await? {
+            return Err(not_configured());
         }
         self.change_stored(cluster, vec![StoredChange { name: name(), file: None }]).await
     }
@@ -102,7 +103,10 @@ impl<E: Engine> Agent<E> {
 /// # Errors
 ///
 /// If they are invalid.
-fn next(before: Option<BackupSettings>, request: SetBackups) -> Result<BackupSettings, ApiError> {
+fn next_settings(
+    before: Option<BackupSettings>,
+    request: SetBackups,
+) -> Result<BackupSettings, ApiError> {
     let SetBackups {
         repository,
         password,
@@ -119,7 +123,7 @@ fn next(before: Option<BackupSettings>, request: SetBackups) -> Result<BackupSet
     // Never send credentials to another repository.
     let before = before.filter(|before| before.shown_repository() == shown_repository(&repository));
     let nightly = Schedule {
-        cron: NIGHTLY.to_owned(),
+        cron: DEFAULT_SCHEDULE.to_owned(),
         timezone: None,
         concurrency: Default::default(),
         missed_fires: Default::default(),
@@ -147,7 +151,7 @@ fn next(before: Option<BackupSettings>, request: SetBackups) -> Result<BackupSet
         keep: keep.unwrap_or(base.keep),
         image: image.unwrap_or(base.image),
     };
-    next.check().map_err(|(words, hint)| ApiError::user(words).hint(hint))?;
+    next.check().map_err(|(message, hint)| ApiError::user(message).hint(hint))?;
     if let Some(schedule) = &next.schedule {
         Times::of(schedule).map_err(|problem| {
             ApiError::user(format!("invalid schedule `{schedule}`: {problem}"))
@@ -167,23 +171,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_stays_unless_the_repository_changes() {
-        let first = next(None, request("/mnt/nas", Some("word"))).unwrap();
-        assert_eq!(first.schedule.as_ref().unwrap().cron, NIGHTLY);
+    fn omitted_settings_are_kept_unless_the_repository_changes() {
+        let first = next_settings(None, request("/mnt/nas", Some("word"))).unwrap();
+        assert_eq!(first.schedule.as_ref().unwrap().cron, DEFAULT_SCHEDULE);
         let manual = SetBackups { no_schedule: true, ..request("/mnt/nas", None) };
-        let manual = next(Some(first.clone()), manual).unwrap();
+        let manual = next_settings(Some(first.clone()), manual).unwrap();
         assert_eq!((manual.password.as_str(), manual.schedule), ("word", None));
-        let other = next(Some(first), request("/mnt/other", None)).unwrap_err();
+        let other = next_settings(Some(first), request("/mnt/other", None)).unwrap_err();
         assert!(other.message.contains("password"), "{other}");
     }
 
     #[test]
-    fn an_address_without_its_password_names_the_same_repository() {
+    fn url_without_password_matches_the_same_repository() {
         let set = |repository: &str, before: Option<&BackupSettings>| {
             let password = before.is_none().then_some("word");
-            next(before.cloned(), request(repository, password)).map(|next| next.repository)
+            next_settings(before.cloned(), request(repository, password))
+                .map(|next| next.repository)
         };
-        let first = next(None, request("rest:https://me:one@nas/", Some("word"))).unwrap();
+        let first = next_settings(None, request("rest:https://me:one@nas/", Some("word"))).unwrap();
         for (repository, expected) in [
             ("rest:https://nas/", "rest:https://me:one@nas/"),
             ("rest:https://me:two@nas/", "rest:https://me:two@nas/"),
@@ -194,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_schedule_is_refused() {
+    fn invalid_schedule_is_rejected() {
         for cron in ["often", "0 3 30 2 *"] {
             let schedule = Schedule {
                 cron: cron.to_owned(),
@@ -204,7 +209,7 @@ mod tests {
             };
             let request =
                 SetBackups { schedule: Some(schedule), ..request("/mnt/nas", Some("word")) };
-            assert!(next(None, request).unwrap_err().message.contains(cron), "{cron}");
+            assert!(next_settings(None, request).unwrap_err().message.contains(cron), "{cron}");
         }
     }
 }

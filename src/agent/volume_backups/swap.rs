@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
-use super::temporary::{self, Temporary};
+use super::temporary::{self, TempVolume};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
 use crate::agent::volumes::aside::{Reason, set_folder_aside};
@@ -24,7 +24,7 @@ use crate::swarm::write_private;
 /// File in the agent's folder that exists during a swap.
 const FILE: &str = "restore.json";
 /// Pause between attempts while a swap can be neither completed nor undone, or one of its volumes is being copied.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Volumes whose content is being replaced.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -85,13 +85,13 @@ impl<E: Engine> Agent<E> {
     pub(super) async fn swap(
         &self,
         cluster: &Cluster<E>,
-        restored: &[(&String, Temporary)],
+        restored: &[(&String, TempVolume)],
     ) -> Result<(), String> {
         if self.current_swap().await?.is_some() {
             return Err("the data that the last restore replaced is not set aside yet".to_owned());
         }
         let mut swap = Swap { at: cluster.core.now().wall, volumes: Vec::new() };
-        for (volume, Temporary { name, folder }) in restored {
+        for (volume, TempVolume { name, folder }) in restored {
             let found = tokio::fs::metadata(folder).await;
             let inode = found.map_err(|error| format!("volume `{name}`: {error}"))?.ino();
             swap.volumes.push(Entry { volume: (*volume).clone(), temporary: name.clone(), inode });
@@ -118,7 +118,7 @@ impl<E: Engine> Agent<E> {
         if let Some(swap) = self.current_swap().await? {
             let mut turns = Vec::new();
             for Entry { volume, .. } in &swap.volumes {
-                let turn = cluster.mover.wait_for_turn(volume, RETRY).await;
+                let turn = cluster.mover.lock(volume, RETRY_DELAY).await;
                 turns.push(turn.map_err(|failure| failure.reason)?);
             }
             let outcome = self.settle(cluster, &swap).await;
@@ -162,19 +162,19 @@ impl<E: Engine> Agent<E> {
     /// Completes or undoes a swap. Does not give up, because services must not start with a mix of old and new data.
     async fn settle(&self, cluster: &Cluster<E>, swap: &Swap) -> Outcome {
         loop {
-            match self.try_to_settle(swap).await {
+            match self.try_settle(swap).await {
                 Ok(outcome) => return outcome,
                 Err(reason) => {
                     tracing::error!(reason, "cannot complete a restore");
                     let doing = format!("retrying the last step of a restore: {reason}");
-                    cluster.tell_backup(Some(doing)).await;
+                    cluster.report_backup_progress(Some(doing)).await;
                 }
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn try_to_settle(&self, swap: &Swap) -> Result<Outcome, String> {
+    async fn try_settle(&self, swap: &Swap) -> Result<Outcome, String> {
         let folder = async |name: &str| {
             let found = self.engine.volume(name).await.map_err(|error| error.sentence())?;
             Ok::<_, String>(found.unwrap_or_default().folder)
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_is_completed_wherever_it_was_interrupted() {
+    fn interrupted_swap_resumes_from_any_step() {
         for n_done in 0..=2 {
             let root = tempfile::tempdir().unwrap();
             let pairs = pairs(root.path());
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swap_that_cannot_be_completed_is_undone() {
+    fn failed_swap_is_rolled_back() {
         let root = tempfile::tempdir().unwrap();
         let mut pairs = pairs(root.path());
         pairs[1].volume = PathBuf::new();

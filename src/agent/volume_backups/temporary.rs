@@ -17,14 +17,14 @@ const INFIX: &str = ".backup-";
 
 /// A temporary volume.
 #[derive(Debug)]
-pub(super) struct Temporary {
+pub(super) struct TempVolume {
     /// Its name in Docker.
     pub(super) name: String,
     /// Its folder.
     pub(super) folder: PathBuf,
 }
 
-impl Temporary {
+impl TempVolume {
     /// Creates an empty temporary volume for the volume `original`.
     pub(super) async fn create<E: Engine>(engine: &E, original: &str) -> Result<Self, String> {
         let name = format!("{original}{INFIX}{:016x}", rand::random::<u64>());

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::api::ApiError;
-use crate::logic::volume_backup::together::{Meetings, Progress, Step};
+use crate::logic::volume_backup::together::{Barriers, Progress, Step};
 use crate::model::HostId;
 
 /// Tracks backups across hosts that this host coordinates, and restores that it started.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct Together {
-    meetings: Mutex<Meetings>,
+pub(in crate::agent) struct BackupCoordinator {
+    meetings: Mutex<Barriers>,
     restores: Mutex<BTreeMap<u64, Progress>>,
 }
 
-impl Together {
+impl BackupCoordinator {
     /// Returns the progress of backups.
-    pub(in crate::agent) fn meetings(&self) -> MutexGuard<'_, Meetings> {
+    pub(in crate::agent) fn barriers(&self) -> MutexGuard<'_, Barriers> {
         self.meetings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -48,7 +48,7 @@ impl Together {
     }
 
     /// Notes that a host has ended its part, and why it failed, if it did.
-    pub(super) fn end_part(&self, restore: u64, host: &HostId, failure: Option<String>) {
+    pub(super) fn finish_host(&self, restore: u64, host: &HostId, failure: Option<String>) {
         if let Some(progress) = self.restores().get_mut(&restore) {
             progress.end(host, failure);
         }

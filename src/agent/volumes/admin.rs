@@ -7,45 +7,46 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{COPY_TIMEOUT, aside};
-use crate::agent::audit::Changed;
+use crate::agent::audit::AuditChange;
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::agent::standby;
 use crate::agent::volume_backups::original_of;
 use crate::api::{
-    ApiError, Asker, ClusterVolumes, CopyVolume, HostVolumes, PromoteVolume, RemoveVolumes,
+    ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
 use crate::docker::{CreateVolume, Engine};
 use crate::logic::core::Core;
 use crate::logic::plan::load_of_others;
 use crate::logic::schedule;
-use crate::logic::volumes::aside::Aside;
+use crate::logic::volumes::aside::SetAsideVolume;
 use crate::logic::volumes::moves;
-use crate::logic::volumes::uses::{Use, local_uses};
+use crate::logic::volumes::uses::{VolumeUsers, local_uses};
 use crate::model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
-const ASK: Duration = Duration::from_secs(60);
+const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
 impl<E: Engine> Volumes for Agent<E> {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
         let read = |answer| match answer {
-            Answer::Volumes(volumes) => Some(volumes),
+            Response::Volumes(volumes) => Some(volumes),
             _ => None,
         };
-        let here = self.volumes_here(&cluster);
-        let (all, silent) = self.ask_all(&cluster, here, &Request::Volumes, ASK, read).await?;
+        let here = self.local_volumes(&cluster);
+        let (all, silent) =
+            self.call_all(&cluster, here, &Request::Volumes, RPC_TIMEOUT, read).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
         Ok(ClusterVolumes { hosts: hosts.collect(), silent })
     }
 
     async fn remove_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveVolumes,
     ) -> Result<VolumesRemoved, ApiError> {
         let cluster = self.cluster()?;
@@ -55,38 +56,40 @@ impl<E: Engine> Volumes for Agent<E> {
         };
         let ask = Request::RemoveVolumes(request.clone());
         let read = |answer| match answer {
-            Answer::VolumesRemoved(removed) => Some(removed),
+            Response::VolumesRemoved(removed) => Some(removed),
             _ => None,
         };
-        let here = self.remove_volumes_here(&cluster, &request);
-        let (all, silent) = self.ask_all(&cluster, here, &ask, ASK, read).await?;
+        let here = self.remove_local_volumes(&cluster, &request);
+        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT, read).await?;
         let volumes = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.note(&asker.by(), Changed { what, ..Changed::default() }, &Ok(())).await;
+            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
+                .await;
         }
         Ok(VolumesRemoved { volumes, silent })
     }
 
     async fn promote_volume(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
         let cluster = self.cluster()?;
         let (what, dry_run) = (format!("volume promote {}", request.volume), request.dry_run);
-        let result = match self.recover_from_here(&cluster, &request).await.transpose() {
+        let result = match self.handle_recover(&cluster, &request).await.transpose() {
             Some(result) => result,
-            None => self.promote_volume_from_here(&cluster, request).await,
+            None => self.handle_promote(&cluster, request).await,
         };
         if !dry_run {
-            self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+                .await;
         }
         result
     }
 
     async fn copy_volume(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let cluster = self.cluster()?;
@@ -106,39 +109,41 @@ impl<E: Engine> Volumes for Agent<E> {
                 Some(_) => Ok(()),
             })
         };
-        cluster.core.look(check).await??;
+        cluster.core.query(check).await??;
         let what = format!("copy volume {} of {}", request.key, request.app);
         let result = if request.to == cluster.host {
-            self.copy_volume_here(&cluster, &request).await
+            self.fetch_volume(&cluster, &request).await
         } else {
             let to = request.to.clone();
             let ask = Request::CopyVolume(Box::new(request));
-            match self.ask(&cluster, &to, &ask, COPY_TIMEOUT).await {
-                Ok(Answer::VolumeCopied(copied)) => Ok(copied),
+            match self.call(&cluster, &to, &ask, COPY_TIMEOUT).await {
+                Ok(Response::VolumeCopied(copied)) => Ok(copied),
                 Ok(_) => Err(ApiError::cluster("unexpected type of response")),
                 Err(error) => Err(error.into()),
             }
         };
-        self.note(&asker.by(), Changed { what, ..Changed::default() }, &result).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
         result
     }
 }
 
 impl<E: Engine> Agent<E> {
     /// Returns the volumes on this host.
-    pub(in crate::agent) async fn volumes_here(
+    pub(in crate::agent) async fn local_volumes(
         &self,
         cluster: &Cluster<E>,
     ) -> Result<Vec<VolumeView>, ApiError> {
         let volumes = self.engine.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
         let now = cluster.core.now().wall;
-        let look = move |core: &Core| (local_uses(&core.view()), names(core), copies(core, now));
-        let (needed, names, copies) = cluster.core.look(look).await?;
+        let look =
+            move |core: &Core| (local_uses(&core.view()), host_names(core), copies(core, now));
+        let (needed, names, copies) = cluster.core.query(look).await?;
         let asides = aside::list(&*self.engine).await;
         let asides = asides.map_err(|failure| ApiError::cluster(failure.reason))?;
         let view = |volume: LocalVolume| {
-            let Use { apps, host, is_spare, .. } =
+            let VolumeUsers { apps, host, is_spare, .. } =
                 needed.get(&volume.name).cloned().unwrap_or_default();
             let elsewhere = host.filter(|host| *host != cluster.host);
             let used_on = elsewhere.map(|host| names.get(&host).cloned().unwrap_or_default());
@@ -152,7 +157,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes volumes from this host.
-    pub(in crate::agent) async fn remove_volumes_here(
+    pub(in crate::agent) async fn remove_local_volumes(
         &self,
         cluster: &Cluster<E>,
         request: &RemoveVolumes,
@@ -162,8 +167,8 @@ impl<E: Engine> Agent<E> {
             return Ok(Vec::new());
         }
         let mut removed = Vec::new();
-        let uses = cluster.core.look(|core| local_uses(&core.view())).await?;
-        for view in self.volumes_here(cluster).await? {
+        let uses = cluster.core.query(|core| local_uses(&core.view())).await?;
+        for view in self.local_volumes(cluster).await? {
             let mut kept = view.needed();
             // Volumes that muster did not create may belong to Docker Compose or the user.
             let is_ours = view.volume.app.is_some() && !view.spare && view.about.is_none();
@@ -195,14 +200,14 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Copies a volume to this host.
-    pub(in crate::agent) async fn copy_volume_here(
+    pub(in crate::agent) async fn fetch_volume(
         &self,
         cluster: &Cluster<E>,
         request: &CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();
         let look = move |core: &Core| {
-            accept(core, &app, &key)?;
+            check_destination(core, &app, &key)?;
             let winner = core.state().winner(&app);
             let spec = winner.and_then(|revision| revision.volumes.get(&key).cloned());
             let spec = spec.map(|spec| VolumeSpec { name: name.unwrap_or(spec.name), ..spec });
@@ -210,7 +215,7 @@ impl<E: Engine> Agent<E> {
             let from = core.membership().address(&from).map(|address| (from, address));
             Ok::<_, ApiError>((volume, from))
         };
-        let (volume, from) = cluster.core.look(look).await??;
+        let (volume, from) = cluster.core.query(look).await??;
         let volume = volume.ok_or_else(|| {
             ApiError::user(format!("app `{}` has no volume `{}`", request.app, request.key))
         })?;
@@ -220,7 +225,7 @@ impl<E: Engine> Agent<E> {
         let replace = replace.then(|| cluster.core.now().wall);
         let copied = cluster.mover.prepare(&volume, &from, replace).await;
         // Report the temporary volume, from which other hosts detect the move.
-        cluster.observer.look().await;
+        cluster.observer.observe().await;
         let copied = copied.map_err(|failure| ApiError::cluster(failure.reason))?;
         let [size, sent] =
             [&copied.total, &copied.received].map(|bytes| bytes.load(Ordering::Relaxed));
@@ -229,7 +234,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Checks that this host can run the services that use a volume. Otherwise, they would not start after the move.
-fn accept(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
+fn check_destination(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
     let view = core.view();
     let Some((revision, here)) = core.state().winner(app).zip(view.hosts.get(core.me())) else {
         return Ok(());
@@ -241,18 +246,20 @@ fn accept(core: &Core, app: &AppName, key: &str) -> Result<(), ApiError> {
         let one = schedule::Request { replica: &replica, deployment, pinned: None, current: None };
         if let Some(reason) = schedule::rejection(one, core.me(), here, &load) {
             let name = &here.facts.name;
-            let words = format!("service `{service}` cannot run on host `{name}`: {reason}");
-            return Err(ApiError::user(words).hint("choose another host"));
+            let message = format!("service `{service}` cannot run on host `{name}`: {reason}");
+            return Err(ApiError::user(message).hint("choose another host"));
         }
     }
     Ok(())
 }
 
 /// Describes data that was set aside.
-fn describe(aside: &Aside, now: WallSeconds) -> String {
+fn describe(aside: &SetAsideVolume, now: WallSeconds) -> String {
     let what = aside.reason.describe();
     match aside.expires() {
-        Some(at) => format!("{what}; deleted in {}", standby::age(at.0.saturating_sub(now.0))),
+        Some(at) => {
+            format!("{what}; deleted in {}", standby::format_age(at.0.saturating_sub(now.0)))
+        }
         None => what.to_owned(),
     }
 }
@@ -262,14 +269,14 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
     let (view, own) = (core.view(), core.state().standbys_of(core.me()));
     let copies = own.into_iter().flat_map(|own| &own.copies);
     let words = copies.map(|(name, copy)| {
-        let age = standby::age(now.0.saturating_sub(copy.at.0));
+        let age = standby::format_age(now.0.saturating_sub(copy.at.0));
         (name.clone(), format!("standby copy from `{}`, {age} old", view.host_name(&copy.from)))
     });
     words.collect()
 }
 
 /// Returns the names of all hosts.
-fn names(core: &Core) -> BTreeMap<HostId, String> {
+fn host_names(core: &Core) -> BTreeMap<HostId, String> {
     let view = core.view();
     view.hosts.keys().map(|host| ((*host).clone(), view.host_name(host))).collect()
 }

@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok((ready, cancelled)) = cluster.core.look(work).await else { return };
+        let Ok((ready, cancelled)) = cluster.core.query(pending_moves).await else { return };
         for volume in cancelled {
             if let Err(Failure { reason, .. }) = cluster.cancel_move(&volume).await {
                 tracing::info!(volume, reason, "cannot remove the copy of a cancelled move yet");
@@ -31,7 +31,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
         for (one, address) in ready {
             let volume = one.spec.name.clone();
             let result = cluster.finish_move(one, address).await;
-            cluster.observer.look().await;
+            cluster.observer.observe().await;
             if let Err(Failure { reason, .. }) = result {
                 tracing::warn!(volume, reason, "cannot complete the move of a volume");
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -41,7 +41,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
 }
 
 /// Returns the moves to complete, and the volumes of cancelled ones. Cheap while nothing arrives.
-fn work(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) {
+fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) {
     let mut volumes = core.machine().seen().volumes.iter();
     if !volumes.any(|(name, _)| moves::destination(name).is_some()) {
         return Default::default();
@@ -53,7 +53,7 @@ fn work(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) {
 impl<E: Engine> Cluster<E> {
     /// Removes an incomplete copy, which tells its source that it still has the current one.
     async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
-        let (engine, _turn) = (&*self.engine, self.mover.turn(name)?);
+        let (engine, _turn) = (&*self.engine, self.mover.try_lock(name)?);
         let all = engine.volumes().await?;
         let labels = |name: &str| all.iter().find(|one| one.name == name);
         let Some(copy) = labels(&moves::incoming(name)) else { return Ok(()) };
@@ -67,7 +67,7 @@ impl<E: Engine> Cluster<E> {
             }
         }
         engine.remove_volume(&copy.name).await?;
-        self.observer.look().await;
+        self.observer.observe().await;
         Ok(())
     }
 
@@ -77,8 +77,8 @@ impl<E: Engine> Cluster<E> {
             return self.mover.complete(&volume, &(one.from, address), &self.core, None).await;
         }
         let name = volume.spec.name.as_str();
-        let _turn = self.mover.turn(name)?;
-        let Some(copy) = self.mover.begun(&volume).await? else { return Ok(()) };
+        let _turn = self.mover.try_lock(name)?;
+        let Some(copy) = self.mover.find_incoming(&volume).await? else { return Ok(()) };
         let now = self.core.now().wall;
         set_folder_aside(&*self.engine, (name, copy.folder), Reason::Incomplete, now).await?;
         self.mover.remove_incoming(&volume).await

@@ -9,7 +9,7 @@ use super::{find, rename};
 use crate::docker::{CreateVolume, Engine};
 use crate::logic::operation::Failure;
 pub(in crate::agent) use crate::logic::volumes::aside::Reason;
-use crate::logic::volumes::aside::{APP, Aside};
+use crate::logic::volumes::aside::{APP, SetAsideVolume};
 use crate::model::{VolumeSpec, WallSeconds};
 
 /// Creates an empty volume for data of the volume `original`. Returns its name and folder.
@@ -23,7 +23,7 @@ pub(in crate::agent) async fn create<E: Engine>(
     reason: Reason,
     at: WallSeconds,
 ) -> Result<(String, PathBuf), Failure> {
-    let mut aside = Aside { original: original.to_owned(), reason, at };
+    let mut aside = SetAsideVolume { original: original.to_owned(), reason, at };
     while engine.volume(&aside.name()).await?.is_some() {
         aside.at.0 += 1;
     }
@@ -107,7 +107,7 @@ pub(super) async fn is_empty(folder: &Path) -> Result<bool, Failure> {
 /// # Errors
 ///
 /// If Docker does not respond.
-pub(super) async fn list<E: Engine>(engine: &E) -> Result<Vec<Aside>, Failure> {
+pub(super) async fn list<E: Engine>(engine: &E) -> Result<Vec<SetAsideVolume>, Failure> {
     let all = engine.volumes().await?;
-    Ok(all.iter().filter_map(|one| Aside::of(&one.name, &one.app, &one.key)).collect())
+    Ok(all.iter().filter_map(|one| SetAsideVolume::of(&one.name, &one.app, &one.key)).collect())
 }

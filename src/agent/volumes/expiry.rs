@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::aside::list;
 use crate::agent::cluster::Cluster;
-use crate::api::{Happening, HappeningKind};
+use crate::api::{ClusterEvent, ClusterEventKind};
 use crate::docker::Engine;
 use crate::doctor::space_of;
 use crate::logic::core::Core;
 use crate::logic::operation::Failure;
-use crate::logic::room::{Room, Space};
+use crate::logic::room::{DiskPressure, Space};
 use crate::logic::volumes::aside::{APP, due};
 
 /// How often this host looks for data that is due.
@@ -23,16 +23,16 @@ const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
 /// Deletes data when it is due, until the agent stops.
 pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
     // Ignore the host's `disk_full`: one oversized image sets it, even on another disk.
-    let mut room = Room::default();
+    let mut room = DiskPressure::default();
     let mut full_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let look =
             |core: &Core| core.machine().seen().volumes.iter().any(|(_, app)| app.as_str() == APP);
-        let Ok(has_any) = cluster.core.look(look).await else { return };
+        let Ok(has_any) = cluster.core.query(look).await else { return };
         if !has_any {
             // Disk usage is not polled while idle, so drop the stale state.
-            (room, full_since) = (Room::default(), None);
+            (room, full_since) = (DiskPressure::default(), None);
             continue;
         }
         let is_full =
@@ -63,7 +63,7 @@ impl<E: Engine> Cluster<E> {
         all.retain(|aside| mounted.clone().all(|one| one.name != aside.name()));
         for aside in due(&all, now, is_disk_full) {
             let name = aside.name();
-            let _turn = self.mover.turn(&name)?;
+            let _turn = self.mover.try_lock(&name)?;
             self.engine.remove_volume(&name).await?;
             let cause = match aside.expires().is_some_and(|at| at <= now) {
                 true => "it has expired",
@@ -72,9 +72,9 @@ impl<E: Engine> Cluster<E> {
             let message = format!("deleted `{name}` ({}): {cause}", aside.reason.describe());
             tracing::warn!("{message}");
             let host = self.settings.name.clone();
-            let (kind, subject) = (HappeningKind::HostChanged, host.clone());
-            self.events.report(Happening { at: now.0, host, kind, subject, app: None, message });
-            self.observer.look().await;
+            let (kind, subject) = (ClusterEventKind::HostChanged, host.clone());
+            self.events.report(ClusterEvent { at: now.0, host, kind, subject, app: None, message });
+            self.observer.observe().await;
             self.observer.refresh().await;
         }
         Ok(())

@@ -14,7 +14,7 @@ use super::aside::{self, Reason};
 use super::{COPY_TIMEOUT, await_release, blocking, find, rename, sync_parents};
 use crate::agent::cluster::Cluster;
 use crate::agent::handle::Agent;
-use crate::agent::rpc::{Answer, Request};
+use crate::agent::rpc::{Request, Response};
 use crate::api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
 use crate::docker::Engine;
 use crate::logic::core::{Core, Freeze};
@@ -27,7 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl<E: Engine> Agent<E> {
     /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
-    pub(super) async fn recover_from_here(
+    pub(super) async fn handle_recover(
         &self,
         cluster: &Cluster<E>,
         request: &PromoteVolume,
@@ -44,7 +44,7 @@ impl<E: Engine> Agent<E> {
                 hosts.find(|(_, facts)| facts.name == name).map(|(id, _)| id.clone())
             })
         };
-        let [Some(from), Some(to)] = cluster.core.look(ids).await? else {
+        let [Some(from), Some(to)] = cluster.core.query(ids).await? else {
             return Err(ApiError::cluster("a host has left in the meantime"));
         };
         let name = request.volume.clone();
@@ -52,8 +52,8 @@ impl<E: Engine> Agent<E> {
             cluster.recover(&name, from).await?;
             return Ok(Some(found.clone()));
         }
-        match self.ask(cluster, &to, &Request::RecoverVolume { name, from }, COPY_TIMEOUT).await {
-            Ok(Answer::Promoted) => Ok(Some(found.clone())),
+        match self.call(cluster, &to, &Request::RecoverVolume { name, from }, COPY_TIMEOUT).await {
+            Ok(Response::Promoted) => Ok(Some(found.clone())),
             Ok(_) => Err(ApiError::cluster("unexpected type of response")),
             Err(error) => Err(error.into()),
         }
@@ -131,7 +131,7 @@ impl<E: Engine> Cluster<E> {
                 core.machine().seen().own_volumes.iter().any(|(own, _)| *own == volume);
             (is_anonymous, core.membership().address(&host))
         };
-        let (is_anonymous, address) = self.core.look(look).await?;
+        let (is_anonymous, address) = self.core.query(look).await?;
         let users = self.engine.volume_users(original).await;
         let users = users.map_err(|error| ApiError::cluster(error.sentence()))?;
         if let Some(user) = users.first().filter(|_| is_anonymous) {
@@ -144,7 +144,7 @@ impl<E: Engine> Cluster<E> {
             None => return Err(ApiError::cluster(format!("host `{from}` is not a known member"))),
         };
         let result = self.put_back(name, original, remote).await;
-        self.observer.look().await;
+        self.observer.observe().await;
         result.map_err(|failure| ApiError::cluster(failure.reason))?;
         if !users.is_empty() {
             self.await_users(original).await;
@@ -159,7 +159,7 @@ impl<E: Engine> Cluster<E> {
         remote: Option<(HostId, SocketAddr)>,
     ) -> Result<(), Failure> {
         let (engine, now) = (&*self.engine, self.core.now().wall);
-        let _turns = (self.mover.turn(original)?, self.mover.turn(name)?);
+        let _turns = (self.mover.try_lock(original)?, self.mover.try_lock(name)?);
         let current = find(engine, original).await?;
         if current.driver != "local" || !current.options.is_empty() {
             return Err(format!("volume `{original}` has a driver or driver options").into());
@@ -202,7 +202,7 @@ impl<E: Engine> Cluster<E> {
     async fn await_users(&self, volume: &str) {
         let started = async {
             while self.engine.volume_users(volume).await.is_ok_and(|users| users.is_empty()) {
-                tokio::time::sleep(super::LOOK).await;
+                tokio::time::sleep(super::POLL_INTERVAL).await;
             }
         };
         // The client goes on to wait for the services, and reports why they do not start.

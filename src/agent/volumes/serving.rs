@@ -8,10 +8,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::io::SyncIoBridge;
 
-use super::{LOOK, STOP, aside, await_release, blocking, note};
+use super::{POLL_INTERVAL, STOP_TIMEOUT, aside, await_release, blocking, commit};
 use crate::agent::cluster::Cluster;
 use crate::docker::Engine;
-use crate::logic::core::{Core, StandbyNews};
+use crate::logic::core::{Core, StandbyEvent};
 use crate::logic::volumes::handover::other_recipient;
 use crate::model::HostId;
 use crate::swarm::{RecvStream, SendStream};
@@ -66,7 +66,7 @@ async fn folder<E: Engine>(
     let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());
     let folder = folder.ok_or_else(|| "the host has no such volume".to_owned())?;
     let Some(to) = to else { return Ok(folder) };
-    await_release(engine, name, STOP).await?;
+    await_release(engine, name, STOP_TIMEOUT).await?;
     // Data that was set aside is only read.
     if aside::list(engine)
         .await
@@ -77,28 +77,28 @@ async fn folder<E: Engine>(
         return Ok(folder);
     }
     // A restore must not swap the content in the middle of a handover.
-    let _turn = cluster.mover.wait_for_turn(name, STOP).await.map_err(|failure| failure.reason)?;
+    let _turn = cluster.mover.lock(name, STOP_TIMEOUT).await.map_err(|failure| failure.reason)?;
     let (volume, host) = (name.to_owned(), to.clone());
     let other = move |core: &Core| {
         let view = core.view();
         other_recipient(&view, &volume, &host).map(|other| view.host_name(other))
     };
-    if let Some(other) = cluster.core.look(other).await.map_err(|error| error.message)? {
+    if let Some(other) = cluster.core.query(other).await.map_err(|error| error.message)? {
         return Err(format!("the host has handed it over to `{other}`"));
     }
-    note(&cluster.core, StandbyNews::HandedOver(name.to_owned(), to)).await?;
-    let deadline = Instant::now() + STOP;
+    commit(&cluster.core, StandbyEvent::HandedOver(name.to_owned(), to)).await?;
+    let deadline = Instant::now() + STOP_TIMEOUT;
     loop {
         let volume = name.to_owned();
-        let is_starting = cluster.core.look(move |core| core.is_starting_on(&volume)).await;
+        let is_starting = cluster.core.query(move |core| core.is_starting_on(&volume)).await;
         match is_starting.map_err(|error| error.message)? {
             false => break,
             true if Instant::now() > deadline => {
                 return Err("a container is starting on it".to_owned());
             }
-            true => sleep(LOOK).await,
+            true => sleep(POLL_INTERVAL).await,
         }
     }
-    await_release(engine, name, STOP).await?;
+    await_release(engine, name, STOP_TIMEOUT).await?;
     Ok(folder)
 }

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use muster_sync::{below, path_of};
+use muster_sync::{open_beneath, path_of};
 
 /// Unit of `st_blocks` in bytes.
-const BLOCK: u64 = 512;
+const BLOCK_SIZE: u64 = 512;
 
 /// The space and inodes that the contents of a folder occupy.
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,10 +35,10 @@ pub(in crate::agent) fn disk_usage(root: &Path) -> DiskUsage {
         let Ok(found) = entry.metadata() else { continue };
         // Each hard link to a file counts for a share of it.
         let n_links = if found.is_dir() { 1 } else { found.nlink().max(1) };
-        total.bytes += found.blocks() * BLOCK / n_links;
+        total.bytes += found.blocks() * BLOCK_SIZE / n_links;
         total.n_entries += 1;
         if found.is_dir() {
-            let inner = list(below(folder, entry.file_name().as_ref()));
+            let inner = list(open_beneath(folder, entry.file_name().as_ref()));
             open.extend(inner);
         }
     }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::{STOP, await_release};
+use super::{STOP_TIMEOUT, await_release};
 use crate::docker::Engine;
 
 /// The containers that Docker is starting on this host.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct Starts(RwLock<()>);
+pub(in crate::agent) struct StartGate(RwLock<()>);
 
-impl Starts {
+impl StartGate {
     /// Registers a start until the guard is dropped. Callers take no other lock before it.
     pub(in crate::agent) async fn begin(&self) -> RwLockReadGuard<'_, ()> {
         self.0.read().await
@@ -34,7 +34,7 @@ impl Starts {
         volumes: &[&str],
     ) -> Result<RwLockWriteGuard<'_, ()>, String> {
         loop {
-            await_all(engine, volumes, STOP).await?;
+            await_all(engine, volumes, STOP_TIMEOUT).await?;
             let blocked = self.block().await;
             if await_all(engine, volumes, Duration::ZERO).await.is_ok() {
                 return Ok(blocked);
@@ -73,8 +73,8 @@ mod tests {
     use crate::model::VolumeSpec;
 
     #[tokio::test(start_paused = true)]
-    async fn a_volume_is_not_released_while_a_container_is_starting_on_it() {
-        let (engine, starts, mut container) = (FakeEngine::default(), Starts::default(), web());
+    async fn volume_is_not_released_while_a_container_is_starting() {
+        let (engine, starts, mut container) = (FakeEngine::default(), StartGate::default(), web());
         engine.with(|host| host.add_image("web:1", FakeImage::new(Behaviour::default())));
         let spec = VolumeSpec { name: "data".to_owned(), ..VolumeSpec::default() };
         let volume = CreateVolume { app: "a".to_owned(), key: "data".to_owned(), spec };
@@ -82,10 +82,10 @@ mod tests {
         container.volumes.insert(volume.key, volume.spec.name);
         let starting = starts.begin().await;
         let mut released = pin!(starts.block_when_released(&engine, &["data"]));
-        assert!(timeout(STOP / 4, &mut released).await.is_err(), "it is starting");
+        assert!(timeout(STOP_TIMEOUT / 4, &mut released).await.is_err(), "it is starting");
         let id = engine.run(&container).await.unwrap();
         drop(starting);
-        assert!(timeout(STOP / 4, &mut released).await.is_err(), "it is running");
+        assert!(timeout(STOP_TIMEOUT / 4, &mut released).await.is_err(), "it is running");
         engine.stop(&id).await.unwrap();
         let blocked = released.await.unwrap();
 

@@ -13,7 +13,7 @@ use tokio::net::UnixStream;
 use super::*;
 use crate::api::fake::FakeBackend;
 use crate::api::router::routes;
-use crate::api::server::{Calls, Listener};
+use crate::api::server::{Listener, OperatorServer};
 use crate::model::{FileSpec, Intent, Origin, Revision, WallSeconds};
 use crate::supervisor::Supervisor;
 
@@ -21,42 +21,42 @@ const VIEWERS: u8 = 1;
 const OPERATORS: u8 = 2;
 const SOCKET: u8 = 4;
 const ALL: u8 = VIEWERS | OPERATORS | SOCKET;
-const CHANGE: u8 = OPERATORS | SOCKET;
+const WRITERS: u8 = OPERATORS | SOCKET;
 
 /// Every route with its permitted clients, except for members.
-const WHO: &[(&str, u8)] = &[
+const PERMISSIONS: &[(&str, u8)] = &[
     ("/v1/status", ALL),
     ("/v1/init", SOCKET),
     ("/v1/join", SOCKET),
     ("/v1/leave", SOCKET),
     ("/v1/backup", SOCKET),
     ("/v1/restore", SOCKET),
-    ("/v1/tokens", CHANGE),
+    ("/v1/tokens", WRITERS),
     ("/v1/tokens/all", ALL),
-    ("/v1/tokens/remove", CHANGE),
+    ("/v1/tokens/remove", WRITERS),
     ("/v1/operators", ALL),
-    ("/v1/operators/create", CHANGE),
-    ("/v1/operators/remove", CHANGE),
+    ("/v1/operators/create", WRITERS),
+    ("/v1/operators/remove", WRITERS),
     ("/v1/operators/renew", VIEWERS | OPERATORS),
     ("/v1/ca", ALL),
-    ("/v1/ca/rotate", CHANGE),
+    ("/v1/ca/rotate", WRITERS),
     ("/v1/nodes", ALL),
     ("/v1/peers", ALL),
     ("/v1/paths", ALL),
     ("/v1/resolver", ALL),
     ("/v1/networks", ALL),
     ("/v1/nodes/plan", ALL),
-    ("/v1/nodes/change", CHANGE),
+    ("/v1/nodes/change", WRITERS),
     ("/v1/provider", ALL),
     ("/v1/provider/set", SOCKET),
     ("/v1/stored", ALL),
     ("/v1/stored/configs/{name}", ALL),
-    ("/v1/stored/store", CHANGE),
-    ("/v1/stored/remove", CHANGE),
+    ("/v1/stored/store", WRITERS),
+    ("/v1/stored/remove", WRITERS),
     ("/v1/nodes/{host}", ALL),
     ("/v1/nodes/remove/plan", ALL),
-    ("/v1/reboot", CHANGE),
-    ("/v1/nodes/remove", CHANGE),
+    ("/v1/reboot", WRITERS),
+    ("/v1/nodes/remove", WRITERS),
     ("/v1/audit", ALL),
     ("/v1/apps", ALL),
     ("/v1/apps/{app}", ALL),
@@ -67,50 +67,50 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/apps/{app}/revisions/{which}", ALL),
     ("/v1/apps/{app}/diff/{from}/{to}", ALL),
     ("/v1/apps/{app}/jobs", ALL),
-    ("/v1/runs/start", CHANGE),
-    ("/v1/runs/forget", CHANGE),
-    ("/v1/exec", CHANGE),
-    ("/v1/attach", CHANGE),
-    ("/v1/copy", CHANGE),
-    ("/v1/forward", CHANGE),
+    ("/v1/runs/start", WRITERS),
+    ("/v1/runs/forget", WRITERS),
+    ("/v1/exec", WRITERS),
+    ("/v1/attach", WRITERS),
+    ("/v1/copy", WRITERS),
+    ("/v1/forward", WRITERS),
     ("/v1/plan", ALL),
-    ("/v1/submit", CHANGE),
+    ("/v1/submit", WRITERS),
     ("/v1/logs", ALL),
     ("/v1/events", ALL),
-    ("/v1/build", CHANGE),
-    ("/v1/builds", CHANGE),
+    ("/v1/build", WRITERS),
+    ("/v1/builds", WRITERS),
     ("/v1/images", ALL),
     ("/v1/images/all", ALL),
-    ("/v1/images/remove", CHANGE),
-    ("/v1/images/pull", CHANGE),
-    ("/v1/images/push", CHANGE),
+    ("/v1/images/remove", WRITERS),
+    ("/v1/images/pull", WRITERS),
+    ("/v1/images/push", WRITERS),
     ("/v1/volumes", ALL),
-    ("/v1/volumes/remove", CHANGE),
-    ("/v1/volumes/copy", CHANGE),
-    ("/v1/volumes/promote", CHANGE),
+    ("/v1/volumes/remove", WRITERS),
+    ("/v1/volumes/copy", WRITERS),
+    ("/v1/volumes/promote", WRITERS),
     ("/v1/volumes/backups", ALL),
     ("/v1/volumes/backups/snapshots", ALL),
-    ("/v1/volumes/backups/set", CHANGE),
-    ("/v1/volumes/backups/unset", CHANGE),
-    ("/v1/volumes/backups/run", CHANGE),
-    ("/v1/volumes/backups/check", CHANGE),
-    ("/v1/volumes/backups/restore", CHANGE),
-    ("/v1/volumes/fill", CHANGE),
+    ("/v1/volumes/backups/set", WRITERS),
+    ("/v1/volumes/backups/unset", WRITERS),
+    ("/v1/volumes/backups/run", WRITERS),
+    ("/v1/volumes/backups/check", WRITERS),
+    ("/v1/volumes/backups/restore", WRITERS),
+    ("/v1/volumes/fill", WRITERS),
     ("/v1/ingress", ALL),
     ("/v1/ingress/ca", ALL),
-    ("/v1/ingress/ca/rotate", CHANGE),
-    ("/v1/ingress/set", CHANGE),
-    ("/v1/ingress/certificates/add", CHANGE),
-    ("/v1/ingress/certificates/remove", CHANGE),
+    ("/v1/ingress/ca/rotate", WRITERS),
+    ("/v1/ingress/set", WRITERS),
+    ("/v1/ingress/certificates/add", WRITERS),
+    ("/v1/ingress/certificates/remove", WRITERS),
     ("/v1/alerts", ALL),
-    ("/v1/alerts/channels/add", CHANGE),
-    ("/v1/alerts/channels/remove", CHANGE),
-    ("/v1/alerts/channels/test", CHANGE),
+    ("/v1/alerts/channels/add", WRITERS),
+    ("/v1/alerts/channels/remove", WRITERS),
+    ("/v1/alerts/channels/test", WRITERS),
     ("/v1/logs/sinks", ALL),
-    ("/v1/logs/sinks/add", CHANGE),
-    ("/v1/logs/sinks/remove", CHANGE),
+    ("/v1/logs/sinks/add", WRITERS),
+    ("/v1/logs/sinks/remove", WRITERS),
     ("/v1/doctor", ALL),
-    ("/v1/doctor/fix", CHANGE),
+    ("/v1/doctor/fix", WRITERS),
     ("/v1/compose", SOCKET),
     ("/v1/compose/adopt", SOCKET),
     ("/v1/compose/clean", SOCKET),
@@ -119,32 +119,32 @@ const WHO: &[(&str, u8)] = &[
     ("/v1/me", ALL),
     ("/v1/projects", ALL),
     ("/v1/projects/{app}", ALL),
-    ("/v1/projects/{app}/grant", CHANGE),
-    ("/v1/projects/{app}/revoke", CHANGE),
-    ("/v1/projects/{app}/limits", CHANGE),
+    ("/v1/projects/{app}/grant", WRITERS),
+    ("/v1/projects/{app}/revoke", WRITERS),
+    ("/v1/projects/{app}/limits", WRITERS),
     ("/v1/git", ALL),
-    ("/v1/git/plan", CHANGE),
-    ("/v1/git/set", CHANGE),
-    ("/v1/git/remove", CHANGE),
-    ("/v1/git/confined/plan", CHANGE),
-    ("/v1/git/confined/set", CHANGE),
+    ("/v1/git/plan", WRITERS),
+    ("/v1/git/set", WRITERS),
+    ("/v1/git/remove", WRITERS),
+    ("/v1/git/confined/plan", WRITERS),
+    ("/v1/git/confined/set", WRITERS),
     ("/v1/apps/{app}/git", ALL),
-    ("/v1/apps/{app}/git/approve", CHANGE),
-    ("/v1/apps/{app}/git/sync", CHANGE),
+    ("/v1/apps/{app}/git/approve", WRITERS),
+    ("/v1/apps/{app}/git/sync", WRITERS),
     ("/v1/trends", ALL),
     ("/v1/apps/{app}/trends", ALL),
     ("/v1/dashboard", ALL),
-    ("/v1/dashboard/enable", CHANGE),
-    ("/v1/dashboard/disable", CHANGE),
+    ("/v1/dashboard/enable", WRITERS),
+    ("/v1/dashboard/disable", WRITERS),
     ("/v1/dashboard/link", ALL),
-    ("/v1/dashboard/revoke", CHANGE),
-    ("/v1/apps/{app}/preview", CHANGE),
-    ("/v1/apps/{app}/apply", CHANGE),
+    ("/v1/dashboard/revoke", WRITERS),
+    ("/v1/apps/{app}/preview", WRITERS),
+    ("/v1/apps/{app}/apply", WRITERS),
     ("/v1/openapi.json", ALL),
 ];
 
 /// Returns a path with values for its parameters.
-fn filled(path: &str) -> String {
+fn fill_path(path: &str) -> String {
     let names = [
         ("host", "alpha"),
         ("app", "shop"),
@@ -168,20 +168,20 @@ fn caller(role: Role) -> Caller {
     }
 }
 
-struct Running {
+struct TestServer {
     folder: tempfile::TempDir,
     backend: Arc<FakeBackend>,
-    calls: Calls,
+    calls: OperatorServer,
     _supervisor: Supervisor,
 }
 
-impl Running {
+impl TestServer {
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (backend, supervisor) = (Arc::new(FakeBackend::new()), Supervisor::new());
         let listener = Listener::bind(&folder.path().join("muster.sock")).await.unwrap();
         listener.serve(backend.clone(), &supervisor);
-        let calls = Calls::new(backend.clone(), &supervisor);
+        let calls = OperatorServer::new(backend.clone(), &supervisor);
         Self { folder, backend, calls, _supervisor: supervisor }
     }
 
@@ -192,24 +192,27 @@ impl Running {
     }
 
     /// Sends a request on the listener for `who`. Returns status and body.
-    async fn ask(&self, who: u8, method: &str, path: &str, body: &str) -> (u16, String) {
+    async fn request_as(&self, who: u8, method: &str, path: &str, body: &str) -> (u16, String) {
         let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
              content-length: {length}\r\n\r\n{body}"
         );
         match who {
-            VIEWERS => converse(self.call(Role::Viewer), &request).await,
-            OPERATORS => converse(self.call(Role::Operator), &request).await,
+            VIEWERS => round_trip(self.call(Role::Viewer), &request).await,
+            OPERATORS => round_trip(self.call(Role::Operator), &request).await,
             _ => {
                 let socket = self.folder.path().join("muster.sock");
-                converse(UnixStream::connect(socket).await.unwrap(), &request).await
+                round_trip(UnixStream::connect(socket).await.unwrap(), &request).await
             }
         }
     }
 }
 
-async fn converse(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> (u16, String) {
+async fn round_trip(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &str,
+) -> (u16, String) {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     let read = stream.read_to_string(&mut answer);
@@ -253,23 +256,23 @@ fn revision(secret: &str) -> Revision {
 }
 
 #[test]
-fn every_route_is_in_the_list_of_who_may() {
+fn permission_table_covers_every_route() {
     let routes: BTreeSet<&str> = routes().iter().map(|route| route.path).collect();
-    let listed: BTreeSet<&str> = WHO.iter().map(|(path, _)| *path).collect();
+    let listed: BTreeSet<&str> = PERMISSIONS.iter().map(|(path, _)| *path).collect();
     assert_eq!(routes, listed);
 }
 
 #[tokio::test]
-async fn every_asker_gets_from_every_listener_what_it_may_and_no_more() {
-    let running = Running::new().await;
-    for &(path, may) in WHO {
-        let real = filled(path);
+async fn every_listener_enforces_the_permission_table() {
+    let running = TestServer::new().await;
+    for &(path, may) in PERMISSIONS {
+        let real = fill_path(path);
         let mut n_methods = 0;
         for method in ["GET", "POST"] {
             for who in [VIEWERS, OPERATORS, SOCKET] {
                 running.backend.state().refused.clear();
                 let before = running.backend.state().askers.len();
-                let (status, body) = running.ask(who, method, &real, "").await;
+                let (status, body) = running.request_as(who, method, &real, "").await;
                 if body.contains("does not support this request") {
                     assert_eq!(status, 404);
                     continue;
@@ -290,26 +293,26 @@ async fn every_asker_gets_from_every_listener_what_it_may_and_no_more() {
         }
         assert_eq!(n_methods, 3, "{path} has one method");
     }
-    let (status, _) = running.ask(VIEWERS, "DELETE", "/v1/nodes", "").await;
+    let (status, _) = running.request_as(VIEWERS, "DELETE", "/v1/nodes", "").await;
     assert_eq!(status, 404);
 }
 
 #[tokio::test]
-async fn what_is_done_is_done_in_the_name_of_who_asked() {
-    let running = Running::new().await;
+async fn actions_are_attributed_to_the_principal() {
+    let running = TestServer::new().await;
     let body = "{\"ttl_seconds\": 60}";
-    assert_eq!(running.ask(OPERATORS, "POST", "/v1/tokens", body).await.0, 200);
-    assert_eq!(running.ask(SOCKET, "POST", "/v1/tokens", body).await.0, 200);
+    assert_eq!(running.request_as(OPERATORS, "POST", "/v1/tokens", body).await.0, 200);
+    assert_eq!(running.request_as(SOCKET, "POST", "/v1/tokens", body).await.0, 200);
     let askers = running.backend.state().askers.clone();
-    assert_eq!(askers, [Asker::Operator(caller(Role::Operator)), Asker::Local]);
-    let by: Vec<By> = askers.iter().map(Asker::by).collect();
+    assert_eq!(askers, [Principal::Operator(caller(Role::Operator)), Principal::Local]);
+    let by: Vec<Actor> = askers.iter().map(Principal::by).collect();
     assert_eq!(by[0].who, "anna (00000000000000aa)");
     assert_eq!(by[0].from, "192.0.2.9:5555");
-    assert_eq!(by[1], By::local());
+    assert_eq!(by[1], Actor::local());
 }
 
 #[tokio::test]
-async fn a_request_that_nobody_vouches_for_is_refused() {
+async fn unauthenticated_request_is_rejected() {
     use tower::Service;
     let backend = Arc::new(FakeBackend::new());
     let mut router =
@@ -320,22 +323,22 @@ async fn a_request_that_nobody_vouches_for_is_refused() {
 }
 
 #[tokio::test]
-async fn a_viewer_sees_no_secret_and_compares_without_it() {
-    let running = Running::new().await;
+async fn viewer_sees_no_secrets_in_revisions_or_plans() {
+    let running = TestServer::new().await;
     running.backend.state().apps.insert("shop".into(), (revision("c2VjcmV0").into(), 0));
     let path = "/v1/apps/shop/revision";
-    let (_, seen) = running.ask(OPERATORS, "GET", path, "").await;
+    let (_, seen) = running.request_as(OPERATORS, "GET", path, "").await;
     assert_eq!(serde_json::from_str::<Revision>(&seen).unwrap(), revision("c2VjcmV0"));
-    let (_, seen) = running.ask(VIEWERS, "GET", path, "").await;
+    let (_, seen) = running.request_as(VIEWERS, "GET", path, "").await;
     assert!(!seen.contains("c2VjcmV0"), "{seen}");
     running.backend.state().history.push(revision("c2VjcmV0").into());
-    let (_, seen) = running.ask(VIEWERS, "GET", "/v1/apps/shop/revisions/1", "").await;
+    let (_, seen) = running.request_as(VIEWERS, "GET", "/v1/apps/shop/revisions/1", "").await;
     assert!(seen.contains("/run/secrets/key") && !seen.contains("c2VjcmV0"), "{seen}");
     assert_eq!(serde_json::from_str::<Revision>(&seen).unwrap(), revision(""));
     // Neither a hidden secret nor a guess is a change.
     let plan = async |content: &str| {
         let body = serde_json::to_string(&revision(content)).unwrap();
-        let (_, plan) = running.ask(VIEWERS, "POST", "/v1/plan", &body).await;
+        let (_, plan) = running.request_as(VIEWERS, "POST", "/v1/plan", &body).await;
         let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
         plan["changes"].as_array().unwrap().len()
     };
@@ -344,8 +347,8 @@ async fn a_viewer_sees_no_secret_and_compares_without_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn row_37_a_head_or_a_body_that_does_not_come_is_given_up() {
-    let running = Running::new().await;
+async fn row_37_stalled_headers_or_body_time_out() {
+    let running = TestServer::new().await;
     let began = tokio::time::Instant::now();
     let mut slow = running.call(Role::Operator);
     slow.write_all(b"POST /v1/tokens HTT").await.unwrap();
@@ -353,7 +356,7 @@ async fn row_37_a_head_or_a_body_that_does_not_come_is_given_up() {
     slow.read_to_end(&mut rest).await.unwrap();
     let head =
         "POST /v1/tokens HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 9\r\n\r\n{";
-    let (status, body) = converse(running.call(Role::Operator), head).await;
+    let (status, body) = round_trip(running.call(Role::Operator), head).await;
     assert_eq!(status, 400);
     assert!(body.contains("timed out"), "{body}");
     assert!(began.elapsed() < Duration::from_secs(120), "{:?}", began.elapsed());

@@ -9,30 +9,30 @@ use super::{FileProblem, ProblemSeverity};
 use crate::api::ApiError;
 use crate::compose::{self, Diagnostic, LoadOptions, Loaded, Location, Severity};
 use crate::model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
-use crate::translate::{self, Note, Places, Translation, Verdict};
+use crate::translate::{self, LocationIndex, Note, Translation, Verdict};
 
 /// Maximum size of the file and its variables together, in bytes.
 const TEXT_MAX: usize = 1 << 20;
 /// Stands in for the project folder, so that relative paths can be recognized.
-const FOLDER: &str = "/project-folder";
+const PLACEHOLDER_DIR: &str = "/project-folder";
 
 /// Allows one translation at a time, since a large one takes a core and some memory.
-static TURN: Semaphore = Semaphore::const_new(1);
+static TRANSLATION_LOCK: Semaphore = Semaphore::const_new(1);
 
 /// The problems of a file, most serious first, and its revision if none of them is an error.
-type Checked = (Vec<FileProblem>, Option<Revision>);
+type CheckResult = (Vec<FileProblem>, Option<Revision>);
 
 /// Translates a file with its variables.
 pub(super) async fn translate(
     app: &AppName,
     compose: String,
     env: String,
-) -> Result<Checked, ApiError> {
+) -> Result<CheckResult, ApiError> {
     if compose.len() + env.len() > TEXT_MAX {
         return Err(ApiError::user("the Compose file and its variables are larger than 1 MiB")
             .hint("deploy it with `muster up`"));
     }
-    let (app, turn) = (app.clone(), TURN.acquire().await);
+    let (app, turn) = (app.clone(), TRANSLATION_LOCK.acquire().await);
     let work = move || {
         let _turn = turn;
         check(&app, compose, &env)
@@ -41,7 +41,7 @@ pub(super) async fn translate(
     checked.map_err(|error| ApiError::cluster(format!("bug: cannot load the file: {error}")))
 }
 
-fn check(app: &AppName, text: String, env: &str) -> Checked {
+fn check(app: &AppName, text: String, env: &str) -> CheckResult {
     let environment = match compose::read_variables(env, &|_| None) {
         Ok(variables) => variables,
         Err(reason) => {
@@ -53,20 +53,20 @@ fn check(app: &AppName, text: String, env: &str) -> Checked {
         files: vec![PathBuf::from("-")],
         project_name: Some(app.to_string()),
         environment,
-        working_directory: PathBuf::from(FOLDER),
+        working_directory: PathBuf::from(PLACEHOLDER_DIR),
         stdin: Some(text.into_bytes()),
         ..LoadOptions::default()
     };
     let (mut problems, revision) = match compose::load_sealed(&options) {
-        Ok(loaded) => translated(&loaded),
-        Err(failed) => (failed.diagnostics.iter().map(diagnosed).collect(), None),
+        Ok(loaded) => translate_loaded(&loaded),
+        Err(failed) => (failed.diagnostics.iter().map(from_diagnostic).collect(), None),
     };
     problems.sort_by_key(|problem| (problem.severity, problem.line));
     let is_valid = problems.iter().all(|problem| problem.severity != ProblemSeverity::Error);
     (problems, revision.filter(|_| is_valid))
 }
 
-fn translated(loaded: &Loaded) -> Checked {
+fn translate_loaded(loaded: &Loaded) -> CheckResult {
     // The origin is filled in on submit.
     let context = translate::Context {
         host: HostId::new(""),
@@ -75,12 +75,12 @@ fn translated(loaded: &Loaded) -> Checked {
         at: WallSeconds(0),
     };
     let translation = translate::translate(&loaded.project, &context);
-    let places = Places::of(loaded);
+    let places = LocationIndex::of(loaded);
     let missing = missing_files(loaded, &translation);
     let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
     let notes = notes.filter(|note| note.verdict != Verdict::Done || note.remedy.is_some());
-    let notes = notes.map(|note| noted(note, places.find(&note.path)));
-    let problems = loaded.warnings.iter().map(diagnosed).chain(notes).collect();
+    let notes = notes.map(|note| from_note(note, places.find(&note.path)));
+    let problems = loaded.warnings.iter().map(from_diagnostic).chain(notes).collect();
     (problems, Some(translation.revision))
 }
 
@@ -103,7 +103,7 @@ fn missing_files(loaded: &Loaded, translation: &Translation) -> Vec<Note> {
     }
     for (service, deployment) in translation.revision.all_deployments() {
         let is_relative = |source: &MountSource| match source {
-            MountSource::Bind { path, .. } => is_within(path, FOLDER),
+            MountSource::Bind { path, .. } => is_within(path, PLACEHOLDER_DIR),
             MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
                 false
             }
@@ -117,7 +117,7 @@ fn missing_files(loaded: &Loaded, translation: &Translation) -> Vec<Note> {
     notes
 }
 
-fn noted(note: &Note, location: Option<&Location>) -> FileProblem {
+fn from_note(note: &Note, location: Option<&Location>) -> FileProblem {
     let Note { path, verdict, reason, remedy } = note;
     let (severity, message) = match verdict {
         Verdict::Refused => (ProblemSeverity::Error, format!("`{path}` cannot be run: {reason}")),
@@ -129,7 +129,7 @@ fn noted(note: &Note, location: Option<&Location>) -> FileProblem {
     problem(severity, message, remedy.clone(), location)
 }
 
-fn diagnosed(diagnostic: &Diagnostic) -> FileProblem {
+fn from_diagnostic(diagnostic: &Diagnostic) -> FileProblem {
     let severity = match diagnostic.severity {
         Severity::Error => ProblemSeverity::Error,
         Severity::Warning => ProblemSeverity::Warning,
@@ -146,7 +146,7 @@ fn problem(
     hint: Option<String>,
     location: Option<&Location>,
 ) -> FileProblem {
-    let message = message.replace(&format!("`{FOLDER}/"), "`./");
+    let message = message.replace(&format!("`{PLACEHOLDER_DIR}/"), "`./");
     let (line, column) = location.map(|at| (at.line, at.column)).unzip();
     FileProblem { severity, message, hint, line, column }
 }
@@ -157,21 +157,21 @@ mod tests {
 
     const WEB: &str = "services:\n  web:\n    image: nginx\n";
 
-    fn checked(more: &str, env: &str) -> Checked {
+    fn check_text(more: &str, env: &str) -> CheckResult {
         check(&AppName::new("shop"), format!("{WEB}{more}"), env)
     }
 
     #[test]
     fn variables_come_from_the_request_and_not_from_the_agent() {
         let (problems, revision) =
-            checked("    command: [echo, '${GREETING}', '${PATH}']\n", "GREETING=hello");
+            check_text("    command: [echo, '${GREETING}', '${PATH}']\n", "GREETING=hello");
         let revision = serde_json::to_string(&revision.unwrap()).unwrap();
         assert!(revision.contains(r#"["echo","hello",""]"#), "{revision}");
         assert!(problems[0].message.contains("PATH") && problems[0].line == Some(4));
     }
 
     #[test]
-    fn files_of_the_host_are_not_read_and_their_existence_is_not_revealed() {
+    fn host_files_are_neither_read_nor_revealed() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("private");
         for more in [
@@ -184,9 +184,9 @@ mod tests {
             "include: [FILE]\n",
         ] {
             let more = more.replace("FILE", file.to_str().unwrap());
-            let (without, _) = checked(&more, "");
+            let (without, _) = check_text(&more, "");
             std::fs::write(&file, "{}").unwrap();
-            let (problems, revision) = checked(&more, "");
+            let (problems, revision) = check_text(&more, "");
             std::fs::remove_file(&file).unwrap();
             assert_eq!((&problems, revision), (&without, None), "{more}");
             assert!(problems[0].message.contains(compose::SEALED), "{problems:?}");
@@ -199,20 +199,20 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("private");
         std::fs::write(&file, "KEY=secret").unwrap();
-        let (problems, revision) = checked("", &format!("COMPOSE_ENV_FILES={}", file.display()));
+        let (problems, revision) = check_text("", &format!("COMPOSE_ENV_FILES={}", file.display()));
         assert!(revision.is_none() && problems[0].message.contains(compose::SEALED));
     }
 
     #[test]
-    fn what_needs_a_project_folder_is_reported() {
-        for (more, severity, words) in [
+    fn keys_that_need_a_project_folder_are_reported() {
+        for (more, severity, message) in [
             ("    volumes: ['./data:/data']\n", ProblemSeverity::Error, "relative path"),
             ("    build: .\n", ProblemSeverity::Warning, "no image can be built"),
             ("  api:\n    build: .\n", ProblemSeverity::Error, "no image can be built"),
         ] {
-            let (problems, revision) = checked(more, "");
+            let (problems, revision) = check_text(more, "");
             assert_eq!(problems[0].severity, severity, "{problems:?}");
-            assert!(problems[0].message.contains(words), "{problems:?}");
+            assert!(problems[0].message.contains(message), "{problems:?}");
             assert_eq!(revision.is_none(), severity == ProblemSeverity::Error);
         }
     }

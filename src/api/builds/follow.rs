@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 
 use super::{BuildLine, encode_answer};
 use crate::api::ApiError;
-use crate::docker::{Answer, BoxStream, BuildAsk, BuildEvent, generate, stream_of};
+use crate::docker::{Answer, BoxStream, BuildEvent, BuildInputRequest, generate, stream_of};
 
 /// Number of buffered messages in each direction.
-const WAITING_MAX: usize = 2;
+const QUEUE_CAPACITY: usize = 2;
 
 /// Returns the events of a build. Answers to its requests are sent to the agent through `frames`.
 pub fn events(
@@ -20,7 +20,7 @@ pub fn events(
     frames: mpsc::Sender<Bytes>,
 ) -> BoxStream<Result<BuildEvent, ApiError>> {
     generate(|events| async move {
-        let (asked, asks) = mpsc::channel(WAITING_MAX);
+        let (asked, asks) = mpsc::channel(QUEUE_CAPACITY);
         tokio::select! {
             () = read_lines(lines, &events, asked) => {}
             () = send_answers(asks, frames) => {}
@@ -44,12 +44,12 @@ async fn read_lines(
                 Ok(BuildEvent::Progress(message.into()))
             }
             Ok(BuildLine::Ask { channel, wanted }) => {
-                let (input_sender, input) = mpsc::channel(WAITING_MAX);
-                let (output, answers) = mpsc::channel(WAITING_MAX);
+                let (input_sender, input) = mpsc::channel(QUEUE_CAPACITY);
+                let (output, answers) = mpsc::channel(QUEUE_CAPACITY);
                 inputs.insert(channel, input_sender);
                 // The receiver is polled in the same `select!`, so this cannot block forever.
                 let _ = asked.send((channel, answers)).await;
-                Ok(BuildEvent::Ask(BuildAsk { wanted, input, output }))
+                Ok(BuildEvent::Ask(BuildInputRequest { wanted, input, output }))
             }
             Ok(BuildLine::Input { channel, bytes }) => {
                 let bytes = BASE64.decode(bytes.as_bytes()).unwrap_or_default();

@@ -13,13 +13,13 @@ use tokio::time::timeout;
 use super::{BuildLine, CONTEXT_CHANNEL};
 use crate::api::ApiError;
 use crate::docker::{
-    Answer, BoxStream, BuildAsk, BuildEvent, BuildImage, Wanted, generate, stream_of,
+    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, generate, stream_of,
 };
 
 /// Maximum time to wait for the client to read the end of the response.
-const LINGER: Duration = Duration::from_secs(5);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of buffered parts of an answer.
-const ANSWERS_WAITING_MAX: usize = 2;
+const ANSWER_QUEUE_CAPACITY: usize = 2;
 
 type Channels = Mutex<BTreeMap<u32, mpsc::Sender<Answer>>>;
 
@@ -29,7 +29,7 @@ pub fn context(build: &BuildImage) -> (BoxStream<Bytes>, Option<mpsc::Sender<Ans
     if build.kit.remote.is_some() {
         return (Box::pin(stream::empty()), None);
     }
-    let (output, context) = mpsc::channel(ANSWERS_WAITING_MAX);
+    let (output, context) = mpsc::channel(ANSWER_QUEUE_CAPACITY);
     let context = stream::unfold(context, |mut context| async {
         match context.recv().await {
             Some(Answer::Piece(piece)) => Some((piece, context)),
@@ -61,7 +61,7 @@ async fn relay(
     let send = async {
         if let Some(context) = context {
             lock(&channels).insert(CONTEXT_CHANNEL, context);
-            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: Wanted::BuildContext };
+            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
             let _ = lines.send(ask).await;
         }
         let last = send_events(events, &channels, &lines).await;
@@ -77,7 +77,7 @@ async fn relay(
     };
     if is_over {
         // Closing the connection before the client has read the last line could discard it.
-        let _ = timeout(LINGER, answers.for_each(async |_| {})).await;
+        let _ = timeout(LINGER_TIMEOUT, answers.for_each(async |_| {})).await;
     }
 }
 
@@ -97,7 +97,7 @@ async fn send_events(
                 Some(Ok(BuildEvent::Progress(message))) => {
                     BuildLine::Progress(BASE64.encode(&message))
                 }
-                Some(Ok(BuildEvent::Ask(BuildAsk { wanted, input, output }))) => {
+                Some(Ok(BuildEvent::Ask(BuildInputRequest { wanted, input, output }))) => {
                     channel += 1;
                     lock(channels).insert(channel, output);
                     let input = stream_of(input).map(move |bytes| (channel, bytes));
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_context_that_is_sent_before_it_is_requested_arrives() {
+    async fn context_sent_before_the_request_is_delivered() {
         // Without `biased`, each round has an even chance of dropping it.
         for _ in 0..32 {
             let (context, output) = context(&BuildImage::default());
@@ -149,7 +149,7 @@ mod tests {
 
             let lines = lines(stream::pending().boxed(), answers.boxed(), output);
 
-            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: Wanted::BuildContext };
+            let ask = BuildLine::Ask { channel: CONTEXT_CHANNEL, wanted: BuildInput::BuildContext };
             assert_eq!(lines.collect::<Vec<_>>().await, [ask]);
             assert_eq!(context.collect::<Vec<_>>().await, [Bytes::from("tar")]);
         }

@@ -4,11 +4,11 @@ use super::{ASK, Client, ClientError, WORK, escape};
 use crate::api::{
     AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Difference, ForgetRun,
     HostChange, HostChanged, HostDetail, HostPlan, ImageKnown, InitRequest, JobView, JoinRequest,
-    LeaveRequest, Left, NetworkReport, NetworkView, Node, OperatorRemoved, OperatorRequest,
-    OperatorToken, OperatorView, PeerReport, PlanPreview, ProviderChange, ProviderView, RebootPlan,
-    RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal,
-    ResolverReport, RevisionView, RunName, StartRun, Status, SubmitRequest, Submitted, Token,
-    TokenRequest,
+    LeaveRequest, LeaveResponse, NetworkReport, NetworkView, Node, OperatorRemoved,
+    OperatorRequest, OperatorToken, OperatorView, PeerReport, PlanPreview, ProviderChange,
+    ProviderView, RebootPlan, RebootRequest, Removal, RemoveOperatorRequest, RemoveRequest,
+    RenewRequest, Renewal, ResolverReport, RevisionView, RunName, StartRun, Status, SubmitRequest,
+    Submitted, Token, TokenRequest,
 };
 use crate::model::{AppName, SealedRevision};
 
@@ -45,7 +45,7 @@ impl Client {
     /// # Errors
     ///
     /// See [`Client::status`].
-    pub async fn leave(&self, request: &LeaveRequest) -> Result<Left, ClientError> {
+    pub async fn leave(&self, request: &LeaveRequest) -> Result<LeaveResponse, ClientError> {
         self.post("/v1/leave", request, WORK).await
     }
 

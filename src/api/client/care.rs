@@ -2,7 +2,8 @@
 
 use super::{Client, ClientError, WORK};
 use crate::api::{
-    AddChannel, AddLogSink, AlertsView, ChannelTested, Finding, LogSinkView, Named, StoredChanged,
+    AddChannel, AddLogSink, AlertsView, ChannelTested, Finding, LogSinkView, NameRequest,
+    StoredChanged,
 };
 
 impl Client {
@@ -29,7 +30,10 @@ impl Client {
     /// # Errors
     ///
     /// See [`Client::status`].
-    pub async fn remove_channel(&self, request: &Named) -> Result<StoredChanged, ClientError> {
+    pub async fn remove_channel(
+        &self,
+        request: &NameRequest,
+    ) -> Result<StoredChanged, ClientError> {
         self.post("/v1/alerts/channels/remove", request, WORK).await
     }
 
@@ -38,7 +42,7 @@ impl Client {
     /// # Errors
     ///
     /// See [`Client::status`].
-    pub async fn test_channel(&self, request: &Named) -> Result<ChannelTested, ClientError> {
+    pub async fn test_channel(&self, request: &NameRequest) -> Result<ChannelTested, ClientError> {
         self.post("/v1/alerts/channels/test", request, WORK).await
     }
 
@@ -65,7 +69,10 @@ impl Client {
     /// # Errors
     ///
     /// See [`Client::status`].
-    pub async fn remove_log_sink(&self, request: &Named) -> Result<StoredChanged, ClientError> {
+    pub async fn remove_log_sink(
+        &self,
+        request: &NameRequest,
+    ) -> Result<StoredChanged, ClientError> {
         self.post("/v1/logs/sinks/remove", request, WORK).await
     }
 

@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::{Request, Response};
 
 use super::{ASK, Client, ClientError, WORK};
-use crate::api::{DashboardSettings, DashboardView, Link, LinkRequest, Named, StoredChanged};
+use crate::api::{DashboardSettings, DashboardView, Link, LinkRequest, NameRequest, StoredChanged};
 
 impl Client {
     /// [`crate::api::Dashboard::dashboard`].
@@ -48,7 +48,10 @@ impl Client {
     /// # Errors
     ///
     /// See [`Client::status`].
-    pub async fn revoke_sessions(&self, person: &Named) -> Result<StoredChanged, ClientError> {
+    pub async fn revoke_sessions(
+        &self,
+        person: &NameRequest,
+    ) -> Result<StoredChanged, ClientError> {
         self.post("/v1/dashboard/revoke", person, WORK).await
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ASK, Client, ClientError, WORK, escape};
 use crate::api::{
-    ApproveCommit, GitAccepted, GitPreview, GitRequest, GitView, Named, StoredChanged,
+    ApproveCommit, GitAccepted, GitPreview, GitRequest, GitView, NameRequest, StoredChanged,
 };
 use crate::model::AppName;
 
@@ -54,7 +54,7 @@ impl Client {
     ///
     /// See [`Client::status`].
     pub async fn remove_git(&self, app: &AppName) -> Result<StoredChanged, ClientError> {
-        self.post("/v1/git/remove", &Named { name: app.to_string() }, WORK).await
+        self.post("/v1/git/remove", &NameRequest { name: app.to_string() }, WORK).await
     }
 
     /// [`crate::api::GitDeploys::approve_git`].

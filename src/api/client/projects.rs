@@ -1,7 +1,7 @@
 //! Roles and limits of projects.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{GrantRole, Named, Node, ProjectChanged, ProjectView, SetLimits};
+use crate::api::{GrantRole, NameRequest, Node, ProjectChanged, ProjectView, SetLimits};
 use crate::model::AppName;
 
 impl Client {
@@ -56,7 +56,7 @@ impl Client {
     pub async fn revoke_role(
         &self,
         app: &AppName,
-        request: &Named,
+        request: &NameRequest,
     ) -> Result<ProjectChanged, ClientError> {
         self.post(&format!("/v1/projects/{app}/revoke"), request, WORK).await
     }

@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, WORK, pieces, post_json};
 use crate::api::wire::{decode_items, lines};
-use crate::api::{ApiError, EventsQuery, Happening, LogLine, LogsQuery, Told};
+use crate::api::{ApiError, ClusterEvent, EventsQuery, FollowItem, LogLine, LogsQuery};
 use crate::docker::BoxStream;
 
 impl Client {
@@ -26,7 +26,7 @@ impl Client {
     pub async fn all_logs(
         &self,
         query: &LogsQuery,
-    ) -> Result<BoxStream<Result<Told<LogLine>, ApiError>>, ClientError> {
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ClientError> {
         let response = self.send(post_json("/v1/logs", query), Some(WORK)).await?;
         Ok(decode_items(pieces(response)))
     }
@@ -39,7 +39,7 @@ impl Client {
     pub async fn events(
         &self,
         query: &EventsQuery,
-    ) -> Result<BoxStream<Result<Told<Happening>, ApiError>>, ClientError> {
+    ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ClientError> {
         let response = self.send(post_json("/v1/events", query), Some(WORK)).await?;
         Ok(decode_items(pieces(response)))
     }

@@ -9,7 +9,7 @@ use crate::model::{BACKUP_FORMAT, Backup, Overlay, RecordBody, WallSeconds};
 #[async_trait]
 impl Backups for FakeBackend {
     async fn backup(&self) -> Result<Backup, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         Ok(Backup {
             format: BACKUP_FORMAT,
             made: WallSeconds(1_790_000_000),
@@ -25,8 +25,8 @@ impl Backups for FakeBackend {
     }
 
     async fn restore(&self, request: RestoreRequest) -> Result<Status, ApiError> {
-        self.enter(true)?;
+        self.set_in_cluster(true)?;
         self.state().restored = Some(request);
-        Ok(self.status_now())
+        Ok(self.current_status())
     }
 }

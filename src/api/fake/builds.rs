@@ -8,14 +8,14 @@ use tokio::sync::mpsc;
 
 use super::BROKEN;
 use super::state::FakeState;
-use crate::api::{ApiError, Asker};
+use crate::api::{ApiError, Principal};
 use crate::docker::{
-    Answer, BoxStream, BuildAsk, BuildEvent, BuildImage, Wanted, generate, stream_of,
+    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, generate, stream_of,
 };
 
 pub(super) fn build(
     state: Arc<Mutex<FakeState>>,
-    asker: Asker,
+    asker: Principal,
     build: BuildImage,
     mut context: BoxStream<Bytes>,
 ) -> BoxStream<Result<BuildEvent, ApiError>> {
@@ -31,7 +31,7 @@ pub(super) fn build(
         for id in &build.kit.secrets {
             let (_input_sender, input) = mpsc::channel(1);
             let (output, answers) = mpsc::channel(1);
-            let ask = BuildAsk { wanted: Wanted::Secret(id.clone()), input, output };
+            let ask = BuildInputRequest { wanted: BuildInput::Secret(id.clone()), input, output };
             let _ = events.send(Ok(BuildEvent::Ask(ask))).await;
             let answers: Vec<Answer> = stream_of(answers).collect().await;
             secrets.push((id.clone(), answers));

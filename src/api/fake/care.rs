@@ -4,8 +4,8 @@ use async_trait::async_trait;
 
 use super::FakeBackend;
 use crate::api::{
-    AddChannel, AddLogSink, Alerts, AlertsView, ApiError, Asker, ChannelTested, Checks, Finding,
-    LogSinkView, LogSinks, StoredChanged, Verdict,
+    AddChannel, AddLogSink, Alerts, AlertsView, ApiError, ChannelTested, Checks, Finding,
+    LogSinkView, LogSinks, Principal, StoredChanged, Verdict,
 };
 
 fn unsupported<T>() -> Result<T, ApiError> {
@@ -18,11 +18,11 @@ impl Alerts for FakeBackend {
         Ok(AlertsView::default())
     }
 
-    async fn add_channel(&self, _: &Asker, _: AddChannel) -> Result<StoredChanged, ApiError> {
+    async fn add_channel(&self, _: &Principal, _: AddChannel) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 
-    async fn remove_channel(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+    async fn remove_channel(&self, _: &Principal, _: &str) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 
@@ -37,11 +37,11 @@ impl LogSinks for FakeBackend {
         Ok(Vec::new())
     }
 
-    async fn add_log_sink(&self, _: &Asker, _: AddLogSink) -> Result<StoredChanged, ApiError> {
+    async fn add_log_sink(&self, _: &Principal, _: AddLogSink) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 
-    async fn remove_log_sink(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+    async fn remove_log_sink(&self, _: &Principal, _: &str) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 }
@@ -49,11 +49,11 @@ impl LogSinks for FakeBackend {
 #[async_trait]
 impl Checks for FakeBackend {
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
-        Ok(self.ready()?.findings.clone())
+        Ok(self.require_cluster()?.findings.clone())
     }
 
-    async fn fix_hosts(&self, asker: &Asker) -> Result<Vec<Finding>, ApiError> {
-        let mut state = self.ready()?;
+    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let fixed = state.findings.extract_if(.., |finding| finding.fixable);
         Ok(fixed.map(|one| Finding { verdict: Verdict::Ok, remedy: None, ..one }).collect())

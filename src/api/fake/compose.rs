@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{BROKEN, FakeBackend};
-use crate::api::{AdoptProject, AdoptedImages, ApiError, Asker, ComposeProjects};
+use crate::api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
 use crate::model::{AdoptionStage, AppName, ComposeContainer, ServiceName};
 
 #[async_trait]
@@ -12,8 +12,12 @@ impl ComposeProjects for FakeBackend {
         Ok(self.state().compose.clone())
     }
 
-    async fn adopt(&self, asker: &Asker, request: AdoptProject) -> Result<AdoptedImages, ApiError> {
-        let mut state = self.ready()?;
+    async fn adopt(
+        &self,
+        asker: &Principal,
+        request: AdoptProject,
+    ) -> Result<AdoptedImages, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let mine = state.compose.iter().filter(|one| one.project == request.project.as_str());
         let images = mine.map(|one| (ServiceName::new(&one.service), one.image.clone())).collect();
@@ -22,15 +26,19 @@ impl ComposeProjects for FakeBackend {
     }
 
     async fn adoption(&self, app: &AppName) -> Result<Option<AdoptionStage>, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let deployments = state.apps.get(app).into_iter().flat_map(|(app, _)| &app.deployments);
         let mut images = deployments.map(|(_, deployment)| &deployment.container.image);
         let is_broken = images.any(|image| image.contains(BROKEN));
         Ok(is_broken.then(|| AdoptionStage::Returned("`web` does not start".to_owned())))
     }
 
-    async fn remove_adopted(&self, asker: &Asker, app: &AppName) -> Result<Vec<String>, ApiError> {
-        let mut state = self.ready()?;
+    async fn remove_adopted(
+        &self,
+        asker: &Principal,
+        app: &AppName,
+    ) -> Result<Vec<String>, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let is_old = |one: &ComposeContainer| one.project == app.as_str() && !one.running;
         let (old, rest): (Vec<_>, Vec<_>) = state.compose.drain(..).partition(is_old);

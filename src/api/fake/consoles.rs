@@ -11,8 +11,8 @@ use super::shown::unknown;
 use super::{BROKEN, FakeBackend, FakeState};
 use crate::api::tunnel::{bytes_over, serve};
 use crate::api::{
-    ApiError, Asker, AttachRequest, Consoles, CopyRequest, ErrorKind, ExecRequest, FillVolume,
-    ForwardRequest, Frame, Frames,
+    ApiError, AttachRequest, Consoles, CopyRequest, ErrorKind, ExecRequest, FillVolume,
+    ForwardRequest, Frame, Frames, Principal,
 };
 use crate::docker::stream_of;
 use crate::model::{AppName, ServiceName};
@@ -21,12 +21,12 @@ use crate::model::{AppName, ServiceName};
 impl Consoles for FakeBackend {
     async fn exec(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ExecRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let mut state = self.ready()?;
-        state.has_service(&request.app, &request.service)?;
+        let mut state = self.require_cluster()?;
+        state.require_service(&request.app, &request.service)?;
         if request.service.as_str() == BROKEN {
             let words = format!("no replica of `{BROKEN}` is running: it has failed");
             return Err(
@@ -35,20 +35,20 @@ impl Consoles for FakeBackend {
         }
         state.askers.push(asker.clone());
         let words = request.hook.command.clone();
-        let frames = if request.detach { ends(0) } else { played(&words, input) };
+        let frames = if request.detach { exit_with(0) } else { simulate(&words, input) };
         state.executed.push(request);
-        Ok(begun(frames))
+        Ok(with_start_frame(frames))
     }
 
     /// Connects to the same port on this machine.
     async fn forward(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: ForwardRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let mut state = self.ready()?;
-        state.has_service(&request.app, &request.service)?;
+        let mut state = self.require_cluster()?;
+        state.require_service(&request.app, &request.service)?;
         state.askers.push(asker.clone());
         state.forwarded.push(request);
         let (output, said) = mpsc::channel(1);
@@ -62,40 +62,40 @@ impl Consoles for FakeBackend {
         };
         // The session only runs while its output is being read.
         let end = stream::once(served).filter_map(async |()| None);
-        Ok(begun(Box::pin(stream::select(stream_of(said), end))))
+        Ok(with_start_frame(Box::pin(stream::select(stream_of(said), end))))
     }
 
     async fn fill(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: FillVolume,
         mut input: Frames,
     ) -> Result<Frames, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(asker.clone());
         let mut size = 0;
         while let Some(Ok(Frame::Input(piece))) = input.next().await {
             size += piece.len();
         }
         self.state().filled.push((request, size));
-        Ok(begun(ends(0)))
+        Ok(with_start_frame(exit_with(0)))
     }
 
     async fn copy(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        self.copied(asker, request, input)
+        self.handle_copy(asker, request, input)
     }
 
     async fn attach(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AttachRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         let AttachRequest { app: _, name, run } = &request;
         let runs = state.runs.get(name).cloned().unwrap_or_default();
         let found = runs.into_iter().find(|known| known.run == *run);
@@ -118,7 +118,7 @@ impl Consoles for FakeBackend {
             .collect();
         let words = found.command.unwrap_or_default();
         state.attached.push(request);
-        Ok(begun(Box::pin(stream::iter(written).chain(played(&words, input)))))
+        Ok(with_start_frame(Box::pin(stream::iter(written).chain(simulate(&words, input)))))
     }
 }
 
@@ -126,7 +126,11 @@ impl FakeState {
     /// # Errors
     ///
     /// If the app has no service with this name.
-    pub(super) fn has_service(&self, app: &AppName, service: &ServiceName) -> Result<(), ApiError> {
+    pub(super) fn require_service(
+        &self,
+        app: &AppName,
+        service: &ServiceName,
+    ) -> Result<(), ApiError> {
         let (revision, _) = self.apps.get(app).ok_or_else(|| unknown(app))?;
         if revision.deployments.contains_key(service) {
             return Ok(());
@@ -136,23 +140,23 @@ impl FakeState {
     }
 }
 
-pub(super) fn begun(frames: Frames) -> Frames {
+pub(super) fn with_start_frame(frames: Frames) -> Frames {
     Box::pin(stream::iter([Ok(Frame::Begun)]).chain(frames))
 }
 
-pub(super) fn ends(code: i64) -> Frames {
+pub(super) fn exit_with(code: i64) -> Frames {
     Box::pin(stream::iter([Ok(Frame::Ended(code))]))
 }
 
-fn played(words: &[String], input: Frames) -> Frames {
+fn simulate(words: &[String], input: Frames) -> Frames {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.as_slice() {
-        ["cat"] => told(input, |frame| match frame {
+        ["cat"] => respond_with(input, |frame| match frame {
             Frame::Input(bytes) => Some(Frame::Output(bytes)),
             Frame::InputEnd => Some(Frame::Ended(0)),
             _ => None,
         }),
-        ["size"] => told(input, |frame| match frame {
+        ["size"] => respond_with(input, |frame| match frame {
             Frame::Resize(size) => {
                 Some(Frame::Output(format!("{}x{}\r\n", size.rows, size.columns).into()))
             }
@@ -161,14 +165,17 @@ fn played(words: &[String], input: Frames) -> Frames {
         }),
         ["both"] => {
             let said = [Frame::Output("out\n".into()), Frame::Errors("err\n".into())];
-            Box::pin(stream::iter(said.map(Ok)).chain(ends(3)))
+            Box::pin(stream::iter(said.map(Ok)).chain(exit_with(3)))
         }
         ["broken"] => Box::pin(stream::iter([Ok(Frame::Output("half".into()))])),
-        ["exit", code] => ends(code.parse().unwrap_or_default()),
-        _ => ends(0),
+        ["exit", code] => exit_with(code.parse().unwrap_or_default()),
+        _ => exit_with(0),
     }
 }
 
-fn told(input: Frames, mut answer: impl FnMut(Frame) -> Option<Frame> + Send + 'static) -> Frames {
+fn respond_with(
+    input: Frames,
+    mut answer: impl FnMut(Frame) -> Option<Frame> + Send + 'static,
+) -> Frames {
     Box::pin(input.filter_map(move |frame| std::future::ready(frame.map(&mut answer).transpose())))
 }

@@ -6,25 +6,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::BytesMut;
 use futures_util::{StreamExt, stream};
 
-use super::consoles::{begun, ends};
+use super::consoles::{exit_with, with_start_frame};
 use super::{FakeBackend, HOSTS};
-use crate::api::{ApiError, Asker, CopyRequest, CopyStep, Frame, Frames, Looked};
+use crate::api::{ApiError, CopyRequest, CopyStep, Frame, Frames, Principal, StatResponse};
 use crate::docker::fake::FakeTree;
 
 /// Copies of this path always fail.
-const CUT: &str = "/tmp/cut";
+const FAILING_PATH: &str = "/tmp/cut";
 /// Maximum size of a frame.
-const PIECE: usize = 32 * 1024;
+const CHUNK_SIZE: usize = 32 * 1024;
 
 impl FakeBackend {
-    pub(super) fn copied(
+    pub(super) fn handle_copy(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: CopyRequest,
         input: Frames,
     ) -> Result<Frames, ApiError> {
-        let mut state = self.ready()?;
-        state.has_service(&request.app, &request.service)?;
+        let mut state = self.require_cluster()?;
+        state.require_service(&request.app, &request.service)?;
         request.step.check()?;
         state.askers.push(asker.clone());
         let files = Arc::clone(&state.files);
@@ -34,26 +34,27 @@ impl FakeBackend {
         match step {
             CopyStep::Look { path } => {
                 let host = HOSTS[(index as usize).saturating_sub(1) % HOSTS.len()].to_owned();
-                let looked = Looked { index, host, found: lock(&files).stat(&path) };
+                let looked = StatResponse { index, host, found: lock(&files).stat(&path) };
                 let json =
                     serde_json::to_vec(&looked).expect("it contains only strings and numbers");
                 let said = stream::iter([Ok(Frame::Output(json.into()))]);
-                Ok(begun(Box::pin(said.chain(ends(0)))))
+                Ok(with_start_frame(Box::pin(said.chain(exit_with(0)))))
             }
             CopyStep::Read { path } => {
                 let packed = lock(&files).read(&path).ok_or_else(|| {
                     ApiError::user(format!("Could not find the file {path} in container"))
                 })?;
-                let half = if path == CUT { packed.len() / 2 } else { packed.len() };
-                let pieces = packed[..half].chunks(PIECE);
+                let half = if path == FAILING_PATH { packed.len() / 2 } else { packed.len() };
+                let pieces = packed[..half].chunks(CHUNK_SIZE);
                 let frames: Vec<_> =
                     pieces.map(|piece| Ok(Frame::Output(piece.to_vec().into()))).collect();
-                let end: Frames = if path == CUT { Box::pin(stream::empty()) } else { ends(0) };
-                Ok(begun(Box::pin(stream::iter(frames).chain(end))))
+                let end: Frames =
+                    if path == FAILING_PATH { Box::pin(stream::empty()) } else { exit_with(0) };
+                Ok(with_start_frame(Box::pin(stream::iter(frames).chain(end))))
             }
             CopyStep::Write { folder } => {
-                let last = stream::once(async move { Ok(unpacked(&files, &folder, input).await) });
-                Ok(begun(Box::pin(last)))
+                let last = stream::once(async move { Ok(extract(&files, &folder, input).await) });
+                Ok(with_start_frame(Box::pin(last)))
             }
         }
     }
@@ -63,7 +64,7 @@ fn lock(files: &Mutex<FakeTree>) -> MutexGuard<'_, FakeTree> {
     files.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn unpacked(files: &Mutex<FakeTree>, folder: &str, mut input: Frames) -> Frame {
+async fn extract(files: &Mutex<FakeTree>, folder: &str, mut input: Frames) -> Frame {
     let mut came = BytesMut::new();
     loop {
         match input.next().await {
@@ -73,11 +74,11 @@ async fn unpacked(files: &Mutex<FakeTree>, folder: &str, mut input: Frames) -> F
             Some(Err(_)) | None => return Frame::Failed(ApiError::cluster("nobody is there")),
         }
     }
-    if folder == CUT {
+    if folder == FAILING_PATH {
         return Frame::Failed(ApiError::cluster("lost the connection to host `beta`"));
     }
     match lock(files).write(folder, &came[..]) {
         Ok(()) => Frame::Ended(0),
-        Err(words) => Frame::Failed(ApiError::user(words)),
+        Err(message) => Frame::Failed(ApiError::user(message)),
     }
 }

@@ -4,7 +4,8 @@ use async_trait::async_trait;
 
 use super::FakeBackend;
 use crate::api::{
-    ApiError, Asker, Dashboard, DashboardSettings, DashboardView, Link, LinkRequest, StoredChanged,
+    ApiError, Dashboard, DashboardSettings, DashboardView, Link, LinkRequest, Principal,
+    StoredChanged,
 };
 
 fn unsupported<T>() -> Result<T, ApiError> {
@@ -19,17 +20,17 @@ impl Dashboard for FakeBackend {
 
     async fn set_dashboard(
         &self,
-        _: &Asker,
+        _: &Principal,
         _: Option<DashboardSettings>,
     ) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 
-    async fn create_link(&self, _: &Asker, _: LinkRequest) -> Result<Link, ApiError> {
+    async fn create_link(&self, _: &Principal, _: LinkRequest) -> Result<Link, ApiError> {
         unsupported()
     }
 
-    async fn revoke_sessions(&self, _: &Asker, _: &str) -> Result<StoredChanged, ApiError> {
+    async fn revoke_sessions(&self, _: &Principal, _: &str) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 }

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::FakeBackend;
 use crate::api::{
-    ApiError, ApproveCommit, Asker, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView,
+    ApiError, ApproveCommit, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView, Principal,
     StoredChanged,
 };
 use crate::model::AppName;
@@ -23,28 +23,28 @@ impl GitDeploys for FakeBackend {
         unsupported()
     }
 
-    async fn plan_git(&self, _: &Asker, _: GitRequest) -> Result<GitPreview, ApiError> {
+    async fn plan_git(&self, _: &Principal, _: GitRequest) -> Result<GitPreview, ApiError> {
         unsupported()
     }
 
-    async fn set_git(&self, _: &Asker, _: GitRequest) -> Result<GitAccepted, ApiError> {
+    async fn set_git(&self, _: &Principal, _: GitRequest) -> Result<GitAccepted, ApiError> {
         unsupported()
     }
 
-    async fn remove_git(&self, _: &Asker, _: &AppName) -> Result<StoredChanged, ApiError> {
+    async fn remove_git(&self, _: &Principal, _: &AppName) -> Result<StoredChanged, ApiError> {
         unsupported()
     }
 
     async fn approve_git(
         &self,
-        _: &Asker,
+        _: &Principal,
         _: &AppName,
         _: ApproveCommit,
     ) -> Result<GitAccepted, ApiError> {
         unsupported()
     }
 
-    async fn sync_git(&self, _: &Asker, _: &AppName) -> Result<GitAccepted, ApiError> {
+    async fn sync_git(&self, _: &Principal, _: &AppName) -> Result<GitAccepted, ApiError> {
         unsupported()
     }
 }

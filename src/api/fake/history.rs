@@ -6,20 +6,20 @@ use crate::api::{ApiError, Difference, RevisionView};
 use crate::model::{AppName, Revision, SealedRevision, ServiceName};
 
 impl FakeBackend {
-    pub(super) fn shown_history(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
-        let state = self.ready()?;
+    pub(super) fn history_views(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
+        let state = self.require_cluster()?;
         let (winner, _) = state.apps.get(app).ok_or_else(|| unknown(app))?;
         let mine = state.history.iter().filter(|one| one.app == *app).rev();
-        Ok(mine.map(|one| of_history(one, one.id() == winner.id())).collect())
+        Ok(mine.map(|one| revision_view(one, one.id() == winner.id())).collect())
     }
 
     /// Returns a revision by its sequence or id, or the one before the newest.
-    pub(super) fn kept_revision(
+    pub(super) fn find_revision(
         &self,
         app: &AppName,
         which: &str,
     ) -> Result<SealedRevision, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let mut mine = state.history.iter().filter(|one| one.app == *app).rev();
         let found = match which {
             "previous" => mine.nth(1),
@@ -31,7 +31,7 @@ impl FakeBackend {
     }
 }
 
-fn of_history(revision: &SealedRevision, counts: bool) -> RevisionView {
+fn revision_view(revision: &SealedRevision, counts: bool) -> RevisionView {
     RevisionView {
         revision: revision.id().clone(),
         sequence: revision.sequence,

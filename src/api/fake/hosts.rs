@@ -10,7 +10,7 @@ use crate::model::Liveness;
 
 impl FakeBackend {
     pub(super) fn remove(&self, request: &RemoveRequest) -> Result<Removal, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         let node = (0..HOSTS.len()).map(node);
         let node = node
             .into_iter()
@@ -46,8 +46,8 @@ impl FakeBackend {
     }
 
     /// All hosts except for the last one use the rotated authority.
-    pub(super) fn shown_authority(&self) -> Result<Authority, ApiError> {
-        let rotations = self.ready()?.rotations;
+    pub(super) fn authority_view(&self) -> Result<Authority, ApiError> {
+        let rotations = self.require_cluster()?.rotations;
         let host = |node: crate::api::Node| AuthorityHost {
             has_it: rotations == 0 || node.liveness == Liveness::Alive,
             id: node.id,
@@ -64,7 +64,7 @@ impl FakeBackend {
     }
 
     pub(super) fn remove_one(&self, operator: &str) -> Result<OperatorRemoved, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         let found = state.operators.iter().position(|one| one.name == operator);
         let found = found.ok_or_else(|| ApiError {
             kind: ErrorKind::NotFound,
@@ -76,7 +76,7 @@ impl FakeBackend {
     }
 
     pub(super) fn audit_log(&self, limit: usize) -> Result<AuditLog, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let entry = AuditEntry {
             number: 1,
             at: 1_800_000_000,

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::api::{
-    ApiError, Asker, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, PullImage,
+    ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
 };
 use crate::model::{LocalImage, WallSeconds};
@@ -27,7 +27,7 @@ fn image(reference: &str, containers: u32) -> ImageView {
 #[async_trait]
 impl Images for FakeBackend {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         let hosts = HOSTS.iter().enumerate().map(|(index, host)| {
             let old = (index == 0).then(|| image(OLD, 0));
             let images = std::iter::once(image(USED, 1)).chain(old).collect();
@@ -38,7 +38,7 @@ impl Images for FakeBackend {
 
     async fn remove_images(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveImages,
     ) -> Result<ImagesRemoved, ApiError> {
         let all = self.images().await?;
@@ -60,8 +60,12 @@ impl Images for FakeBackend {
     }
 
     /// The first pull of an image finds a newer version, later ones do not.
-    async fn pull_image(&self, asker: &Asker, request: PullImage) -> Result<PulledImage, ApiError> {
-        let mut state = self.ready()?;
+    async fn pull_image(
+        &self,
+        asker: &Principal,
+        request: PullImage,
+    ) -> Result<PulledImage, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let PullImage { reference } = request;
         let digest = format!("sha256:{}", "ab".repeat(32));
@@ -69,8 +73,8 @@ impl Images for FakeBackend {
         Ok(PulledImage { reference, digest, changed })
     }
 
-    async fn push_image(&self, asker: &Asker, request: PushImage) -> Result<(), ApiError> {
-        let mut state = self.ready()?;
+    async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         state.pushed.push((request.image, request.target));
         Ok(())

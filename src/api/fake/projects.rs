@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, Asker, ProjectChanged, ProjectView, Projects, SetLimits};
+use crate::api::{ApiError, Principal, ProjectChanged, ProjectView, Projects, SetLimits};
 use crate::model::{AppName, ProjectRole};
 
 fn unsupported<T>() -> Result<T, ApiError> {
@@ -28,7 +28,7 @@ impl Projects for FakeBackend {
 
     async fn set_role(
         &self,
-        _: &Asker,
+        _: &Principal,
         _: &AppName,
         _: &str,
         _: Option<ProjectRole>,
@@ -38,7 +38,7 @@ impl Projects for FakeBackend {
 
     async fn set_limits(
         &self,
-        _: &Asker,
+        _: &Principal,
         _: &AppName,
         _: SetLimits,
     ) -> Result<ProjectChanged, ApiError> {

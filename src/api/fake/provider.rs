@@ -3,20 +3,20 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, Asker, Machines, ProviderChange, ProviderView};
+use crate::api::{ApiError, Machines, Principal, ProviderChange, ProviderView};
 
 #[async_trait]
 impl Machines for FakeBackend {
     async fn provider(&self) -> Result<ProviderView, ApiError> {
-        Ok(self.ready()?.provider.clone())
+        Ok(self.require_cluster()?.provider.clone())
     }
 
     async fn set_provider(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let before = state.provider.clone();
         state.provider = ProviderView {

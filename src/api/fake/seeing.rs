@@ -5,10 +5,10 @@ use futures_util::{StreamExt, stream};
 use super::shown::node;
 use super::{FakeState, HOSTS};
 use crate::api::{
-    ApiError, AppDetail, AppStats, AutoscaleView, EventsQuery, Found, Happening, HostPaths,
-    LogLine, LogsQuery, NameReport, NetworkReport, Node, PathReport, PeerReport, RecommendedView,
-    ReplicaStats, ReplicaView, ResolverReport, RoundTrips, ScaleDecisionView, ScaleRuleView,
-    ServiceStats, SilentHost, SizeDecisionView, SizeProblem, SizeView, Told, TunnelReport,
+    ApiError, AppDetail, AppStats, AutoscaleView, ClusterEvent, EventsQuery, FollowItem, HostPaths,
+    LogLine, LogsQuery, NameReport, NetworkReport, Node, PathReport, PathResults, PeerReport,
+    RecommendedView, ReplicaStats, ReplicaView, ResolverReport, RoundTrips, ScaleDecisionView,
+    ScaleRuleView, ServiceStats, SilentHost, SizeDecisionView, SizeProblem, SizeView, TunnelReport,
     VerticalView,
 };
 use crate::docker::BoxStream;
@@ -40,7 +40,7 @@ pub(super) fn network() -> NetworkReport {
     let host = |index: usize| {
         let Node { name, address, .. } = node(index);
         let paths = (0..HOSTS.len()).filter(|other| *other != index);
-        let found = Found {
+        let found = PathResults {
             paths: paths.map(|other| path(other, other != last)).collect(),
             resolver: resolver(index),
             router: None,
@@ -94,7 +94,7 @@ pub(super) fn resolver(index: usize) -> ResolverReport {
 }
 
 /// The last host is missing until the script reports it as back.
-pub(super) fn silent(state: &FakeState) -> Vec<SilentHost> {
+pub(super) fn silent_hosts(state: &FakeState) -> Vec<SilentHost> {
     let is_back =
         state.host_notes.iter().any(|note| note.host == HOSTS[2] && note.missing.is_none());
     let reason = "nothing answers".to_owned();
@@ -146,7 +146,8 @@ pub(super) fn stats(detail: &AppDetail, looks: u64, silent: Vec<SilentHost>) -> 
 /// Autoscaled services whose load requires one more replica.
 pub(super) fn autoscale(revision: &Revision, detail: &AppDetail) -> Vec<AutoscaleView> {
     let all = revision.deployments.iter().filter_map(|(service, deployment)| {
-        let vertical = deployment.vertical.as_ref().map(|vertical| sized(service, vertical));
+        let vertical =
+            deployment.vertical.as_ref().map(|vertical| vertical_view(service, vertical));
         let rules = deployment.autoscale.as_ref()?;
         let shown = detail.services.iter().find(|one| one.service == *service)?;
         let rule = |rule: &ScaleRule| ScaleRuleView {
@@ -182,7 +183,7 @@ pub(super) fn autoscale(revision: &Revision, detail: &AppDetail) -> Vec<Autoscal
 }
 
 /// Limits that were halved, with one replica for which this failed.
-fn sized(service: &ServiceName, vertical: &Vertical) -> VerticalView {
+fn vertical_view(service: &ServiceName, vertical: &Vertical) -> VerticalView {
     let view = |cpu_millis: Option<u64>, memory: Option<u64>| SizeView {
         cpus: cpu_millis.map(|millis| millis as f64 / 1_000.0),
         memory,
@@ -215,7 +216,7 @@ fn sized(service: &ServiceName, vertical: &Vertical) -> VerticalView {
 pub(super) fn logs(
     state: &FakeState,
     query: &LogsQuery,
-) -> BoxStream<Result<Told<LogLine>, ApiError>> {
+) -> BoxStream<Result<FollowItem<LogLine>, ApiError>> {
     let is_wanted = |line: &Result<LogLine, ApiError>| {
         line.as_ref().map_or(true, |line| {
             let services = &query.services;
@@ -224,26 +225,26 @@ pub(super) fn logs(
         })
     };
     let lines = state.logs.iter().filter(|line| is_wanted(line)).cloned();
-    told(state, lines, (query.notes, query.follow))
+    to_stream(state, lines, (query.notes, query.follow))
 }
 
 /// Returns the scripted events. With `follow`, the stream stays open.
 pub(super) fn events(
     state: &FakeState,
     query: &EventsQuery,
-) -> BoxStream<Result<Told<Happening>, ApiError>> {
-    let is_wanted = |one: &&Happening| query.app.is_none() || one.app == query.app;
+) -> BoxStream<Result<FollowItem<ClusterEvent>, ApiError>> {
+    let is_wanted = |one: &&ClusterEvent| query.app.is_none() || one.app == query.app;
     let events = state.happenings.iter().filter(is_wanted).cloned().map(Ok);
-    told(state, events, (query.notes, query.follow))
+    to_stream(state, events, (query.notes, query.follow))
 }
 
-fn told<T: Send + 'static>(
+fn to_stream<T: Send + 'static>(
     state: &FakeState,
     lines: impl Iterator<Item = Result<T, ApiError>>,
     (notes, follow): (bool, bool),
-) -> BoxStream<Result<Told<T>, ApiError>> {
-    let notes = state.host_notes.iter().filter(|_| notes).cloned().map(Told::Host);
-    let all: Vec<_> = lines.map(|line| line.map(Told::Line)).chain(notes.map(Ok)).collect();
+) -> BoxStream<Result<FollowItem<T>, ApiError>> {
+    let notes = state.host_notes.iter().filter(|_| notes).cloned().map(FollowItem::Host);
+    let all: Vec<_> = lines.map(|line| line.map(FollowItem::Line)).chain(notes.map(Ok)).collect();
     let all = stream::iter(all);
     if follow { Box::pin(all.chain(stream::pending())) } else { Box::pin(all) }
 }

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use super::{BROKEN, EXITS, FakeState, HOSTS, PINNED, SERVER, SILENT, STUCK};
 use crate::api::{
     Action, ApiError, AppDetail, AppSummary, Change, ErrorKind, NetworkReplica, NetworkService,
-    NetworkView, Node, ReplicaView, ServiceView, Stays, did_you_mean,
+    NetworkView, Node, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
 };
 use crate::model::{
     AppName, Availability, Capacity, Deployment, Health, HostId, Intent, Liveness, NetworkName,
@@ -73,7 +73,7 @@ pub(super) fn index_of(host: &str) -> Result<usize, ApiError> {
 }
 
 /// Returns which replicas leave a drained host, and which stay.
-pub(super) fn leavers(state: &FakeState, host: usize) -> (Vec<ReplicaId>, Vec<Stays>) {
+pub(super) fn drain_plan(state: &FakeState, host: usize) -> (Vec<ReplicaId>, Vec<PinnedReplica>) {
     let (mut leaving, mut stays) = (Vec::new(), Vec::new());
     let all = state.apps.values().flat_map(|(revision, _)| replicas_of(revision));
     for (replica, deployment) in all {
@@ -83,7 +83,7 @@ pub(super) fn leavers(state: &FakeState, host: usize) -> (Vec<ReplicaId>, Vec<St
         if deployment.container.image.contains(PINNED) {
             let (reason, hint) = ("its data is there".to_owned(), "let it run on".to_owned());
             let (volume, fits) = (None, None);
-            stays.push(Stays { replica, has_data: true, reason, hint, volume, fits });
+            stays.push(PinnedReplica { replica, has_data: true, reason, hint, volume, fits });
         } else {
             leaving.push(replica);
         }
@@ -198,7 +198,7 @@ pub(super) fn detail(revision: &SealedRevision, looks: usize) -> AppDetail {
     let step = looks.min(STEPS.len() - 1);
     let all = replicas_of(revision);
     let replicas = all.into_iter().map(|(replica, deployment)| {
-        let one = seen(replica, deployment, step);
+        let one = replica_view(replica, deployment, step);
         ReplicaView { began: one.exit_code.map(|_| revision.sequence), ..one }
     });
     let replicas: Vec<ReplicaView> = replicas.collect();
@@ -263,7 +263,7 @@ fn is_up(replica: &ReplicaView) -> bool {
     replica.held.is_some() || replica.ready || replica.phase == Some(Phase::Completed)
 }
 
-fn seen(replica: ReplicaId, deployment: &Deployment, step: usize) -> ReplicaView {
+fn replica_view(replica: ReplicaId, deployment: &Deployment, step: usize) -> ReplicaView {
     let (mut phase, mut ready) = STEPS[step];
     let mut reason = None;
     if ready && deployment.container.image.contains(STUCK) {

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use crate::api::{
-    AdoptProject, Advice, ApiError, Asker, AttachRequest, CopyRequest, ExecRequest, FillVolume,
-    Finding, ForwardRequest, Happening, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
-    OwnCertificateView, ProviderView, Refusal, RestoreRequest, RestoreVolumes, RolloutView,
-    RunView, SetAcme, SetBackups, StartRun, StoreRequest, SubmitRequest,
+    AdoptProject, Advice, ApiError, AttachRequest, ClusterEvent, CopyRequest, ExecRequest,
+    FillVolume, Finding, ForwardRequest, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
+    OwnCertificateView, Principal, ProviderView, Refusal, RestoreRequest, RestoreVolumes,
+    RolloutView, RunView, SetAcme, SetBackups, StartRun, StoreRequest, SubmitRequest,
 };
 use crate::docker::fake::FakeTree;
 use crate::docker::{Answer, BuildImage};
@@ -64,7 +64,7 @@ pub struct FakeState {
     /// All log queries, oldest first.
     pub logs_asked: Vec<LogsQuery>,
     /// Result of `events`.
-    pub happenings: Vec<Happening>,
+    pub happenings: Vec<ClusterEvent>,
     /// Host changes that `logs` and `events` report after their content.
     pub host_notes: Vec<HostNote>,
     /// Reasons for which `plan` rejects changes.
@@ -114,9 +114,9 @@ pub struct FakeState {
     /// Number of queries for resource usage.
     pub measured: u64,
     /// Denied requests, with the client.
-    pub refused: Vec<(Asker, String)>,
+    pub refused: Vec<(Principal, String)>,
     /// The client of each change.
-    pub askers: Vec<Asker>,
+    pub askers: Vec<Principal>,
     /// Error to return for the next call of any kind.
     pub next_error: Option<ApiError>,
 }

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::api::{
-    ApiError, Asker, ConfigContent, ErrorKind, StoreRequest, StoredChanged, StoredFiles,
+    ApiError, ConfigContent, ErrorKind, Principal, StoreRequest, StoredChanged, StoredFiles,
     StoredView, UnstoreRequest,
 };
 use crate::model::{StoredKind, StoredName};
@@ -20,7 +20,7 @@ fn unknown(name: &StoredName) -> ApiError {
 #[async_trait]
 impl StoredFiles for FakeBackend {
     async fn stored(&self) -> Result<Vec<StoredView>, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let view = |request: &StoreRequest| {
             let users = state.apps.iter().filter(|(_, (revision, _))| {
                 revision.files().any(|file| file.stored_name().as_ref() == Some(&request.name))
@@ -39,13 +39,17 @@ impl StoredFiles for FakeBackend {
 
     async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {
         let name = StoredName { kind: StoredKind::Config, name: name.to_owned() };
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let request = state.stored.get(&name).ok_or_else(|| unknown(&name))?;
         Ok(ConfigContent { content: request.content.clone() })
     }
 
-    async fn store(&self, asker: &Asker, request: StoreRequest) -> Result<StoredChanged, ApiError> {
-        let mut state = self.ready()?;
+    async fn store(
+        &self,
+        asker: &Principal,
+        request: StoreRequest,
+    ) -> Result<StoredChanged, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         if request.replace && !state.stored.contains_key(&request.name) {
             return Err(unknown(&request.name));
@@ -56,10 +60,10 @@ impl StoredFiles for FakeBackend {
 
     async fn unstore(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: UnstoreRequest,
     ) -> Result<StoredChanged, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         for name in request.names {
             let name = StoredName { kind: request.kind, name };

@@ -3,17 +3,17 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, Asker, ClusterTokens, ErrorKind, IssuedTokens, TokenView};
+use crate::api::{ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenView};
 
 #[async_trait]
 impl IssuedTokens for FakeBackend {
     async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(ClusterTokens::default())
     }
 
-    async fn remove_token(&self, asker: &Asker, id: &str) -> Result<TokenView, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError> {
+        self.require_cluster()?.askers.push(asker.clone());
         Err(ApiError { kind: ErrorKind::NotFound, message: format!("no token `{id}`"), hint: None })
     }
 }

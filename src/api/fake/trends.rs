@@ -10,7 +10,7 @@ use crate::model::AppName;
 const END: u64 = 1_800_000_000;
 
 fn missing(state: &FakeState) -> Vec<String> {
-    seeing::silent(state).into_iter().map(|silent| silent.host).collect()
+    seeing::silent_hosts(state).into_iter().map(|silent| silent.host).collect()
 }
 
 fn view(names: impl Iterator<Item = String>, seconds: u32, missing: Vec<String>) -> TrendsView {
@@ -31,13 +31,13 @@ fn view(names: impl Iterator<Item = String>, seconds: u32, missing: Vec<String>)
 #[async_trait]
 impl Trends for FakeBackend {
     async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let (revision, _) = state.apps.get(app).ok_or_else(|| unknown(app))?;
         Ok(view(revision.deployments.keys().map(ToString::to_string), seconds, missing(&state)))
     }
 
     async fn host_trends(&self, seconds: u32) -> Result<TrendsView, ApiError> {
-        let missing = missing(&*self.ready()?);
+        let missing = missing(&*self.require_cluster()?);
         let names = HOSTS.iter().map(ToString::to_string).filter(|name| !missing.contains(name));
         Ok(view(names, seconds, missing.clone()))
     }

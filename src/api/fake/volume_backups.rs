@@ -5,8 +5,8 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::api::{
-    ApiError, Asker, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups,
-    HostBackedUp, HostBackupsView, RestoreVolumes, RestoredVolume, SavedVolume, SetBackups,
+    ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
+    HostBackupsView, Principal, RestoreVolumes, RestoredVolume, SavedVolume, SetBackups,
     SilentHost, StoredChanged, VolumeBackupView, VolumeBackups, VolumesRestored,
 };
 use crate::model::{NotBackedUp, RESTIC_IMAGE, Snapshot, WallSeconds};
@@ -44,8 +44,8 @@ fn view(settings: &SetBackups) -> BackupSettingsView {
 }
 
 impl FakeBackend {
-    fn need_settings(&self) -> Result<(), ApiError> {
-        match &self.ready()?.backups {
+    fn require_settings(&self) -> Result<(), ApiError> {
+        match &self.require_cluster()?.backups {
             Some(_) => Ok(()),
             None => Err(ApiError::user("no repository for backups is set")),
         }
@@ -55,7 +55,7 @@ impl FakeBackend {
 #[async_trait]
 impl VolumeBackups for FakeBackend {
     async fn volume_backups(&self) -> Result<ClusterBackups, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let hosts = HOSTS[..2].iter().zip([None, Some(FAILURE)]).map(|(host, failure)| {
             let volume = VolumeBackupView {
                 volume: VOLUME.to_owned(),
@@ -74,32 +74,32 @@ impl VolumeBackups for FakeBackend {
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
-        self.need_settings()?;
+        self.require_settings()?;
         Ok(vec![snapshot("aaaa1111", 1_789_000_000), snapshot("bbbb2222", 1_790_000_000)])
     }
 
     async fn set_backups(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let shown = view(&request);
         state.backups = Some(request);
         Ok(shown)
     }
 
-    async fn unset_backups(&self, asker: &Asker) -> Result<StoredChanged, ApiError> {
-        self.need_settings()?;
-        let mut state = self.ready()?;
+    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError> {
+        self.require_settings()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         state.backups = None;
         Ok(StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 })
     }
 
-    async fn back_up(&self, asker: &Asker, request: BackUp) -> Result<BackedUp, ApiError> {
-        self.need_settings()?;
+    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
+        self.require_settings()?;
         self.state().askers.push(asker.clone());
         // Only the backup of all apps includes the host that fails.
         let n = if request.apps.is_empty() { 2 } else { 1 };
@@ -126,17 +126,17 @@ impl VolumeBackups for FakeBackend {
         Ok(BackedUp { hosts: hosts.collect(), silent: Vec::new() })
     }
 
-    async fn check_backups(&self, _: &Asker) -> Result<BackupsChecked, ApiError> {
-        self.need_settings()?;
+    async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
+        self.require_settings()?;
         Ok(BackupsChecked { snapshots: 2, restored: Some(snapshot("bbbb2222", 1_790_000_000)) })
     }
 
     async fn restore_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
-        self.need_settings()?;
+        self.require_settings()?;
         let id = request.at.clone().unwrap_or_else(|| "bbbb2222".to_owned());
         if !request.dry_run {
             let mut state = self.state();

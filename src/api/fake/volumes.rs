@@ -4,7 +4,7 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::api::{
-    ApiError, Asker, ClusterVolumes, CopyVolume, HostVolumes, PromoteVolume, RemoveVolumes,
+    ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
 use crate::model::{Intent, LocalVolume};
@@ -30,7 +30,7 @@ fn volume(name: &str, container: Option<&str>) -> VolumeView {
 impl Volumes for FakeBackend {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let (filled, submitted) = {
-            let state = self.ready()?;
+            let state = self.require_cluster()?;
             (state.filled.clone(), state.submitted.last().cloned())
         };
         let is_removed =
@@ -47,7 +47,7 @@ impl Volumes for FakeBackend {
 
     async fn remove_volumes(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveVolumes,
     ) -> Result<VolumesRemoved, ApiError> {
         let all = self.volumes().await?;
@@ -68,10 +68,10 @@ impl Volumes for FakeBackend {
 
     async fn promote_volume(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(asker.clone());
         if !request.dry_run {
             let mut state = self.state();
             state.is_promoted = true;
@@ -89,8 +89,12 @@ impl Volumes for FakeBackend {
         })
     }
 
-    async fn copy_volume(&self, asker: &Asker, _: CopyVolume) -> Result<VolumeCopied, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+    async fn copy_volume(
+        &self,
+        asker: &Principal,
+        _: CopyVolume,
+    ) -> Result<VolumeCopied, ApiError> {
+        self.require_cluster()?.askers.push(asker.clone());
         Ok(VolumeCopied { size: 5_000_000, sent: 5_000_000 })
     }
 }

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
 use crate::api::{
-    AcmeView, AddCertificate, ApiError, Asker, CertificateAdded, CertificateOrigin, ErrorKind,
-    LocalAuthorityRotated, LocalAuthorityView, OwnCertificateView, PermittedNames,
+    AcmeView, AddCertificate, ApiError, CertificateAdded, CertificateOrigin, ErrorKind,
+    LocalAuthorityRotated, LocalAuthorityView, OwnCertificateView, PermittedNames, Principal,
     RemoveCertificate, RotateLocalAuthority, SetAcme, SiteView, StoredChanged, WebAddresses,
     WebAddressesView,
 };
@@ -49,7 +49,7 @@ fn authority() -> LocalAuthorityView {
 #[async_trait]
 impl WebAddresses for FakeBackend {
     async fn web_addresses(&self) -> Result<WebAddressesView, ApiError> {
-        let state = self.ready()?;
+        let state = self.require_cluster()?;
         let has_account = state.acme.is_some();
         let problem = has_account.then(|| "the connection was refused".to_owned());
         let retry = has_account.then_some(1_790_000_000);
@@ -63,21 +63,21 @@ impl WebAddresses for FakeBackend {
     }
 
     async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError> {
-        drop(self.ready()?);
+        drop(self.require_cluster()?);
         Ok(authority())
     }
 
     async fn rotate_local_authority(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         _: RotateLocalAuthority,
     ) -> Result<LocalAuthorityRotated, ApiError> {
-        self.ready()?.askers.push(asker.clone());
+        self.require_cluster()?.askers.push(asker.clone());
         Ok(LocalAuthorityRotated { authority: authority(), stored: STORED })
     }
 
-    async fn set_acme(&self, asker: &Asker, request: SetAcme) -> Result<AcmeView, ApiError> {
-        let mut state = self.ready()?;
+    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError> {
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         state.acme = (!request.off).then_some(request);
         Ok(state.acme.as_ref().map(view).unwrap_or_default())
@@ -85,10 +85,10 @@ impl WebAddresses for FakeBackend {
 
     async fn add_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         if !request.certificate.contains("BEGIN CERTIFICATE") {
             return Err(ApiError::user("there is no certificate in PEM"));
@@ -105,10 +105,10 @@ impl WebAddresses for FakeBackend {
 
     async fn remove_certificate(
         &self,
-        asker: &Asker,
+        asker: &Principal,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
-        let mut state = self.ready()?;
+        let mut state = self.require_cluster()?;
         state.askers.push(asker.clone());
         let before = state.certificates.len();
         state.certificates.retain(|one| one.name != request.name);

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::*;
-use crate::api::HappeningKind;
+use crate::api::ClusterEventKind;
 
 /// Output of a container: time in milliseconds, whether to stderr, text.
 type Log<'a> = &'a [(i64, bool, &'a str)];
@@ -24,7 +24,7 @@ const LOG: Log<'_> = &[
 ];
 
 /// What a host sends when the log has this length.
-fn served(log: Log<'_>, query: &LogsQuery, knows: bool) -> Vec<LogLine> {
+fn host_response(log: Log<'_>, query: &LogsQuery, knows: bool) -> Vec<LogLine> {
     let resumed = query.resume.get("c0ffee").filter(|_| knows).copied();
     let since = query.since.max(resumed).unwrap_or_default() as i64;
     let lines = log.iter().filter(|(at, ..)| at / 1_000 >= since);
@@ -53,7 +53,7 @@ fn read(reader: &mut LogsReader, lines: &[LogLine]) -> Vec<String> {
 }
 
 #[test]
-fn each_line_is_read_once_wherever_the_stream_breaks_off() {
+fn each_line_is_read_once_across_disconnects() {
     let all: Vec<&str> = LOG.iter().map(|(_, _, text)| *text).collect();
     // Older agents do not report the container and send everything again.
     for knows in [true, false] {
@@ -63,7 +63,7 @@ fn each_line_is_read_once_wherever_the_stream_breaks_off() {
                 let mut lines = Vec::new();
                 for written in [first, second, LOG.len()] {
                     let asked = reader.ask();
-                    lines.extend(read(&mut reader, &served(&LOG[..written], &asked, knows)));
+                    lines.extend(read(&mut reader, &host_response(&LOG[..written], &asked, knows)));
                 }
                 assert_eq!(lines, all, "breaks after {first} and {second} lines, {knows}");
             }
@@ -72,82 +72,82 @@ fn each_line_is_read_once_wherever_the_stream_breaks_off() {
 }
 
 #[test]
-fn what_was_written_before_is_left_out() {
+fn earlier_output_is_skipped() {
     for knows in [true, false] {
         let mut reader = LogsReader::new(follow(), 0);
         let query = LogsQuery { tail: Some(1), timestamps: true, notes: true, ..follow() };
-        for line in served(&LOG[..5], &query, knows) {
+        for line in host_response(&LOG[..5], &query, knows) {
             reader.skip(&line);
         }
         let asked = reader.ask();
         assert_eq!(asked.resume.len(), usize::from(knows));
-        let lines = read(&mut reader, &served(LOG, &asked, knows));
+        let lines = read(&mut reader, &host_response(LOG, &asked, knows));
         assert_eq!(lines, ["two", "two", "three", "", "end"], "{knows}");
     }
 }
 
 #[test]
-fn a_log_is_read_on_from_shortly_before_the_break() {
+fn log_resumes_shortly_before_the_disconnect() {
     let mut reader = LogsReader::new(follow(), 0);
     let asked = reader.ask();
     assert_eq!(asked.resume, BTreeMap::new());
-    read(&mut reader, &served(LOG, &asked, true));
+    read(&mut reader, &host_response(LOG, &asked, true));
     assert_eq!(reader.ask().resume, BTreeMap::from([("c0ffee".to_owned(), 8)]));
 }
 
 #[test]
-fn the_last_lines_are_asked_for_once_and_what_came_since_in_full() {
+fn tail_applies_only_to_the_first_request() {
     let query = LogsQuery { tail: Some(1), timestamps: true, ..follow() };
     let mut reader = LogsReader::new(query, 5);
     let asked = reader.ask();
-    let lines = read(&mut reader, &served(&LOG[..4], &asked, true));
+    let lines = read(&mut reader, &host_response(&LOG[..4], &asked, true));
     assert_eq!(lines, ["1970-01-01T00:00:01Z started"]);
     let asked = reader.ask();
     assert_eq!((asked.tail, asked.since), (None, Some(5)));
-    assert_eq!(read(&mut reader, &served(LOG, &asked, true)).len(), LOG.len() - 4);
+    assert_eq!(read(&mut reader, &host_response(LOG, &asked, true)).len(), LOG.len() - 4);
 }
 
 #[test]
-fn what_is_not_followed_is_left_as_it_is() {
+fn query_without_follow_is_unchanged() {
     let query = LogsQuery { tail: Some(3), ..LogsQuery::new("shop".into()) };
     let mut reader = LogsReader::new(query.clone(), 7);
     let asked = reader.ask();
     assert_eq!(asked, LogsQuery { notes: true, ..query });
     let lines: Vec<_> =
-        served(LOG, &asked, true).into_iter().filter_map(|line| reader.take(line)).collect();
+        host_response(LOG, &asked, true).into_iter().filter_map(|line| reader.take(line)).collect();
     assert_eq!(lines.len(), 3);
     assert!(lines.iter().all(|line| line.container.is_none()), "nobody asked for it");
 }
 
 #[test]
-fn lines_after_the_break_count_though_the_clock_was_set_back() {
+fn resume_keeps_new_lines_when_the_clock_goes_back() {
     let before = &LOG[..5];
     let set_back: Vec<_> = before.iter().copied().chain([(2_000, false, "after")]).collect();
     let mut reader = LogsReader::new(follow(), 0);
     let asked = reader.ask();
-    read(&mut reader, &served(before, &asked, true));
+    read(&mut reader, &host_response(before, &asked, true));
     // Docker continues after the requested line, whatever its timestamp.
     let asked = reader.ask();
-    let again = served(&set_back, &LogsQuery { resume: BTreeMap::new(), ..asked }, true);
+    let again = host_response(&set_back, &LogsQuery { resume: BTreeMap::new(), ..asked }, true);
     assert_eq!(read(&mut reader, &again), ["after"]);
 }
 
 #[test]
-fn what_is_remembered_and_asked_for_is_bounded() {
+fn cursor_state_and_resume_request_are_bounded() {
     let mut reader = LogsReader::new(follow(), 0);
     reader.ask();
-    let line = served(LOG, &reader.query, true).remove(0);
-    for n in 0..PLACES_MAX + 7 {
+    let line = host_response(LOG, &reader.query, true).remove(0);
+    for n in 0..CURSORS_MAX + 7 {
         let time = Timestamp::from_second(n as i64 + 1).unwrap();
         let (line, container) = (format!("{time} hello"), Some(format!("c{n}")));
-        let line = LogLine { line, container, ..served(LOG, &reader.query, true).remove(0) };
+        let line = LogLine { line, container, ..host_response(LOG, &reader.query, true).remove(0) };
         assert!(reader.take(line).is_some());
     }
     assert!(reader.take(line).is_some());
-    assert_eq!(reader.places.0.len(), PLACES_MAX);
+    assert_eq!(reader.places.0.len(), CURSORS_MAX);
     let asked = reader.ask().resume;
     assert_eq!(asked.len(), RESUMED_MAX);
-    assert!(asked.contains_key(&format!("c{}", PLACES_MAX + 6)), "the newest are asked for");
+    assert!(asked.contains_key(&format!("c{}", CURSORS_MAX + 6)), "the newest are asked for");
 }
 
 #[test]
@@ -170,14 +170,14 @@ fn queries_and_lines_of_other_versions_can_be_read() {
     assert_eq!(serde_json::to_string(&query).unwrap(), old);
 }
 
-fn event(at: u64, host: &str, kind: HappeningKind, subject: &str) -> Happening {
+fn event(at: u64, host: &str, kind: ClusterEventKind, subject: &str) -> ClusterEvent {
     let (host, subject, message) = (host.to_owned(), subject.to_owned(), String::new());
-    Happening { at, host, kind, subject, app: None, message }
+    ClusterEvent { at, host, kind, subject, app: None, message }
 }
 
 #[test]
-fn events_are_read_once_though_hosts_tell_of_them_again() {
-    let ready = |at, host, subject| event(at, host, HappeningKind::ReplicaReady, subject);
+fn replayed_events_are_deduplicated() {
+    let ready = |at, host, subject| event(at, host, ClusterEventKind::ReplicaReady, subject);
     let first = [
         ready(5, "alpha", "a"),
         ready(5, "alpha", "b"),
@@ -194,23 +194,23 @@ fn events_are_read_once_though_hosts_tell_of_them_again() {
 }
 
 #[test]
-fn an_agent_that_began_anew_within_a_second_is_heard() {
+fn events_survive_an_agent_restart_within_one_second() {
     let mut reader = EventsReader::new(EventsQuery::default());
     reader.ask();
-    assert!(reader.take(&event(5, "alpha", HappeningKind::ReplicaReady, "a")));
+    assert!(reader.take(&event(5, "alpha", ClusterEventKind::ReplicaReady, "a")));
     reader.ask();
     for subject in ["x", "y"] {
-        assert!(reader.take(&event(5, "alpha", HappeningKind::ReplicaReady, subject)));
+        assert!(reader.take(&event(5, "alpha", ClusterEventKind::ReplicaReady, subject)));
     }
 }
 
 #[test]
-fn what_every_host_sees_is_read_once_whoever_tells_of_it() {
+fn cluster_wide_events_are_deduplicated_across_hosts() {
     let mut reader = EventsReader::new(EventsQuery::default());
     reader.ask();
-    assert!(reader.take(&event(5, "alpha", HappeningKind::HostDead, "gamma")));
+    assert!(reader.take(&event(5, "alpha", ClusterEventKind::HostDead, "gamma")));
     reader.ask();
-    assert!(!reader.take(&event(4, "beta", HappeningKind::HostSuspect, "gamma")));
-    assert!(!reader.take(&event(5, "beta", HappeningKind::HostDead, "gamma")));
-    assert!(reader.take(&event(9, "beta", HappeningKind::HostAlive, "gamma")));
+    assert!(!reader.take(&event(4, "beta", ClusterEventKind::HostSuspect, "gamma")));
+    assert!(!reader.take(&event(5, "beta", ClusterEventKind::HostDead, "gamma")));
+    assert!(reader.take(&event(9, "beta", ClusterEventKind::HostAlive, "gamma")));
 }

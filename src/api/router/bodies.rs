@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::wire::{STOPPING, encode_item};
-use crate::api::{ApiError, ErrorKind, Told};
+use crate::api::{ApiError, ErrorKind, FollowItem};
 use crate::docker::BoxStream;
 use crate::model::Revision;
 use crate::model::limits::{self, BYTES_MAX, Footprint, Limit};
@@ -46,7 +46,7 @@ pub(super) async fn stream_with_body<T, A, F>(
 where
     T: DeserializeOwned,
     A: Serialize + Send + 'static,
-    F: AsyncFnOnce(T) -> Result<BoxStream<Result<Told<A>, ApiError>>, ApiError>,
+    F: AsyncFnOnce(T) -> Result<BoxStream<Result<FollowItem<A>, ApiError>>, ApiError>,
 {
     let query = match read(body).await {
         Ok(query) => query,
@@ -135,7 +135,7 @@ pub(super) async fn rejection_as_error(response: Response) -> Response {
 }
 
 pub(super) fn stream<T: Serialize + Send + 'static>(
-    items: BoxStream<Result<Told<T>, ApiError>>,
+    items: BoxStream<Result<FollowItem<T>, ApiError>>,
     stop: CancellationToken,
 ) -> Response {
     let lines = futures_util::stream::unfold(Some((items, stop)), |state| async {

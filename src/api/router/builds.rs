@@ -10,11 +10,11 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
 use super::bodies::stream as respond;
-use super::{Asker_, Me_, Shared_};
+use super::{PermissionsExt, PrincipalExt, SharedState};
 use crate::api::builds::{BUILD_HEADER, BuildOptions, decode_answers, serve};
-use crate::api::{ApiError, Told};
+use crate::api::{ApiError, FollowItem};
 use crate::docker::steps::Steps;
-use crate::docker::{Answer, BoxStream, BuildAsk, BuildEvent, Wanted};
+use crate::docker::{Answer, BoxStream, BuildEvent, BuildInput, BuildInputRequest};
 
 fn options(headers: &HeaderMap) -> Result<BuildOptions, ApiError> {
     match headers.get(BUILD_HEADER) {
@@ -25,9 +25,9 @@ fn options(headers: &HeaderMap) -> Result<BuildOptions, ApiError> {
 
 /// Builds from the tar in the request's body, and returns the output as text.
 pub(super) async fn plain(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -53,7 +53,7 @@ fn context(body: Body) -> BoxStream<Bytes> {
 
 fn text(
     events: BoxStream<Result<BuildEvent, ApiError>>,
-) -> BoxStream<Result<Told<String>, ApiError>> {
+) -> BoxStream<Result<FollowItem<String>, ApiError>> {
     let mut steps = Steps::default();
     let lines = events.flat_map(move |event| {
         let lines = match event {
@@ -62,10 +62,10 @@ fn text(
                 let changes = steps.read(&message);
                 changes.iter().filter_map(|change| steps.line(change)).map(Ok).collect()
             }
-            Ok(BuildEvent::Ask(BuildAsk { wanted, input: _, output })) => {
+            Ok(BuildEvent::Ask(BuildInputRequest { wanted, input: _, output })) => {
                 let answer = match wanted {
                     // The client has no logins, but the build may not need one.
-                    Wanted::Login(_) => Answer::End,
+                    BuildInput::Login(_) => Answer::End,
                     other => Answer::Failed(format!("the client cannot provide {other}")),
                 };
                 // Cannot fail: the channel is new and has room.
@@ -76,14 +76,14 @@ fn text(
         };
         stream::iter(lines)
     });
-    Box::pin(lines.map(|line| line.map(Told::Line)))
+    Box::pin(lines.map(|line| line.map(FollowItem::Line)))
 }
 
 /// Builds an image, and requests files and secrets from the client.
 pub(super) async fn interactive(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -92,5 +92,5 @@ pub(super) async fn interactive(
     let (context, output) = serve::context(&image);
     let events = shared.backend.build(&asker, image, host, context).await?;
     let lines = serve::lines(events, decode_answers(body.into_data_stream()), output);
-    Ok(respond(Box::pin(lines.map(|line| Ok(Told::Line(line)))), shared.stop))
+    Ok(respond(Box::pin(lines.map(|line| Ok(FollowItem::Line(line)))), shared.stop))
 }

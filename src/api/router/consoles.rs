@@ -21,9 +21,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::members::{Needed, while_allowed};
 use crate::api::console::{CONSOLE_HEADER, Frame, Frames, decode_frames, from_header};
-use crate::api::shared::{Asker_, Me_, Shared, Shared_};
+use crate::api::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
 use crate::api::{
-    ApiError, Asker, AttachRequest, Backend, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
+    ApiError, AttachRequest, Backend, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
+    Principal,
 };
 use crate::model::{AppName, ProjectRole};
 
@@ -31,8 +32,12 @@ use crate::model::{AppName, ProjectRole};
 const LINGER: Duration = Duration::from_secs(5);
 
 /// Opens a session in the backend.
-type Open<T> =
-    for<'a> fn(&'a dyn Backend, &'a Asker, T, Frames) -> BoxFuture<'a, Result<Frames, ApiError>>;
+type Open<T> = for<'a> fn(
+    &'a dyn Backend,
+    &'a Principal,
+    T,
+    Frames,
+) -> BoxFuture<'a, Result<Frames, ApiError>>;
 
 /// A request for a session, which requires the role `deployer` in its app.
 pub(super) trait OfApp {
@@ -54,11 +59,11 @@ of_app!(ExecRequest, AttachRequest, CopyRequest, ForwardRequest, FillVolume);
 /// Returns the handler for one kind of session.
 pub(super) fn session<T: OfApp + DeserializeOwned + Send + 'static>(
     open: Open<T>,
-) -> MethodRouter<Shared> {
+) -> MethodRouter<ApiState> {
     post(
-        move |State(shared): Shared_,
-              Extension(asker): Asker_,
-              Extension(me): Me_,
+        move |State(shared): SharedState,
+              Extension(asker): PrincipalExt,
+              Extension(me): PermissionsExt,
               headers: HeaderMap,
               body: Body| async move {
             let (input, rest) = typed(body);
@@ -161,7 +166,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_ends_after_the_request() {
+    async fn response_stays_open_until_the_request_ends() {
         let (typing, input) = mpsc::channel::<Result<Bytes, Infallible>>(1);
         let input = stream::unfold(input, |mut input| async { Some((input.recv().await?, input)) });
         let (input, rest) = typed(Body::from_stream(input));

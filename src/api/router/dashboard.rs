@@ -6,10 +6,11 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
+use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
 use crate::api::actions::Draft;
 use crate::api::{
-    ActionPreview, ApiError, AppAction, ApplyAction, ErrorKind, Named, PlanQuery, SubmitRequest,
+    ActionPreview, ApiError, AppAction, ApplyAction, ErrorKind, NameRequest, PlanQuery,
+    SubmitRequest,
 };
 use crate::model::{AppName, Intent};
 
@@ -26,29 +27,30 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn show(State(s): Shared_) -> Response {
+async fn show(State(s): SharedState) -> Response {
     json(s.backend.dashboard().await)
 }
 
-async fn enable(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn enable(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
     with_body(body, async |settings| s.backend.set_dashboard(&asker, Some(settings)).await).await
 }
 
-async fn disable(State(s): Shared_, Extension(asker): Asker_) -> Response {
+async fn disable(State(s): SharedState, Extension(asker): PrincipalExt) -> Response {
     json(s.backend.set_dashboard(&asker, None).await)
 }
 
-async fn link(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn link(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
     with_body(body, async |request| s.backend.create_link(&asker, request).await).await
 }
 
-async fn revoke(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |Named { name }| s.backend.revoke_sessions(&asker, &name).await).await
+async fn revoke(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
+    with_body(body, async |NameRequest { name }| s.backend.revoke_sessions(&asker, &name).await)
+        .await
 }
 
 async fn preview(
-    State(s): Shared_,
-    Extension(asker): Asker_,
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
     Path(app): Path<String>,
     body: Body,
 ) -> Response {
@@ -66,9 +68,9 @@ async fn preview(
 }
 
 async fn apply(
-    State(s): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     Path(app): Path<String>,
     body: Body,
 ) -> Response {

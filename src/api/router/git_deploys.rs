@@ -6,8 +6,8 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
-use crate::api::{GitRequest, Named, secrets};
+use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
+use crate::api::{GitRequest, NameRequest, secrets};
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -25,34 +25,46 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn all(State(s): Shared_, Extension(me): Me_) -> Response {
+async fn all(State(s): SharedState, Extension(me): PermissionsExt) -> Response {
     json(s.backend.git_sources().await.map(|mut all| {
         all.retain(|one| me.sees(&one.app));
-        all.iter_mut().for_each(|one| secrets::git(&me, one));
+        all.iter_mut().for_each(|one| secrets::redact_git(&me, one));
         all
     }))
 }
 
-async fn one(State(s): Shared_, Extension(me): Me_, Path(app): Path<String>) -> Response {
+async fn one(
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
+    Path(app): Path<String>,
+) -> Response {
     json(s.backend.git_source(&AppName::new(app)).await.map(|mut view| {
-        secrets::git(&me, &mut view);
+        secrets::redact_git(&me, &mut view);
         view
     }))
 }
 
-async fn plan(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn plan(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
     with_body(body, async |request| s.backend.plan_git(&asker, request).await).await
 }
 
-async fn set(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn set(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
     with_body(body, async |request| s.backend.set_git(&asker, request).await).await
 }
 
-async fn plan_confined(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn plan_confined(
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| s.backend.plan_git(&asker, confined(request)).await).await
 }
 
-async fn set_confined(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+async fn set_confined(
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| s.backend.set_git(&asker, confined(request)).await).await
 }
 
@@ -60,14 +72,16 @@ fn confined(request: GitRequest) -> GitRequest {
     GitRequest { confined: true, ..request }
 }
 
-async fn remove(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
-    with_body(body, async |Named { name }| s.backend.remove_git(&asker, &AppName::new(name)).await)
-        .await
+async fn remove(State(s): SharedState, Extension(asker): PrincipalExt, body: Body) -> Response {
+    with_body(body, async |NameRequest { name }| {
+        s.backend.remove_git(&asker, &AppName::new(name)).await
+    })
+    .await
 }
 
 async fn approve(
-    State(s): Shared_,
-    Extension(asker): Asker_,
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
     Path(app): Path<String>,
     body: Body,
 ) -> Response {
@@ -75,6 +89,10 @@ async fn approve(
     with_body(body, async |request| s.backend.approve_git(&asker, &app, request).await).await
 }
 
-async fn sync(State(s): Shared_, Extension(asker): Asker_, Path(app): Path<String>) -> Response {
+async fn sync(
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
+    Path(app): Path<String>,
+) -> Response {
     json(s.backend.sync_git(&asker, &AppName::new(app)).await)
 }

@@ -4,44 +4,44 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Response;
 
-use super::{Me_, Shared_, json};
+use super::{PermissionsExt, SharedState, json};
 use crate::api::secrets;
 use crate::model::AppName;
 
 pub(super) async fn app(
-    State(s): Shared_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
     Path(app): Path<String>,
 ) -> Response {
     json(s.backend.app(&AppName::new(app)).await.map(|mut detail| {
-        secrets::summary(&me, &mut detail.summary);
+        secrets::redact_summary(&me, &mut detail.summary);
         detail
     }))
 }
 
 pub(super) async fn revision(
-    State(s): Shared_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
     Path(app): Path<String>,
 ) -> Response {
     json(s.backend.revision(&AppName::new(app)).await.map(|revision| me.redact(revision)))
 }
 
 pub(super) async fn all(
-    State(s): Shared_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
     Path(app): Path<String>,
 ) -> Response {
     let app = AppName::new(app);
     json(s.backend.history(&app).await.map(|mut history| {
-        secrets::history(&me, &app, &mut history);
+        secrets::redact_history(&me, &app, &mut history);
         history
     }))
 }
 
 pub(super) async fn revision_at(
-    State(s): Shared_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
     Path((app, which)): Path<(String, String)>,
 ) -> Response {
     let app = AppName::new(app);
@@ -53,8 +53,8 @@ pub(super) async fn revision_at(
 }
 
 pub(super) async fn diff(
-    State(s): Shared_,
-    Extension(me): Me_,
+    State(s): SharedState,
+    Extension(me): PermissionsExt,
     Path((app, from, to)): Path<(String, String, String)>,
 ) -> Response {
     let app = AppName::new(app);
@@ -62,7 +62,7 @@ pub(super) async fn diff(
         let from = secrets::resolve(&me, &*s.backend, &app, from).await?;
         let to = secrets::resolve(&me, &*s.backend, &app, to).await?;
         let mut differences = s.backend.diff(&app, &from, &to).await?;
-        secrets::differences(&me, &app, &mut differences);
+        secrets::redact_differences(&me, &app, &mut differences);
         Ok(differences)
     };
     json(differences.await)

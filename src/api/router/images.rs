@@ -7,7 +7,7 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
-use super::{Asker_, Me_, Shared_, json, with_body};
+use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
 use crate::api::{ApiError, PullImage};
 
 #[derive(Deserialize)]
@@ -16,7 +16,7 @@ pub(super) struct Which {
 }
 
 pub(super) async fn known(
-    State(shared): Shared_,
+    State(shared): SharedState,
     query: Result<Query<Which>, QueryRejection>,
 ) -> Response {
     match query {
@@ -25,22 +25,22 @@ pub(super) async fn known(
     }
 }
 
-pub(super) async fn all(State(shared): Shared_) -> Response {
+pub(super) async fn all(State(shared): SharedState) -> Response {
     json(shared.backend.images().await)
 }
 
 pub(super) async fn remove(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request| shared.backend.remove_images(&asker, request).await).await
 }
 
 pub(super) async fn pull(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request: PullImage| {
@@ -50,6 +50,10 @@ pub(super) async fn pull(
     .await
 }
 
-pub(super) async fn push(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+pub(super) async fn push(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.push_image(&asker, request).await).await
 }

@@ -14,11 +14,11 @@ use futures_util::{StreamExt, TryStreamExt, future, stream};
 use serde::Deserialize;
 
 use super::bodies::{json, parse, read_up_to, read_with_revision, stream_with_body, with_body};
-use super::{Asker_, Me_, Shared, Shared_};
+use super::{ApiState, PermissionsExt, PrincipalExt, SharedState};
 use crate::api::access::with_similar_app;
 use crate::api::{
-    ApiError, Asker, Backend, EventsQuery, ForgetRun, LogsQuery, PlanQuery, StartRun,
-    SubmitRequest, Told, secrets,
+    ApiError, Backend, EventsQuery, FollowItem, ForgetRun, LogsQuery, PlanQuery, Principal,
+    StartRun, SubmitRequest, secrets,
 };
 use crate::docker::BoxStream;
 use crate::model::{AppName, ProjectRole, Revision, SealedRevision};
@@ -33,8 +33,8 @@ pub(super) type Needed = BTreeMap<AppName, ProjectRole>;
 
 /// Ends a stream with an error once a member no longer has one of these roles.
 pub(super) fn while_allowed<T: Send + 'static>(
-    shared: &Shared,
-    asker: &Asker,
+    shared: &ApiState,
+    asker: &Principal,
     needed: Needed,
     items: BoxStream<Result<T, ApiError>>,
 ) -> BoxStream<Result<T, ApiError>> {
@@ -64,7 +64,7 @@ pub(super) fn while_allowed<T: Send + 'static>(
 #[derive(Clone)]
 struct Watch {
     backend: Arc<dyn Backend>,
-    asker: Asker,
+    asker: Principal,
     needed: Needed,
 }
 
@@ -84,15 +84,18 @@ impl Watch {
     }
 }
 
-pub(super) async fn apps(State(shared): Shared_, Extension(me): Me_) -> Response {
+pub(super) async fn apps(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.apps().await.map(|mut apps| {
         apps.retain(|one| me.sees(&one.app));
-        apps.iter_mut().for_each(|one| secrets::summary(&me, one));
+        apps.iter_mut().for_each(|one| secrets::redact_summary(&me, one));
         apps
     }))
 }
 
-pub(super) async fn networks(State(shared): Shared_, Extension(me): Me_) -> Response {
+pub(super) async fn networks(
+    State(shared): SharedState,
+    Extension(me): PermissionsExt,
+) -> Response {
     json(shared.backend.networks().await.map(|mut networks| {
         networks.retain(|one| me.sees(&one.app));
         networks
@@ -100,9 +103,9 @@ pub(super) async fn networks(State(shared): Shared_, Extension(me): Me_) -> Resp
 }
 
 pub(super) async fn plan(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     query: Result<Query<PlanQuery>, QueryRejection>,
     body: Body,
 ) -> Response {
@@ -116,7 +119,7 @@ pub(super) async fn plan(
         let current = shared.backend.revision(&revision.app).await.ok();
         let revision = secrets::without_guesses(&revision, current.as_ref());
         let plan = shared.backend.plan(&asker, revision, query).await?;
-        Ok(secrets::plan(plan, current.as_ref()))
+        Ok(secrets::redact_plan(plan, current.as_ref()))
     };
     json(plan.await)
 }
@@ -128,9 +131,9 @@ struct Unsealed {
 }
 
 pub(super) async fn submit(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     let submit = async {
@@ -143,9 +146,9 @@ pub(super) async fn submit(
 }
 
 pub(super) async fn start_run(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     let start = async {
@@ -157,9 +160,9 @@ pub(super) async fn start_run(
 }
 
 pub(super) async fn forget_run(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request: ForgetRun| {
@@ -170,9 +173,9 @@ pub(super) async fn forget_run(
 }
 
 pub(super) async fn logs(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     let lines = async |query: LogsQuery| {
@@ -189,9 +192,9 @@ pub(super) async fn logs(
 
 /// Members get the events of the projects that they have when the stream starts.
 pub(super) async fn events(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     let events = async |query: EventsQuery| {
@@ -203,15 +206,15 @@ pub(super) async fn events(
         let is_member = me.is_member();
         let events = shared.backend.events(query).await?.filter(move |item| {
             future::ready(match item {
-                Ok(Told::Line(event)) if is_member => {
+                Ok(FollowItem::Line(event)) if is_member => {
                     event.app.as_ref().is_some_and(|app| apps.contains(app))
                 }
-                Ok(Told::Line(_) | Told::Host(_)) | Err(_) => true,
+                Ok(FollowItem::Line(_) | FollowItem::Host(_)) | Err(_) => true,
             })
         });
         let events = events.map_ok(move |mut item| {
-            if let Told::Line(event) = &mut item {
-                secrets::event(&me, event);
+            if let FollowItem::Line(event) = &mut item {
+                secrets::redact_event(&me, event);
             }
             item
         });

@@ -26,7 +26,7 @@ mod tests {
 
     use super::*;
     use crate::api::fake::FakeBackend;
-    use crate::api::shared::Shared;
+    use crate::api::shared::ApiState;
 
     /// Returns the name of an access in docs/reference/api.md.
     fn name(access: Access) -> &'static str {
@@ -45,7 +45,7 @@ mod tests {
     /// Returns method, path and access of every route of the agent.
     async fn served() -> BTreeSet<String> {
         let shared =
-            Shared { backend: Arc::new(FakeBackend::new()), stop: CancellationToken::new() };
+            ApiState { backend: Arc::new(FakeBackend::new()), stop: CancellationToken::new() };
         let mut served = BTreeSet::new();
         for Route { path, access, handler } in crate::api::router::routes() {
             // No route has this method, and the refusal lists those that it has.
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_description_has_every_route_with_its_method_and_access() {
+    async fn openapi_lists_every_route_with_method_and_access() {
         let (served, described) = (served().await, described());
         let to_add: Vec<_> = served.difference(&described).collect();
         let to_remove: Vec<_> = described.difference(&served).collect();

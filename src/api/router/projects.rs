@@ -6,13 +6,13 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::{Access, Asker_, Me_, Route, Shared_, json, with_body};
-use crate::api::{GrantRole, Named};
+use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
+use crate::api::{GrantRole, NameRequest};
 use crate::model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Access::Any, "/v1/me", get(async |Extension(me): Me_| json(Ok(me)))),
+        Route::new(Access::Any, "/v1/me", get(async |Extension(me): PermissionsExt| json(Ok(me)))),
         Route::new(Access::Any, "/v1/projects", get(all)),
         Route::new(Access::LookApp, "/v1/projects/{app}", get(one)),
         Route::new(Access::ManageApp, "/v1/projects/{app}/grant", post(grant)),
@@ -21,20 +21,20 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
+async fn all(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.projects().await.map(|mut all| {
         all.retain(|project| me.sees(&project.app));
         all
     }))
 }
 
-async fn one(State(shared): Shared_, Path(app): Path<AppName>) -> Response {
+async fn one(State(shared): SharedState, Path(app): Path<AppName>) -> Response {
     json(shared.backend.project(&app).await)
 }
 
 async fn grant(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     Path(app): Path<AppName>,
     body: Body,
 ) -> Response {
@@ -45,18 +45,20 @@ async fn grant(
 }
 
 async fn revoke(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     Path(app): Path<AppName>,
     body: Body,
 ) -> Response {
-    with_body(body, async |Named { name }| shared.backend.set_role(&asker, &app, &name, None).await)
-        .await
+    with_body(body, async |NameRequest { name }| {
+        shared.backend.set_role(&asker, &app, &name, None).await
+    })
+    .await
 }
 
 async fn limit(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     Path(app): Path<AppName>,
     body: Body,
 ) -> Response {

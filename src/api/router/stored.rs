@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use serde::Deserialize;
 
-use super::{Asker_, Me_, Shared_, json, with_body};
+use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
 use crate::api::secrets;
 use crate::model::StoredKind;
 
@@ -18,33 +18,33 @@ pub(super) struct Which {
 }
 
 pub(super) async fn all(
-    State(shared): Shared_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(me): PermissionsExt,
     Query(which): Query<Which>,
 ) -> Response {
     let stored = shared.backend.stored().await;
     json(stored.map(|mut stored| {
         stored.retain(|one| which.all || one.name.kind != StoredKind::Login);
-        stored.iter_mut().for_each(|one| secrets::stored(&me, one));
+        stored.iter_mut().for_each(|one| secrets::redact_stored(&me, one));
         stored
     }))
 }
 
-pub(super) async fn config(State(shared): Shared_, Path(name): Path<String>) -> Response {
+pub(super) async fn config(State(shared): SharedState, Path(name): Path<String>) -> Response {
     json(shared.backend.config_content(&name).await)
 }
 
 pub(super) async fn store(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request| shared.backend.store(&asker, request).await).await
 }
 
 pub(super) async fn remove(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request| shared.backend.unstore(&asker, request).await).await

@@ -5,7 +5,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::Response;
 use axum::routing::get;
 
-use super::{Route, Shared_, json};
+use super::{Route, SharedState, json};
 use crate::api::{Access, ApiError, TREND_SECONDS_MAX, TrendsQuery};
 use crate::model::AppName;
 
@@ -18,12 +18,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn of_hosts(State(shared): Shared_, period: Period) -> Result<Response, ApiError> {
+async fn of_hosts(State(shared): SharedState, period: Period) -> Result<Response, ApiError> {
     Ok(json(shared.backend.host_trends(seconds(period)?).await))
 }
 
 async fn of_app(
-    State(shared): Shared_,
+    State(shared): SharedState,
     Path(app): Path<String>,
     period: Period,
 ) -> Result<Response, ApiError> {
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_period_is_between_a_second_and_a_day() {
+    fn period_must_be_between_a_second_and_a_day() {
         let read = |query: &str| {
             let uri = format!("/v1/trends?{query}").parse().unwrap();
             seconds(Query::try_from_uri(&uri)).ok()

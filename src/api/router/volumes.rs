@@ -5,11 +5,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::{Asker_, Me_, Shared_, json, with_body};
-use crate::api::{ApiError, Backend, Me, RemoveVolumes, VolumeView, forbidden};
+use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
+use crate::api::{ApiError, Backend, Permissions, RemoveVolumes, VolumeView, forbidden};
 use crate::model::ProjectRole;
 
-pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
+pub(super) async fn all(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.volumes().await.map(|mut all| {
         for host in all.hosts.iter_mut().filter(|_| me.is_member()) {
             host.volumes.retain_mut(|view| narrow(view, &me));
@@ -19,7 +19,7 @@ pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response 
 }
 
 /// Removes other projects from the description of a volume. Returns false if none remains.
-fn narrow(view: &mut VolumeView, me: &Me) -> bool {
+fn narrow(view: &mut VolumeView, me: &Permissions) -> bool {
     if !view.apps.iter().chain(&view.volume.app).all(|app| me.sees(app)) {
         view.volume.containers.clear();
     }
@@ -31,7 +31,7 @@ fn narrow(view: &mut VolumeView, me: &Me) -> bool {
 /// Checks that a member is an admin of the project that created each volume, on every host that has it.
 async fn check_removal(
     backend: &dyn Backend,
-    me: &Me,
+    me: &Permissions,
     request: &RemoveVolumes,
 ) -> Result<(), ApiError> {
     if request.unused {
@@ -40,8 +40,9 @@ async fn check_removal(
     }
     let all = backend.volumes().await?;
     if let Some(silent) = all.silent.first() {
-        let words = format!("host `{}` does not respond, so its volumes are unknown", silent.host);
-        return Err(ApiError::cluster(words).hint("try again when it is back"));
+        let message =
+            format!("host `{}` does not respond, so its volumes are unknown", silent.host);
+        return Err(ApiError::cluster(message).hint("try again when it is back"));
     }
     for name in &request.names {
         let copies = all.hosts.iter().flat_map(|host| &host.volumes);
@@ -50,22 +51,21 @@ async fn check_removal(
         let is_admin =
             |app: &Option<_>| app.as_ref().is_some_and(|app| me.has(app, ProjectRole::Admin));
         if owners.peek().is_none() || !owners.all(is_admin) {
-            let words = format!(
+            let message = format!(
                 "permission denied: `{}` is not an admin of a project with a volume `{name}`",
                 me.name
             );
-            return Err(
-                forbidden(words).hint("run `muster volume ls` to see the volumes of your projects")
-            );
+            return Err(forbidden(message)
+                .hint("run `muster volume ls` to see the volumes of your projects"));
         }
     }
     Ok(())
 }
 
 pub(super) async fn remove(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
-    Extension(me): Me_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    Extension(me): PermissionsExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request: RemoveVolumes| {
@@ -80,13 +80,17 @@ pub(super) async fn remove(
 }
 
 pub(super) async fn promote(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request| shared.backend.promote_volume(&asker, request).await).await
 }
 
-pub(super) async fn copy(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+pub(super) async fn copy(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.copy_volume(&asker, request).await).await
 }

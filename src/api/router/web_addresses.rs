@@ -5,10 +5,10 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::{Asker_, Me_, Shared_, json, with_body};
+use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
 use crate::api::{LocalAuthorityView, WebAddressesView};
 
-pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response {
+pub(super) async fn all(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.web_addresses().await.map(|all| {
         if !me.is_member() {
             return all;
@@ -18,28 +18,43 @@ pub(super) async fn all(State(shared): Shared_, Extension(me): Me_) -> Response 
     }))
 }
 
-pub(super) async fn authority(State(shared): Shared_, Extension(me): Me_) -> Response {
+pub(super) async fn authority(
+    State(shared): SharedState,
+    Extension(me): PermissionsExt,
+) -> Response {
     json(shared.backend.local_authority().await.map(|authority| match me.is_member() {
         true => LocalAuthorityView { uncovered: Vec::new(), ..authority },
         false => authority,
     }))
 }
 
-pub(super) async fn rotate(State(s): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+pub(super) async fn rotate(
+    State(s): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| s.backend.rotate_local_authority(&asker, request).await).await
 }
 
-pub(super) async fn set(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+pub(super) async fn set(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.set_acme(&asker, request).await).await
 }
 
-pub(super) async fn add(State(shared): Shared_, Extension(asker): Asker_, body: Body) -> Response {
+pub(super) async fn add(
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
+    body: Body,
+) -> Response {
     with_body(body, async |request| shared.backend.add_certificate(&asker, request).await).await
 }
 
 pub(super) async fn remove(
-    State(shared): Shared_,
-    Extension(asker): Asker_,
+    State(shared): SharedState,
+    Extension(asker): PrincipalExt,
     body: Body,
 ) -> Response {
     with_body(body, async |request| shared.backend.remove_certificate(&asker, request).await).await

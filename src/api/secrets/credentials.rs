@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::HIDDEN;
+use super::REDACTED;
 use crate::model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
 
 /// Fields of a route that viewers see, besides `filters`.
@@ -39,7 +39,7 @@ pub(super) fn redacted_route(route: &Route) -> Route {
     let mut shown: Route = serde_json::from_value(json).unwrap_or_default();
     shown.rule = route.rule.as_ref().map(|rule| {
         let hide = |it: Matcher| {
-            if it.tests_values() { Matcher::PathRegex(HIDDEN.to_owned()) } else { it }
+            if it.tests_values() { Matcher::PathRegex(REDACTED.to_owned()) } else { it }
         };
         ProxyRule {
             rank: rule.rank,
@@ -48,16 +48,17 @@ pub(super) fn redacted_route(route: &Route) -> Route {
         }
     });
     let Filters { users, forward_auth, request_headers, response_headers, .. } = &route.filters;
-    let user = |line: &String| format!("{}:{HIDDEN}", line.split_once(':').map_or("", |one| one.0));
+    let user =
+        |line: &String| format!("{}:{REDACTED}", line.split_once(':').map_or("", |one| one.0));
     let names = |headers: &BTreeMap<String, String>| {
-        headers.keys().map(|name| (name.clone(), HIDDEN.to_owned())).collect()
+        headers.keys().map(|name| (name.clone(), REDACTED.to_owned())).collect()
     };
     shown.filters.users = users.iter().map(user).collect();
     shown.filters.request_headers = names(request_headers);
     shown.filters.response_headers = names(response_headers);
     shown.filters.forward_auth = forward_auth.clone().map(|auth| {
         let url = url::Url::parse(&auth.address).ok();
-        let address = url.map_or(HIDDEN.to_owned(), |url| url.origin().ascii_serialization());
+        let address = url.map_or(REDACTED.to_owned(), |url| url.origin().ascii_serialization());
         ForwardAuth { address, ..auth }
     });
     shown
@@ -65,7 +66,7 @@ pub(super) fn redacted_route(route: &Route) -> Route {
 
 pub(super) fn redact_labels(labels: &mut BTreeMap<String, String>) {
     let hidden = labels.iter_mut().filter(|(key, value)| is_in_label(key, value));
-    hidden.for_each(|(_, value)| HIDDEN.clone_into(value));
+    hidden.for_each(|(_, value)| REDACTED.clone_into(value));
 }
 
 /// Returns true if the value of a label may contain a credential.
@@ -106,7 +107,7 @@ pub(super) fn redacted_message(text: &str) -> String {
         return line.to_owned();
     };
     let end = line[start..].find([' ', '=']).map_or(line.len(), |length| start + length);
-    format!("{} {HIDDEN}", &line[..end])
+    format!("{} {REDACTED}", &line[..end])
 }
 
 #[cfg(test)]
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_of_proxies_are_hidden_unless_they_only_say_where_requests_go() {
+    fn proxy_labels_are_redacted_except_for_routing() {
         for (key, value, is_hidden) in [
             ("version", "1", false),
             ("org.example.team", "shop", false),
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn rule_is_shown_without_the_values_that_it_tests() {
+    fn matcher_values_are_redacted_from_rules() {
         let route = |matcher| {
             let rule = Some(ProxyRule { matcher: Some(matcher), ..ProxyRule::default() });
             Route { hosts: ["a.test".to_owned()].into(), rule, ..Route::default() }
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_ends_before_the_value_of_a_route() {
+    fn message_is_truncated_before_a_route_value() {
         for (text, expected) in [
             ("web: replicas.count 1 -> 2", "web: replicas.count 1 -> 2"),
             ("web: routes.0.filters.users a:x -> a:y", "web: routes.0.filters.users (secret)"),

@@ -10,7 +10,7 @@ use crate::docker::stream_of;
 use crate::supervisor::Supervisor;
 
 /// Size of a large transfer in bytes, which exceeds all buffers.
-const MUCH: usize = 20 * 1024 * 1024;
+const LARGE_TRANSFER_SIZE: usize = 20 * 1024 * 1024;
 
 /// Starts a session that connects to this machine. The replica is gone for port 1, and refuses connections to port 2.
 async fn session(tasks: &Supervisor) -> Session {
@@ -39,12 +39,12 @@ async fn open(session: &Session, port: u16, tasks: &Supervisor) -> TcpStream {
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
     let (from, to) = session.connect(port).await.unwrap();
-    tasks.spawn("carry", carry(accepted, from, to));
+    tasks.spawn("carry", relay_stream(accepted, from, to));
     client
 }
 
 /// Starts a server that reads until the client has sent everything, and answers with the number of bytes.
-async fn counting(tasks: &Supervisor) -> u16 {
+async fn counting_server(tasks: &Supervisor) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let inner = tasks.clone();
@@ -61,10 +61,10 @@ async fn counting(tasks: &Supervisor) -> u16 {
 }
 
 #[tokio::test]
-async fn a_connection_can_be_closed_in_one_direction() {
+async fn connection_supports_half_close() {
     let tasks = Supervisor::new();
-    let (session, port) = (session(&tasks).await, counting(&tasks).await);
-    for length in [0, 5, MUCH] {
+    let (session, port) = (session(&tasks).await, counting_server(&tasks).await);
+    for length in [0, 5, LARGE_TRANSFER_SIZE] {
         let mut client = open(&session, port, &tasks).await;
         client.write_all(&vec![7; length]).await.unwrap();
         client.shutdown().await.unwrap();
@@ -77,15 +77,15 @@ async fn a_connection_can_be_closed_in_one_direction() {
 }
 
 #[tokio::test]
-async fn a_connection_that_nobody_reads_does_not_block_the_others() {
+async fn stalled_connection_does_not_block_others() {
     let tasks = Supervisor::new();
-    let (session, port) = (session(&tasks).await, counting(&tasks).await);
+    let (session, port) = (session(&tasks).await, counting_server(&tasks).await);
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut blocked = open(&session, silent.local_addr().unwrap().port(), &tasks).await;
     let (_unread, _) = silent.accept().await.unwrap();
     // The rest can only be written once the client reads.
     let filled = async {
-        let much = vec![7; 4 * MUCH];
+        let much = vec![7; 4 * LARGE_TRANSFER_SIZE];
         blocked.write_all(&much).await
     };
     let others = async {
@@ -109,7 +109,7 @@ async fn a_connection_that_nobody_reads_does_not_block_the_others() {
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_is_reset_on_the_other_side() {
+async fn broken_connection_resets_the_peer() {
     let tasks = Supervisor::new();
     let session = session(&tasks).await;
     let listener = Arc::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
@@ -131,7 +131,7 @@ async fn a_connection_that_breaks_is_reset_on_the_other_side() {
 }
 
 #[tokio::test]
-async fn a_refused_connection_has_a_reason() {
+async fn refused_connection_reports_the_reason() {
     let tasks = Supervisor::new();
     let session = session(&tasks).await;
     let gone = session.connect(1).await.unwrap_err();

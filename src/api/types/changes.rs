@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Decided;
+use super::RolloutDecision;
 use crate::model::{AppName, HostId, RevisionId, SealedRevision};
 
 /// `muster up`, `down`, `scale`.
@@ -20,7 +20,7 @@ pub struct SubmitRequest {
     pub retry: bool,
     /// A decision about a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<Decided>,
+    pub order: Option<RolloutDecision>,
     /// Name of the remote operator. The agent overwrites it with the authenticated client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,

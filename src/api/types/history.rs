@@ -25,7 +25,7 @@ pub struct RolloutView {
 
 /// A decision about a rollout: `muster rollout promote` or `abort`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Decided {
+pub struct RolloutDecision {
     /// Service name.
     pub service: ServiceName,
     /// The decision.

@@ -24,7 +24,7 @@ pub struct JobView {
     pub runs: Vec<RunView>,
     /// The last scheduled time without a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub left_out: Option<LeftOutView>,
+    pub left_out: Option<SkippedRunView>,
 }
 
 /// A schedule of a job.
@@ -38,7 +38,7 @@ pub struct ScheduleView {
 
 /// A scheduled time without a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeftOutView {
+pub struct SkippedRunView {
     /// The scheduled time in seconds since 1970.
     pub at: u64,
     /// Why there was no run.

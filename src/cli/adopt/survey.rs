@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::cli::args::{ProjectArgs, ProjectRest};
+use crate::cli::args::{CommonProjectArgs, ProjectArgs};
 use crate::cli::show::or_dash;
 use crate::model::{ComposeContainer, Replicas, Revision, ServiceName};
 use crate::translate::Translation;
@@ -50,7 +50,7 @@ impl Project {
             false => given,
         };
         ProjectArgs {
-            rest: ProjectRest {
+            rest: CommonProjectArgs {
                 project_name: Some(self.name.clone()),
                 // With other files, paths are relative to them.
                 project_directory: rest
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_project_is_loaded_as_docker_compose_did() {
+    fn project_loads_with_its_original_compose_options() {
         let stopped = ComposeContainer { running: false, ..container("web", 2) };
         let other = ComposeContainer { project: "blog".to_owned(), ..stopped.clone() };
         let all = projects(&[other, container("web", 1), stopped]);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_to_the_file_are_said() {
+    fn drift_from_the_file_is_reported() {
         let mut db = container("db", 1);
         db.ports = [(5432, Protocol::Tcp)].into();
         let volume = |name: &str, target: &str| ComposeVolume {

@@ -13,7 +13,7 @@ use crate::cli::errors::CliError;
 use crate::cli::printer::Printer;
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for the response to a request, and shows the progress of all hosts until then.
 pub(in crate::cli) async fn with_progress<T>(
@@ -21,8 +21,8 @@ pub(in crate::cli) async fn with_progress<T>(
     request: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, CliError> {
     let client = context.client();
-    let (mut request, mut look) = (pin!(request), tokio::time::interval(LOOK));
-    let mut shown = Shown { printer: &context.printer, lines: BTreeMap::new() };
+    let (mut request, mut look) = (pin!(request), tokio::time::interval(POLL_INTERVAL));
+    let mut shown = BackupProgress { printer: &context.printer, lines: BTreeMap::new() };
     loop {
         // Both branches are cancel-safe: the request is only pinned here.
         tokio::select! {
@@ -39,13 +39,13 @@ pub(in crate::cli) async fn with_progress<T>(
     }
 }
 
-struct Shown<'p> {
+struct BackupProgress<'p> {
     printer: &'p Printer,
     /// Last text by host, with a progress bar on a terminal.
     lines: BTreeMap<String, (String, Option<ProgressBar>)>,
 }
 
-impl Shown<'_> {
+impl BackupProgress<'_> {
     fn update(&mut self, hosts: &[HostBackupsView]) {
         let busy = hosts.iter().filter_map(|host| Some((&host.host, host.doing.as_ref()?)));
         let busy: BTreeMap<&String, &String> = busy.collect();

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::api::{SetBackups, SilentHost};
-use crate::cli::cluster::passphrase::{first_line, typed};
+use crate::cli::cluster::passphrase::{first_line, prompt};
 use crate::cli::errors::{CliError, Kind, Outcome};
 use crate::cli::run::read_variables;
 use crate::cli::text_file::read;
@@ -11,7 +11,7 @@ use crate::cli::{Context, terminal};
 use crate::model::{Retention, Schedule, shown_repository};
 
 /// What is asked for.
-const PASSWORD: &str = "password";
+const PASSWORD_PROMPT: &str = "password";
 
 /// Choose the repository and schedule for backups
 ///
@@ -50,7 +50,7 @@ pub(super) struct SetArgs {
     #[arg(long, conflicts_with = "schedule")]
     no_schedule: bool,
     #[command(flatten)]
-    keep: KeepArgs,
+    keep: RetentionArgs,
     /// Image with restic [default: `restic/restic`, in a version that was tested with muster]
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct SetArgs {
 
 /// Which backups of each volume to keep. Without any of these options, 7 daily, 5 weekly and 12 monthly ones.
 #[derive(Debug, clap::Args)]
-struct KeepArgs {
+struct RetentionArgs {
     /// Keep the newest N backups of each volume [default: 7 daily, 5 weekly and 12 monthly ones]
     #[arg(long, value_name = "N")]
     keep_last: Option<u32>,
@@ -79,7 +79,7 @@ struct KeepArgs {
     keep_yearly: Option<u32>,
 }
 
-impl KeepArgs {
+impl RetentionArgs {
     /// Returns the retention, or `None` without options.
     fn retention(&self) -> Option<Retention> {
         let Self { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly } =
@@ -92,16 +92,18 @@ impl KeepArgs {
 }
 
 pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let known = client.volume_backups().await?.settings;
     let is_new = known.is_none_or(|known| known.repository != shown_repository(&args.repository));
     let password = match &args.password_file {
-        Some(path) => Some(first_line(PASSWORD, path)?),
-        None if is_new && terminal::can_ask() => Some(typed(PASSWORD, true, context).await?),
+        Some(path) => Some(first_line(PASSWORD_PROMPT, path)?),
+        None if is_new && terminal::can_prompt() => {
+            Some(prompt(PASSWORD_PROMPT, true, context).await?)
+        }
         None if is_new => {
-            let words = "a new repository needs a password";
-            return Err(CliError::new(Kind::Usage, words).hint("use `--password-file FILE`"));
+            let message = "a new repository needs a password";
+            return Err(CliError::new(Kind::Usage, message).hint("use `--password-file FILE`"));
         }
         None => None,
     };
@@ -124,7 +126,7 @@ pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, Cli
         keep: args.keep.retention(),
         image: args.image,
     };
-    context.if_interrupted("the settings may be stored; check with `muster backup ls`");
+    context.set_interrupt_hint("the settings may be stored; check with `muster backup ls`");
     let view = client.set_backups(&request).await?;
     if context.json {
         context.printer.json(&view)?;

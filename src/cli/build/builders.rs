@@ -22,7 +22,7 @@ pub(super) struct Builder {
 
 impl Builder {
     /// Returns true if one of these hosts has this platform.
-    pub(super) fn has(&self, hosts: &[String]) -> bool {
+    pub(super) fn has_platform(&self, hosts: &[String]) -> bool {
         hosts.iter().any(|host| self.names.is_empty() || self.names.contains(host))
     }
 }
@@ -37,10 +37,10 @@ impl Builders {
     /// If the agent does not respond.
     pub(super) async fn find(client: &Client, translation: &Translation) -> Result<Self, CliError> {
         let needs_any = !translation.builds.is_empty();
-        Ok(Self::among(if needs_any { client.visible_nodes().await? } else { Vec::new() }))
+        Ok(Self::from_nodes(if needs_any { client.visible_nodes().await? } else { Vec::new() }))
     }
 
-    fn among(nodes: Vec<Node>) -> Self {
+    fn from_nodes(nodes: Vec<Node>) -> Self {
         let mut builders: BTreeMap<(bool, String), Builder> = BTreeMap::new();
         let own = nodes.iter().find(|node| node.this).map(|node| node.platform.clone());
         let own = own.unwrap_or_default();
@@ -70,7 +70,7 @@ impl Builders {
 
     /// Returns the builders for an image with these allowed platforms; an empty list allows all. If no host has one of
     /// them, the agent's host builds the image by emulation.
-    pub(super) fn of(&self, wanted: &[String]) -> Vec<&Builder> {
+    pub(super) fn for_platforms(&self, wanted: &[String]) -> Vec<&Builder> {
         let fits = |builder: &&Builder| {
             wanted.is_empty() || wanted.iter().any(|one| platform_fits(one, &builder.platform))
         };
@@ -92,7 +92,7 @@ mod tests {
             node.platform = platform.to_owned();
             node.liveness = Liveness::Alive;
         }
-        Builders::among(nodes)
+        Builders::from_nodes(nodes)
     }
 
     fn platforms(builders: &[&Builder]) -> Vec<String> {
@@ -100,22 +100,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_platform_has_one_builder_and_the_agents_host_is_the_first() {
+    async fn one_builder_per_platform_with_the_local_host_first() {
         let all = builders(["linux/arm64", "linux/amd64", "linux/arm64"]).await;
-        assert_eq!(platforms(&all.of(&[])), ["linux/arm64", "linux/amd64"]);
+        assert_eq!(platforms(&all.for_platforms(&[])), ["linux/arm64", "linux/amd64"]);
         assert!(all.0[0].host.is_none() && all.0[1].host.is_some());
-        assert_eq!(platforms(&all.of(&["linux/amd64".to_owned()])), ["linux/amd64"]);
+        assert_eq!(platforms(&all.for_platforms(&["linux/amd64".to_owned()])), ["linux/amd64"]);
         // Built by emulation.
-        assert_eq!(platforms(&all.of(&["linux/riscv64".to_owned()])), ["linux/arm64"]);
+        assert_eq!(platforms(&all.for_platforms(&["linux/riscv64".to_owned()])), ["linux/arm64"]);
         let same = builders(["linux/amd64"; 3]).await;
-        assert_eq!(same.of(&[]).len(), 1);
+        assert_eq!(same.for_platforms(&[]).len(), 1);
     }
 
     #[tokio::test]
-    async fn an_image_is_there_if_a_host_of_the_same_platform_has_it() {
+    async fn image_counts_only_on_hosts_of_the_same_platform() {
         let all = builders(["linux/amd64", "linux/arm64", "linux/amd64"]).await;
         let names: Vec<String> = all.0[1].names.iter().cloned().collect();
-        assert!(all.0[1].has(&names) && !all.0[0].has(&names));
-        assert!(Builder::default().has(&names) && !Builder::default().has(&[]));
+        assert!(all.0[1].has_platform(&names) && !all.0[0].has_platform(&names));
+        assert!(Builder::default().has_platform(&names) && !Builder::default().has_platform(&[]));
     }
 }

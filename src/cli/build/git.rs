@@ -12,7 +12,7 @@ use crate::cli::errors::CliError;
 /// # Errors
 ///
 /// If the repository cannot be read or has no such branch or tag.
-pub(super) async fn pinned(address: &str) -> Result<String, CliError> {
+pub(super) async fn pin_to_commit(address: &str) -> Result<String, CliError> {
     let (place, fragment) = address.split_once('#').unwrap_or((address, ""));
     let (name, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
     let place = match place.strip_prefix("github.com/") {
@@ -45,17 +45,17 @@ async fn look_up(place: &str, name: &str) -> Result<String, CliError> {
     if !output.status.success() {
         let reason = String::from_utf8_lossy(&output.stderr);
         let reason = reason.lines().last().unwrap_or_default();
-        let words = format!("cannot read the Git repository `{place}`: {reason}");
-        return Err(CliError::user(words).hint("check its address and your access"));
+        let message = format!("cannot read the Git repository `{place}`: {reason}");
+        return Err(CliError::user(message).hint("check its address and your access"));
     }
-    choose(&String::from_utf8_lossy(&output.stdout), name).ok_or_else(|| {
+    find_commit(&String::from_utf8_lossy(&output.stdout), name).ok_or_else(|| {
         CliError::user(format!("the Git repository `{place}` has no branch or tag `{name}`"))
     })
 }
 
 /// Finds the commit in the output of `git ls-remote`. An annotated tag is an object of its own; the line with `^{}` has
 /// its commit.
-fn choose(listed: &str, name: &str) -> Option<String> {
+fn find_commit(listed: &str, name: &str) -> Option<String> {
     let find = |wanted: String| {
         let mut lines = listed.lines().filter_map(|line| line.split_once('\t'));
         lines.find(|(_, reference)| *reference == wanted).map(|(id, _)| id.to_owned())
@@ -74,20 +74,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_goes_before_a_tag_and_a_tag_names_its_commit() {
+    fn branch_wins_over_tag_and_tag_resolves_to_its_commit() {
         let listed = "1\tHEAD\n2\trefs/heads/main\n3\trefs/tags/v1\n4\trefs/tags/v1^{}\n\
                       5\trefs/heads/x/main\n6\trefs/tags/main\n";
         for (name, id) in [("HEAD", "1"), ("main", "2"), ("v1", "4"), ("refs/heads/main", "2")] {
-            assert_eq!(choose(listed, name).as_deref(), Some(id), "{name}");
+            assert_eq!(find_commit(listed, name).as_deref(), Some(id), "{name}");
         }
-        assert_eq!(choose(listed, "v2"), None);
+        assert_eq!(find_commit(listed, "v2"), None);
     }
 
     #[tokio::test]
-    async fn a_commit_is_not_looked_up() {
+    async fn commit_id_needs_no_lookup() {
         let commit = "0123456789abcdef0123456789abcdef01234567";
         let address = format!("github.com/example/shop#{commit}:api");
         let expected = format!("https://github.com/example/shop#{commit}:api");
-        assert_eq!(pinned(&address).await, Ok(expected));
+        assert_eq!(pin_to_commit(&address).await, Ok(expected));
     }
 }

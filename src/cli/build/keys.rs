@@ -9,12 +9,12 @@ use tokio::process::{Child, Command};
 use crate::cli::errors::CliError;
 
 /// An SSH agent with one key. Dropping it stops the agent.
-pub(super) struct Keys {
+pub(super) struct SshAgent {
     _agent: Child,
     socket: PathBuf,
 }
 
-impl Keys {
+impl SshAgent {
     /// Starts the agent. `ssh-add` prompts for the passphrase if the key has one.
     ///
     /// # Errors
@@ -40,7 +40,7 @@ impl Keys {
         let mut line = String::new();
         let read = BufReader::new(output).read_line(&mut line).await;
         read.map_err(|error| failed("ssh-agent", error))?;
-        let socket = socket_in(&line).ok_or_else(|| {
+        let socket = parse_socket(&line).ok_or_else(|| {
             CliError::user(format!(
                 "cannot find the socket in the output of `ssh-agent`: {}",
                 line.trim()
@@ -55,8 +55,8 @@ impl Keys {
             .await
             .map_err(|error| failed("ssh-add", error))?;
         if !added.success() {
-            let words = format!("`ssh-add` rejected the SSH key `{}`", key.display());
-            return Err(CliError::user(words).hint("check its permissions and passphrase"));
+            let message = format!("`ssh-add` rejected the SSH key `{}`", key.display());
+            return Err(CliError::user(message).hint("check its permissions and passphrase"));
         }
         Ok(Self { _agent: agent, socket })
     }
@@ -67,7 +67,7 @@ impl Keys {
 }
 
 /// Returns the path in `SSH_AUTH_SOCK=…; export SSH_AUTH_SOCK;`.
-fn socket_in(line: &str) -> Option<PathBuf> {
+fn parse_socket(line: &str) -> Option<PathBuf> {
     let path = line.strip_prefix("SSH_AUTH_SOCK=")?.split(';').next()?;
     Some(PathBuf::from(path))
 }
@@ -77,9 +77,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_agent_names_its_socket() {
+    fn socket_is_parsed_from_ssh_agent_output() {
         let line = "SSH_AUTH_SOCK=/tmp/ssh-a/agent.1; export SSH_AUTH_SOCK;\n";
-        assert_eq!(socket_in(line), Some("/tmp/ssh-a/agent.1".into()));
-        assert_eq!(socket_in("error"), None);
+        assert_eq!(parse_socket(line), Some("/tmp/ssh-a/agent.1".into()));
+        assert_eq!(parse_socket("error"), None);
     }
 }

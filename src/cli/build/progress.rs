@@ -10,7 +10,7 @@ use crate::cli::show;
 use crate::docker::steps::{Change, State, Step, Steps};
 
 /// Number of output lines to show if the classic builder fails with `--quiet`.
-const KEPT_LINES: usize = 20;
+const TAIL_LINES: usize = 20;
 /// Maximum number of running steps to show.
 const RUNNING_MAX: usize = 10;
 
@@ -37,7 +37,7 @@ impl<'p> Progress<'p> {
             self.printer.say(&Paint::Dim.on(&line));
             if self.printer.level() == Level::Quiet {
                 self.kept.push(line);
-                self.kept.drain(..self.kept.len().saturating_sub(KEPT_LINES));
+                self.kept.drain(..self.kept.len().saturating_sub(TAIL_LINES));
             }
         }
     }
@@ -67,31 +67,31 @@ impl<'p> Progress<'p> {
             Change::Began(_) => {}
             Change::Printed(index, line) => {
                 let line = Paint::Dim.on(printer::uncoloured(line));
-                self.say_in_bar(*index, &line);
+                self.set_status(*index, &line);
             }
             Change::Moved(index) => {
-                let words = match self.steps.step(*index).transferred() {
+                let message = match self.steps.step(*index).transferred() {
                     (0, _) => return,
                     (current, 0) => show::bytes(current),
                     (current, total) => {
                         format!("{} of {}", show::bytes(current), show::bytes(total))
                     }
                 };
-                self.say_in_bar(*index, &words);
+                self.set_status(*index, &message);
             }
             Change::Ended(index) => {
                 if let Some(bar) = self.bars.remove(index) {
                     bar.finish_and_clear();
                 }
-                self.printer.say(&ended(self.steps.step(*index)));
+                self.printer.say(&describe_finished(self.steps.step(*index)));
             }
-            Change::Warned(words) => self.printer.warn(&printer::uncoloured(words)),
+            Change::Warned(message) => self.printer.warn(&printer::uncoloured(message)),
         }
     }
 
-    fn say_in_bar(&self, index: usize, words: &str) {
+    fn set_status(&self, index: usize, message: &str) {
         if let Some(bar) = self.bars.get(&index) {
-            bar.set_message(self.printer.moving(words));
+            bar.set_message(self.printer.moving(message));
             bar.tick();
         }
     }
@@ -117,7 +117,7 @@ impl<'p> Progress<'p> {
 }
 
 /// Describes a finished step.
-fn ended(step: &Step) -> String {
+fn describe_finished(step: &Step) -> String {
     let name = printer::uncoloured(&step.name);
     match &step.state {
         State::Running => name,

@@ -12,30 +12,30 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 
-use super::keys::Keys;
-use super::scratch_failed;
+use super::keys::SshAgent;
+use super::scratch_error;
 use crate::cli::errors::CliError;
-use crate::docker::{Answer, BoxStream, BuildAsk, BuildImage, Wanted, logins};
+use crate::docker::{Answer, BoxStream, BuildImage, BuildInput, BuildInputRequest, logins};
 use crate::model::DOCKER_HUB;
 use crate::translate::{Build, BuildContext, SecretSource};
 
 /// Size of the chunks in which a build context is sent, in bytes.
-const PIECE: usize = 64 * 1024;
+const CHUNK_SIZE: usize = 64 * 1024;
 
 /// The files, secrets and agents that this machine provides for a build.
-pub(super) struct Supplies<'f> {
+pub(super) struct BuildInputs<'f> {
     context: Option<&'f File>,
     contexts: &'f BTreeMap<String, File>,
     secrets: BTreeMap<String, SecretSource>,
     /// Sockets of SSH agents by id.
     agents: BTreeMap<String, PathBuf>,
     /// Temporary SSH agents with private keys, which run until the build ends.
-    _keys: Vec<Keys>,
+    _keys: Vec<SshAgent>,
     /// All settings in which a registry can be named.
     definition: String,
 }
 
-impl<'f> Supplies<'f> {
+impl<'f> BuildInputs<'f> {
     /// # Errors
     ///
     /// If there is no SSH agent, or a private key cannot be used.
@@ -48,10 +48,10 @@ impl<'f> Supplies<'f> {
         let (mut agents, mut keys) = (BTreeMap::new(), Vec::new());
         for (id, path) in &build.ssh {
             let socket = match path {
-                None => user_agent(&build.service)?,
+                None => user_ssh_agent(&build.service)?,
                 Some(path) if is_socket(path) => path.clone(),
                 Some(path) => {
-                    let served = Keys::serve(path).await?;
+                    let served = SshAgent::serve(path).await?;
                     let socket = served.socket();
                     keys.push(served);
                     socket
@@ -65,39 +65,39 @@ impl<'f> Supplies<'f> {
     }
 
     /// Answers a request of the builder.
-    pub(super) async fn answer(&self, ask: BuildAsk) {
-        let BuildAsk { wanted, mut input, output } = ask;
+    pub(super) async fn respond(&self, ask: BuildInputRequest) {
+        let BuildInputRequest { wanted, mut input, output } = ask;
         let send =
             async |answer| output.send(answer).await.map_err(|_| "the build ended".to_owned());
         let sent = async {
             match &wanted {
-                Wanted::BuildContext | Wanted::Context(_) => {
+                BuildInput::BuildContext | BuildInput::Context(_) => {
                     let file = match &wanted {
-                        Wanted::Context(name) => self.contexts.get(name),
+                        BuildInput::Context(name) => self.contexts.get(name),
                         _ => self.context,
                     };
                     let file = file.ok_or("the build has no such context")?;
-                    let mut pieces = pieces(file).map_err(|error| error.to_string())?;
+                    let mut pieces = file_stream(file).map_err(|error| error.to_string())?;
                     while let Some(piece) = pieces.next().await {
                         let piece = piece.map_err(|error| format!("cannot read it: {error}"))?;
                         send(Answer::Piece(piece)).await?;
                     }
                 }
-                Wanted::Secret(id) => {
+                BuildInput::Secret(id) => {
                     let source = self.secrets.get(id).ok_or("the build has no such secret")?;
                     send(Answer::Piece(read(source).await?)).await?;
                 }
-                Wanted::Login(registry) => {
+                BuildInput::Login(registry) => {
                     if let Some(json) = self.login(registry).await? {
                         send(Answer::Piece(json)).await?;
                     }
                 }
-                Wanted::Ssh(id) => {
+                BuildInput::Ssh(id) => {
                     let socket = self.agents.get(id).ok_or("the build has no such SSH agent")?;
                     let failed = |error: io::Error| format!("`{}`: {error}", socket.display());
                     let agent = UnixStream::connect(socket).await.map_err(failed)?;
                     let (mut from, mut to) = agent.into_split();
-                    let mut buffer = vec![0; PIECE];
+                    let mut buffer = vec![0; CHUNK_SIZE];
                     loop {
                         tokio::select! {
                             typed = input.recv() => match typed {
@@ -141,13 +141,13 @@ impl<'f> Supplies<'f> {
 /// # Errors
 ///
 /// If the file cannot be read.
-pub(super) fn pieces(file: &File) -> Result<BoxStream<io::Result<Bytes>>, CliError> {
+pub(super) fn file_stream(file: &File) -> Result<BoxStream<io::Result<Bytes>>, CliError> {
     let opened = file.try_clone().and_then(|mut file| {
         file.seek(SeekFrom::Start(0))?;
         Ok(file)
     });
-    let file = tokio::fs::File::from_std(opened.map_err(|error| scratch_failed(&error))?);
-    Ok(Box::pin(ReaderStream::with_capacity(file, PIECE)))
+    let file = tokio::fs::File::from_std(opened.map_err(|error| scratch_error(&error))?);
+    Ok(Box::pin(ReaderStream::with_capacity(file, CHUNK_SIZE)))
 }
 
 async fn read(source: &SecretSource) -> Result<Bytes, String> {
@@ -165,12 +165,12 @@ fn is_socket(path: &PathBuf) -> bool {
     std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket())
 }
 
-fn user_agent(service: &str) -> Result<PathBuf, CliError> {
+fn user_ssh_agent(service: &str) -> Result<PathBuf, CliError> {
     let socket = std::env::var_os("SSH_AUTH_SOCK").filter(|path| !path.is_empty());
     socket.map(PathBuf::from).ok_or_else(|| {
-        let words =
+        let message =
             format!("building `{service}` needs an SSH agent, but `SSH_AUTH_SOCK` is not set");
-        CliError::user(words)
+        CliError::user(message)
             .hint("start `ssh-agent`; with `sudo`, use `sudo --preserve-env=SSH_AUTH_SOCK`")
     })
 }

@@ -11,7 +11,7 @@ use crate::logic::backup::Contents;
 use crate::model::{AppName, Backup, HostId, Origin, Revision, SealedRevision};
 
 /// Timeout for an app to be up, the same as for `up`.
-const WAIT: Duration = Duration::from_secs(600);
+const READY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Submits the newest revision of each app in the backup.
 ///
@@ -19,7 +19,7 @@ const WAIT: Duration = Duration::from_secs(600);
 ///
 /// When an app is missing from the backup; nothing was changed then. When an app cannot run; the apps before it were
 /// restored.
-pub(super) async fn bring_back(
+pub(super) async fn restore_apps(
     backup: &Backup,
     contents: &Contents,
     apps: &[AppName],
@@ -38,7 +38,7 @@ pub(super) async fn bring_back(
     for old in found {
         let app = &old.app;
         let command = format!("cluster restore of revision {}", old.sequence);
-        let revision = project::by(project::opened(old)?, &command);
+        let revision = project::with_origin(project::edit_revision(old)?, &command);
         let revision = without_locations(revision);
         let revision = if is_same { revision } else { without_host(revision) };
         let revision = revision.into();
@@ -49,7 +49,7 @@ pub(super) async fn bring_back(
         apply::show_plan(&preview, context)?;
         terminal::confirm(yes, &context.printer).await?;
         let request = SubmitRequest::new(revision, preview.from, command).retrying();
-        let applied = apply(context, &client, request, Wait::UpTo(WAIT)).await?;
+        let applied = apply(context, &client, request, Wait::UpTo(READY_TIMEOUT)).await?;
         apply::finish(&applied, app.as_str(), context)?;
     }
     Ok(Outcome::Done)

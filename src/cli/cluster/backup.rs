@@ -8,7 +8,7 @@ use super::super::errors::{CliError, Outcome};
 use super::super::{Context, show};
 use super::file::{Target, seal};
 use super::passphrase::PassphraseArgs;
-use crate::logic::backup::{Contents, Left};
+use crate::logic::backup::{Contents, ExcludedData};
 use crate::model::AppName;
 
 /// Save the cluster's state and keys to a file, encrypted with a passphrase
@@ -30,26 +30,26 @@ pub(super) struct BackupArgs {
 
 /// Output of `--json`.
 #[derive(Debug, Serialize)]
-struct Saved<'a> {
+struct BackupOutput<'a> {
     file: &'a PathBuf,
     bytes: usize,
     cluster: &'a str,
     apps: Vec<AppName>,
     hosts: Vec<&'a str>,
     operators: Vec<String>,
-    not_saved: Vec<NotSaved>,
+    not_saved: Vec<ExcludedItem>,
 }
 
 /// A volume or path that is not in the backup.
 #[derive(Debug, Serialize)]
-struct NotSaved {
+struct ExcludedItem {
     app: AppName,
     data: String,
     host: String,
 }
 
 pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was written");
+    context.set_interrupt_hint("nothing was written");
     let target = Target::new(args.file.clone(), args.force, context)?;
     let backup = context.client().backup().await?;
     let passphrase = args.passphrase.get(true, context).await?;
@@ -58,14 +58,14 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
     let contents = Contents::of(&backup);
     let left = contents.left();
     let hosts = contents.hosts().into_iter().map(|(_, host)| host.name.as_str());
-    let saved = Saved {
+    let saved = BackupOutput {
         file: &args.file,
         bytes: sealed.len(),
         cluster: &backup.cluster,
         apps: contents.apps(),
         hosts: hosts.collect(),
         operators: contents.operators(),
-        not_saved: left.iter().cloned().map(NotSaved::from).collect(),
+        not_saved: left.iter().cloned().map(ExcludedItem::from).collect(),
     };
     if context.json {
         context.printer.json(&saved)?;
@@ -81,7 +81,7 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
     ));
     if !left.is_empty() {
         context.printer.say("not included, because it is stored on the hosts:");
-        super::say_left(&left, context);
+        super::report_excluded(&left, context);
         context.printer.say(
             "back up volumes with `muster backup`, and files with `muster cp SERVICE:PATH - >FILE`",
         );
@@ -89,9 +89,9 @@ pub(super) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, 
     Ok(Outcome::Done)
 }
 
-impl From<Left> for NotSaved {
-    fn from(left: Left) -> Self {
-        let Left { app, data, host, id: _ } = left;
+impl From<ExcludedData> for ExcludedItem {
+    fn from(left: ExcludedData) -> Self {
+        let ExcludedData { app, data, host, id: _ } = left;
         Self { app, data, host }
     }
 }

@@ -17,9 +17,9 @@ use crate::swarm::write_private;
 use crate::telemetry::chain;
 
 /// Work factor of scrypt, a power of two: an attempt to decrypt takes about a second and 256 MiB.
-const WORK: u8 = 18;
+const WORK_FACTOR: u8 = 18;
 /// Maximum work factor when decrypting: 1 GiB, so that a file cannot exhaust the memory.
-const WORK_MAX: u8 = 20;
+const WORK_FACTOR_MAX: u8 = 20;
 /// First bytes of every `age` file.
 const MAGIC: &[u8] = b"age-encryption.org/";
 
@@ -48,12 +48,12 @@ impl Target {
             return Ok(target);
         }
         if context.json {
-            let words = "`--json` and `-` both use standard output";
-            return Err(CliError::user(words).hint("remove one of them"));
+            let message = "`--json` and `-` both use standard output";
+            return Err(CliError::user(message).hint("remove one of them"));
         }
         if io::stdout().is_terminal() {
-            let words = "cannot write a backup to a terminal";
-            return Err(CliError::user(words).hint("redirect it with `>FILE` or `| ssh HOST …`"));
+            let message = "cannot write a backup to a terminal";
+            return Err(CliError::user(message).hint("redirect it with `>FILE` or `| ssh HOST …`"));
         }
         Ok(Self::Output)
     }
@@ -102,7 +102,7 @@ impl Target {
 pub(super) fn seal(backup: &Backup, passphrase: SecretString) -> Result<Vec<u8>, CliError> {
     let text = serde_json::to_vec(backup).expect("a backup holds only strings, numbers and maps");
     let mut recipient = scrypt::Recipient::new(passphrase);
-    recipient.set_work_factor(WORK);
+    recipient.set_work_factor(WORK_FACTOR);
     let failed =
         |error: EncryptError| CliError::cluster(format!("cannot encrypt the backup: {error}"));
     age::encrypt(&recipient, &text).map_err(failed)
@@ -144,7 +144,7 @@ pub(super) fn open(
 ) -> Result<Backup, CliError> {
     let shown = path.display();
     let mut identity = scrypt::Identity::new(passphrase);
-    identity.set_max_work_factor(WORK_MAX);
+    identity.set_max_work_factor(WORK_FACTOR_MAX);
     let text = age::decrypt(&identity, sealed).map_err(|error| match error {
         DecryptError::DecryptionFailed | DecryptError::KeyDecryptionFailed => {
             CliError::user(format!("wrong passphrase for `{shown}`"))

@@ -11,9 +11,9 @@ use super::super::errors::CliError;
 use super::super::{Context, terminal};
 
 /// Environment variable for `cron` and scripts.
-const VARIABLE: &str = "MUSTER_BACKUP_PASSPHRASE";
+const ENV_VAR: &str = "MUSTER_BACKUP_PASSPHRASE";
 /// What is asked for.
-const WHAT: &str = "passphrase";
+const PROMPT: &str = "passphrase";
 /// Maximum length of a passphrase in bytes.
 const LENGTH_MAX: u64 = 4096;
 
@@ -35,16 +35,16 @@ impl PassphraseArgs {
         is_new: bool,
         context: &Context,
     ) -> Result<SecretString, CliError> {
-        let passphrase = match (&self.passphrase_file, std::env::var(VARIABLE)) {
-            (Some(path), _) => first_line(WHAT, path)?,
+        let passphrase = match (&self.passphrase_file, std::env::var(ENV_VAR)) {
+            (Some(path), _) => first_line(PROMPT, path)?,
             (None, Ok(passphrase)) if !passphrase.is_empty() => passphrase,
             (None, Err(std::env::VarError::NotUnicode(_))) => {
-                return Err(CliError::user(format!("`{VARIABLE}` is not valid UTF-8")));
+                return Err(CliError::user(format!("`{ENV_VAR}` is not valid UTF-8")));
             }
-            (None, _) if terminal::can_ask() => typed(WHAT, is_new, context).await?,
+            (None, _) if terminal::can_prompt() => prompt(PROMPT, is_new, context).await?,
             (None, _) => {
                 return Err(CliError::user("cannot ask for a passphrase without a terminal")
-                    .hint(format!("use `--passphrase-file FILE`, or set `{VARIABLE}`")));
+                    .hint(format!("use `--passphrase-file FILE`, or set `{ENV_VAR}`")));
             }
         };
         if passphrase.is_empty() {
@@ -55,14 +55,14 @@ impl PassphraseArgs {
 }
 
 /// Prompts for a passphrase or password, and twice for a new one.
-pub(in crate::cli) async fn typed(
+pub(in crate::cli) async fn prompt(
     what: &str,
     is_new: bool,
     context: &Context,
 ) -> Result<String, CliError> {
     let (question, again) = (format!("{what}: "), format!("repeat the {what}: "));
-    let secret = terminal::ask(&context.printer, &question, true).await?;
-    if is_new && terminal::ask(&context.printer, &again, true).await? != secret {
+    let secret = terminal::prompt(&context.printer, &question, true).await?;
+    if is_new && terminal::prompt(&context.printer, &again, true).await? != secret {
         return Err(CliError::user(format!("the two {what}s differ")));
     }
     Ok(secret)

@@ -7,9 +7,9 @@ use super::super::errors::{CliError, Outcome};
 use super::super::{Context, args, init, show, terminal};
 use super::file::{open, read};
 use super::passphrase::PassphraseArgs;
-use super::{app, say_left};
+use super::{app, report_excluded};
 use crate::api::{RestoreRequest, Status};
-use crate::logic::backup::{Contents, Left};
+use crate::logic::backup::{Contents, ExcludedData};
 use crate::model::{AppName, Backup};
 
 /// Restore a cluster from a backup, with this host as its first member
@@ -45,19 +45,19 @@ pub(super) struct RestoreArgs {
 }
 
 pub(super) async fn run(args: RestoreArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let sealed = read(&args.file)?;
     let status = context.client().status().await?;
     if args.apps.is_empty() {
-        belongs_to_none(&status)?;
+        ensure_no_cluster(&status)?;
     }
     let passphrase = args.passphrase.get(false, context).await?;
     let backup = open(&args.file, &sealed, passphrase)?;
     let contents = Contents::of(&backup);
-    say_contents(&backup, &contents, context);
+    print_contents(&backup, &contents, context);
     if !args.apps.is_empty() {
         let apps: Vec<AppName> = args.apps.iter().map(AppName::new).collect();
-        return app::bring_back(&backup, &contents, &apps, args.yes, context).await;
+        return app::restore_apps(&backup, &contents, &apps, args.yes, context).await;
     }
     context
         .printer
@@ -70,16 +70,18 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> Result<Outcome,
         without: args.without,
         backup,
     };
-    context.if_interrupted("the cluster may have been restored; check with `muster nodes`");
+    context.set_interrupt_hint("the cluster may have been restored; check with `muster nodes`");
     let status = context.client().restore(&request).await?;
-    init::said(&status, "restored the cluster", context)?;
+    init::report_membership(&status, "restored the cluster", context)?;
     context
         .printer
         .say("to add a host, run `muster token create` here and `muster join TOKEN` there");
-    let is_left_out = |left: &&Left| {
+    let is_left_out = |left: &&ExcludedData| {
         request.without.iter().any(|one| *one == left.host || one == left.id.as_str())
     };
-    if let Some(Left { host, id, .. }) = contents.left().iter().find(|left| !is_left_out(left)) {
+    if let Some(ExcludedData { host, id, .. }) =
+        contents.left().iter().find(|left| !is_left_out(left))
+    {
         context.printer.say(&format!(
             "services with data wait until their host is back; if `{host}` is permanently lost, \
              run `muster node rm --force {id}` to start them with empty volumes, then `muster \
@@ -89,16 +91,16 @@ pub(super) async fn run(args: RestoreArgs, context: &Context) -> Result<Outcome,
     Ok(Outcome::Done)
 }
 
-fn belongs_to_none(status: &Status) -> Result<(), CliError> {
+fn ensure_no_cluster(status: &Status) -> Result<(), CliError> {
     let Some(cluster) = &status.cluster else { return Ok(()) };
-    let words = format!("host `{}` already belongs to cluster `{cluster}`", status.name);
-    Err(CliError::user(words).hint(
+    let message = format!("host `{}` already belongs to cluster `{cluster}`", status.name);
+    Err(CliError::user(message).hint(
         "use `--app NAME` to restore an app into it; to restore a whole cluster, use a host \
          without one",
     ))
 }
 
-fn say_contents(backup: &Backup, contents: &Contents, context: &Context) {
+fn print_contents(backup: &Backup, contents: &Contents, context: &Context) {
     let Backup { made, muster, host, cluster, .. } = backup;
     let printer = &context.printer;
     printer.say(&format!(
@@ -116,6 +118,6 @@ fn say_contents(backup: &Backup, contents: &Contents, context: &Context) {
     let left = contents.left();
     if !left.is_empty() {
         printer.say("not included, because it was stored on the hosts:");
-        say_left(&left, context);
+        report_excluded(&left, context);
     }
 }

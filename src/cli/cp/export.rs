@@ -9,7 +9,7 @@ use super::bar;
 use super::out::{check_stream, to_output};
 use super::wire::Replicas;
 use crate::cli::args::ProjectArgs;
-use crate::cli::converse::standard;
+use crate::cli::converse::dup_stdio;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, project};
 use crate::model::ServiceName;
@@ -35,11 +35,11 @@ pub(in crate::cli) async fn export(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let app = project::app_name(&global.then(args.project))?;
+    let app = project::app_name(&global.merge(args.project))?;
     let output = match &args.output {
         None => {
             check_stream(context)?;
-            standard(io::stdout())?
+            dup_stdio(io::stdout())?
         }
         Some(path) => File::create(path).await.map_err(|error| {
             CliError::user(format!("cannot write `{}`: {error}", path.display()))
@@ -48,9 +48,9 @@ pub(in crate::cli) async fn export(
     let service = ServiceName::new(&args.service);
     let replicas = Replicas { client: context.client(), app, service };
     // Replica numbers start at 1, but some scripts pass 0, the default of Docker Compose.
-    let looked = replicas.look(args.index.filter(|index| *index > 0), "/").await?;
+    let looked = replicas.stat(args.index.filter(|index| *index > 0), "/").await?;
     let (_held, frames) = replicas.read(looked.index, "/.".to_owned()).await?;
-    context.if_interrupted("the archive is incomplete");
+    context.set_interrupt_hint("the archive is incomplete");
     let bar = bar(context, &format!("copying the files of `{}`", args.service));
     let written = to_output(frames, output, &bar).await;
     bar.finish_and_clear();

@@ -9,24 +9,24 @@ use indicatif::ProgressBar;
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
-use super::pack::{Packing, pack};
-use super::rules::{Here, Landing, Spot, Target, landing, split};
-use super::wire::{Replicas, Sent, ended, is_gone};
-use super::{Done, Manner, bar, incomplete};
-use crate::api::{Frame, Frames, Looked};
+use super::pack::{PackOptions, pack};
+use super::rules::{CopyPath, Destination, LocalEnd, Target, destination, split};
+use super::wire::{FrameWriter, Replicas, await_completion, is_receiver_closed};
+use super::{CopyOptions, CopyStats, bar, incomplete};
+use crate::api::{Frame, Frames, StatResponse};
 use crate::cli::Context;
-use crate::cli::converse::standard;
+use crate::cli::converse::dup_stdio;
 use crate::cli::errors::CliError;
 use crate::model::{PathKind, PathStat};
 
 /// Size of a read from standard input in bytes.
-const PIECE: usize = 64 * 1024;
+const READ_BUFFER_SIZE: usize = 64 * 1024;
 
 /// What to copy.
 enum Source<'s> {
     /// A path on this machine.
     Path {
-        spot: &'s Spot,
+        spot: &'s CopyPath,
         at: PathBuf,
         is_folder: bool,
     },
@@ -38,21 +38,21 @@ enum Source<'s> {
 pub(super) async fn run(
     context: &Context,
     replicas: &Replicas,
-    (indices, to): (&[Option<u32>], &Spot),
-    from: &Here,
-    manner: Manner,
-) -> Result<(Vec<Looked>, Done, bool), CliError> {
+    (indices, to): (&[Option<u32>], &CopyPath),
+    from: &LocalEnd,
+    manner: CopyOptions,
+) -> Result<(Vec<StatResponse>, CopyStats, bool), CliError> {
     let source = match from {
-        Here::Path(spot) => source(spot, manner.follows)?,
-        Here::Stream if indices.len() > 1 => {
-            let words = "cannot copy standard input to several replicas";
-            return Err(CliError::user(words).hint("choose one with `--index`, or copy a file"));
+        LocalEnd::Path(spot) => source(spot, manner.follows)?,
+        LocalEnd::Stream if indices.len() > 1 => {
+            let message = "cannot copy standard input to several replicas";
+            return Err(CliError::user(message).hint("choose one with `--index`, or copy a file"));
         }
-        Here::Stream => Source::Stream,
+        LocalEnd::Stream => Source::Stream,
     };
-    let (mut all, mut done) = (Vec::new(), Done::default());
+    let (mut all, mut done) = (Vec::new(), CopyStats::default());
     for index in indices {
-        match one(context, replicas, (*index, to), &source, manner).await {
+        match copy_to_replica(context, replicas, (*index, to), &source, manner).await {
             Ok((looked, copied)) => {
                 all.push(looked);
                 done = copied;
@@ -68,7 +68,7 @@ pub(super) async fn run(
     Ok((all, done, matches!(source, Source::Path { .. })))
 }
 
-fn source(spot: &Spot, follows: bool) -> Result<Source<'_>, CliError> {
+fn source(spot: &CopyPath, follows: bool) -> Result<Source<'_>, CliError> {
     let failed = |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", spot.path));
     let path = Path::new(&spot.path);
     // Always follow a link if the path refers to its folder.
@@ -86,57 +86,61 @@ fn source(spot: &Spot, follows: bool) -> Result<Source<'_>, CliError> {
     Ok(Source::Path { spot, at, is_folder })
 }
 
-async fn one(
+async fn copy_to_replica(
     context: &Context,
     replicas: &Replicas,
-    (index, to): (Option<u32>, &Spot),
+    (index, to): (Option<u32>, &CopyPath),
     source: &Source<'_>,
-    manner: Manner,
-) -> Result<(Looked, Done), CliError> {
-    let looked = replicas.look(index, &to.path).await?;
-    let (place, target) = settle(replicas, &looked, to).await?;
+    manner: CopyOptions,
+) -> Result<(StatResponse, CopyStats), CliError> {
+    let looked = replicas.stat(index, &to.path).await?;
+    let (place, target) = resolve_path(replicas, &looked, to).await?;
     let (folder, packing) = match source {
         Source::Stream if target == Target::Folder => (place, None),
         Source::Stream => {
-            let words = format!(
+            let message = format!(
                 "folder `{}` does not exist, so a stream cannot be unpacked there",
                 to.path
             );
-            return Err(CliError::user(words).hint("create the folder, or choose another one"));
+            return Err(CliError::user(message).hint("create the folder, or choose another one"));
         }
         Source::Path { spot, at, is_folder } => {
-            let (folder, name) = match landing((spot, *is_folder), (to, target))? {
-                Landing::Content => (place, None),
-                Landing::Below => (place, Some(spot.split().1.to_owned())),
-                Landing::At => {
+            let (folder, name) = match destination((spot, *is_folder), (to, target))? {
+                Destination::Content => (place, None),
+                Destination::Below => (place, Some(spot.split().1.to_owned())),
+                Destination::At => {
                     let (folder, name) = split(&place);
                     (folder.to_owned(), Some(name.to_owned()))
                 }
             };
-            (folder, Some(Packing { from: at.clone(), name, owners: manner.owners, sparse: false }))
+            (
+                folder,
+                Some(PackOptions { from: at.clone(), name, owners: manner.owners, sparse: false }),
+            )
         }
     };
     let (sender, frames) = replicas.write(looked.index, folder).await?;
-    context.if_interrupted("the copy is incomplete");
-    let words = format!("copying to `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
-    let bar = bar(context, &words);
+    context.set_interrupt_hint("the copy is incomplete");
+    let message =
+        format!("copying to `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
+    let bar = bar(context, &message);
     let done = match packing {
         Some(packing) => from_disk((sender, frames), move |sent| pack(&packing, sent), &bar).await,
-        None => from_input((sender, frames), &bar).await,
+        None => from_stdin((sender, frames), &bar).await,
     };
     bar.finish_and_clear();
     Ok((looked, done.map_err(incomplete)?))
 }
 
 /// Resolves the links of a path in a container, and returns what is there.
-async fn settle(
+async fn resolve_path(
     replicas: &Replicas,
-    looked: &Looked,
-    to: &Spot,
+    looked: &StatResponse,
+    to: &CopyPath,
 ) -> Result<(String, Target), CliError> {
     let (place, found) = match &looked.found {
         Some(PathStat { kind: PathKind::Link, target: Some(target), .. }) => {
-            let there = replicas.look(Some(looked.index), target).await?.found;
+            let there = replicas.stat(Some(looked.index), target).await?.found;
             (target.clone(), there)
         }
         found => (to.path.clone(), found.clone()),
@@ -146,44 +150,44 @@ async fn settle(
         Some(PathKind::Folder) => Target::Folder,
         Some(PathKind::File | PathKind::Link) => Target::Other,
         Some(PathKind::Other) => {
-            let words = format!("`{}` is neither a file nor a folder in the container", to.path);
-            return Err(CliError::user(words).hint("choose a folder, a file, or a new name"));
+            let message = format!("`{}` is neither a file nor a folder in the container", to.path);
+            return Err(CliError::user(message).hint("choose a folder, a file, or a new name"));
         }
     };
     Ok((place, target))
 }
 
-type Way = (mpsc::Sender<Frame>, Frames);
+type Channel = (mpsc::Sender<Frame>, Frames);
 
 /// Sends what `pack` writes, and waits until it is extracted.
 pub(super) async fn from_disk<T: Send + 'static>(
-    (sender, frames): Way,
-    pack: impl FnOnce(Sent) -> Result<(T, Sent), CliError> + Send + 'static,
+    (sender, frames): Channel,
+    pack: impl FnOnce(FrameWriter) -> Result<(T, FrameWriter), CliError> + Send + 'static,
     bar: &ProgressBar,
 ) -> Result<T, CliError> {
-    let sent = Sent::new(sender.clone(), bar.clone());
+    let sent = FrameWriter::new(sender.clone(), bar.clone());
     let packed = async move {
         let work = move || {
             pack(sent).map(|(done, sent)| {
-                sent.end();
+                sent.finish();
                 done
             })
         };
         let ended = tokio::task::spawn_blocking(work).await;
         ended.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
     };
-    let done = both(packed, ended(frames)).await;
+    let done = join_transfer(packed, await_completion(frames)).await;
     // Keep the sender until now. Otherwise the agent would assume that the connection is closed.
     drop(sender);
     done
 }
 
-async fn from_input((sender, frames): Way, bar: &ProgressBar) -> Result<Done, CliError> {
+async fn from_stdin((sender, frames): Channel, bar: &ProgressBar) -> Result<CopyStats, CliError> {
     let passed = async {
         let failed =
             |error: io::Error| CliError::user(format!("cannot read standard input: {error}"));
-        let mut input = standard(io::stdin()).map_err(failed)?;
-        let (mut piece, mut bytes) = (vec![0; PIECE], 0);
+        let mut input = dup_stdio(io::stdin()).map_err(failed)?;
+        let (mut piece, mut bytes) = (vec![0; READ_BUFFER_SIZE], 0);
         loop {
             let length = input.read(&mut piece).await.map_err(failed)?;
             let frame = match length {
@@ -192,17 +196,17 @@ async fn from_input((sender, frames): Way, bar: &ProgressBar) -> Result<Done, Cl
             };
             // If the receiver is closed, the response contains the error.
             if sender.send(frame).await.is_err() || length == 0 {
-                return Ok(Done { bytes, ..Done::default() });
+                return Ok(CopyStats { bytes, ..CopyStats::default() });
             }
             bar.inc(length as u64);
             bytes += length as u64;
         }
     };
-    both(passed, ended(frames)).await
+    join_transfer(passed, await_completion(frames)).await
 }
 
 /// Waits until everything is sent and accepted. If both fail, returns the original error.
-async fn both<T>(
+async fn join_transfer<T>(
     sent: impl Future<Output = Result<T, CliError>>,
     answer: impl Future<Output = Result<(), CliError>>,
 ) -> Result<T, CliError> {
@@ -211,7 +215,7 @@ async fn both<T>(
     tokio::select! {
         done = &mut sent => match done {
             Ok(done) => answer.await.map(|()| done),
-            Err(error) if is_gone(&error) => answer.await.and(Err(CliError::cluster("closed"))),
+            Err(error) if is_receiver_closed(&error) => answer.await.and(Err(CliError::cluster("closed"))),
             Err(error) => Err(error),
         },
         answer = &mut answer => match answer {

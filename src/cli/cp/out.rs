@@ -5,13 +5,13 @@ use std::io::{self, IsTerminal};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
-use super::rules::{Here, Landing, Spot, landing, split};
-use super::unpack::{Unpacking, settle, unpack};
-use super::wire::{Replicas, came, is_gone, receive};
-use super::{Done, Manner, bar, incomplete};
-use crate::api::{Frames, Looked};
+use super::rules::{CopyPath, Destination, LocalEnd, destination, split};
+use super::unpack::{UnpackOptions, resolve_path, unpack};
+use super::wire::{Replicas, chunk_channel, is_receiver_closed, receive};
+use super::{CopyOptions, CopyStats, bar, incomplete};
+use crate::api::{Frames, StatResponse};
 use crate::cli::Context;
-use crate::cli::converse::standard;
+use crate::cli::converse::dup_stdio;
 use crate::cli::errors::CliError;
 use crate::model::{PathKind, PathStat};
 
@@ -26,28 +26,28 @@ struct Source {
 pub(super) async fn run(
     context: &Context,
     replicas: &Replicas,
-    (index, from): (Option<u32>, &Spot),
-    to: &Here,
-    manner: Manner,
-) -> Result<(Vec<Looked>, Done, bool), CliError> {
-    if *to == Here::Stream {
+    (index, from): (Option<u32>, &CopyPath),
+    to: &LocalEnd,
+    manner: CopyOptions,
+) -> Result<(Vec<StatResponse>, CopyStats, bool), CliError> {
+    if *to == LocalEnd::Stream {
         check_stream(context)?;
     }
-    let looked = replicas.look(index, &from.path).await?;
+    let looked = replicas.stat(index, &from.path).await?;
     let source = source(replicas, &looked, from, manner.follows).await?;
     let is_content = from.is_content && source.is_folder;
     let (_, base) = split(&source.path);
     let base = (!is_content).then(|| base.to_owned());
     let unpacking = match to {
-        Here::Stream => None,
-        Here::Path(spot) => {
-            let (place, target) = settle(&spot.path)?;
-            let root = match landing((from, source.is_folder), (spot, target))? {
-                Landing::Content | Landing::At => place,
-                Landing::Below => place.join(from.split().1),
+        LocalEnd::Stream => None,
+        LocalEnd::Path(spot) => {
+            let (place, target) = resolve_path(&spot.path)?;
+            let root = match destination((from, source.is_folder), (spot, target))? {
+                Destination::Content | Destination::At => place,
+                Destination::Below => place.join(from.split().1),
             };
             let owners = manner.owners;
-            Some(Unpacking { root, base, is_folder: source.is_folder, owners })
+            Some(UnpackOptions { root, base, is_folder: source.is_folder, owners })
         }
     };
     let path = match is_content {
@@ -55,13 +55,13 @@ pub(super) async fn run(
         false => source.path,
     };
     let (_held, frames) = replicas.read(looked.index, path).await?;
-    context.if_interrupted("the copy is incomplete");
-    let words =
+    context.set_interrupt_hint("the copy is incomplete");
+    let message =
         format!("copying from `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
-    let bar = bar(context, &words);
+    let bar = bar(context, &message);
     let (copied, is_counted) = match unpacking {
         Some(unpacking) => (to_disk(frames, unpacking, &bar).await, true),
-        None => (to_output(frames, standard(io::stdout())?, &bar).await, false),
+        None => (to_output(frames, dup_stdio(io::stdout())?, &bar).await, false),
     };
     bar.finish_and_clear();
     Ok((vec![looked], copied?, is_counted))
@@ -69,33 +69,34 @@ pub(super) async fn run(
 
 pub(super) fn check_stream(context: &Context) -> Result<(), CliError> {
     if context.json {
-        let words = "`--json` and `-` both use standard output";
-        return Err(CliError::user(words).hint("remove one of them"));
+        let message = "`--json` and `-` both use standard output";
+        return Err(CliError::user(message).hint("remove one of them"));
     }
     if io::stdout().is_terminal() {
-        let words = "cannot write a tar stream to a terminal";
-        return Err(CliError::user(words).hint("redirect it with `>FILE` or `| tar -t`"));
+        let message = "cannot write a tar stream to a terminal";
+        return Err(CliError::user(message).hint("redirect it with `>FILE` or `| tar -t`"));
     }
     Ok(())
 }
 
 async fn source(
     replicas: &Replicas,
-    looked: &Looked,
-    from: &Spot,
+    looked: &StatResponse,
+    from: &CopyPath,
     follows: bool,
 ) -> Result<Source, CliError> {
     let missing = |path: &str| {
-        let Looked { index, host, .. } = looked;
-        let words = format!("`{path}` does not exist in replica {index} of `{}`", replicas.service);
-        CliError::user(format!("{words} on `{host}`"))
+        let StatResponse { index, host, .. } = looked;
+        let message =
+            format!("`{path}` does not exist in replica {index} of `{}`", replicas.service);
+        CliError::user(format!("{message} on `{host}`"))
     };
     let found = looked.found.as_ref().ok_or_else(|| missing(&from.path))?;
     let (path, found) = match found {
         PathStat { kind: PathKind::Link, target: Some(target), .. }
             if follows || from.asks_folder =>
         {
-            let there = replicas.look(Some(looked.index), target).await?.found;
+            let there = replicas.stat(Some(looked.index), target).await?.found;
             (target.clone(), there.ok_or_else(|| missing(target))?)
         }
         found => (from.path.clone(), found.clone()),
@@ -105,10 +106,10 @@ async fn source(
 
 async fn to_disk(
     frames: Frames,
-    unpacking: Unpacking,
+    unpacking: UnpackOptions,
     bar: &indicatif::ProgressBar,
-) -> Result<Done, CliError> {
-    let (to, came) = came();
+) -> Result<CopyStats, CliError> {
+    let (to, came) = chunk_channel();
     let unpacked = async move {
         let work = move || unpack(&unpacking, came);
         let ended = tokio::task::spawn_blocking(work).await;
@@ -145,7 +146,7 @@ pub(super) async fn to_output(
     frames: Frames,
     mut output: File,
     bar: &indicatif::ProgressBar,
-) -> Result<Done, CliError> {
+) -> Result<CopyStats, CliError> {
     let mut bytes = 0;
     let written = receive(frames, async |piece| {
         bar.inc(piece.len() as u64);
@@ -155,7 +156,7 @@ pub(super) async fn to_output(
     .await;
     // Write the data received so far.
     let flushed = output.flush().await;
-    written.map_err(|error| if is_gone(&error) { error } else { incomplete(error) })?;
+    written.map_err(|error| if is_receiver_closed(&error) { error } else { incomplete(error) })?;
     flushed?;
-    Ok(Done { bytes, ..Done::default() })
+    Ok(CopyStats { bytes, ..CopyStats::default() })
 }

@@ -7,18 +7,18 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use super::{Done, Owners};
+use super::{CopyStats, Ownership};
 use crate::cli::errors::{CliError, Kind};
 
 /// What to pack.
 #[derive(Debug, Clone)]
-pub(super) struct Packing {
+pub(super) struct PackOptions {
     /// Source path.
     pub(super) from: PathBuf,
     /// Name in the archive. `None` packs only the content of the folder.
     pub(super) name: Option<String>,
     /// Owner of the files: root, or the same ids as here.
-    pub(super) owners: Owners,
+    pub(super) owners: Ownership,
     /// Whether files with holes become sparse entries, which agents can extract. They always keep their owner.
     pub(super) sparse: bool,
 }
@@ -28,18 +28,18 @@ pub(super) struct Packing {
 /// # Errors
 ///
 /// If a file cannot be read, or `out` is closed: see [`super::wire::is_gone`].
-pub(super) fn pack<W: Write>(packing: &Packing, out: W) -> Result<(Done, W), CliError> {
-    let Packing { from, name, owners, sparse } = packing;
+pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats, W), CliError> {
+    let PackOptions { from, name, owners, sparse } = packing;
     let mut packer = Packer {
         tar: tar::Builder::new(out),
         owners: *owners,
         sparse: *sparse,
         linked: BTreeMap::new(),
-        done: Done::default(),
+        done: CopyStats::default(),
     };
     let mut waiting = vec![(from.clone(), PathBuf::from(name.as_deref().unwrap_or_default()))];
     while let Some((full, path)) = waiting.pop() {
-        let failed = |error: io::Error| cannot_read(&full, &error);
+        let failed = |error: io::Error| read_error(&full, &error);
         let found = fs::symlink_metadata(&full).map_err(failed)?;
         if found.is_dir() {
             // Sorted in reverse on a stack.
@@ -53,7 +53,7 @@ pub(super) fn pack<W: Write>(packing: &Packing, out: W) -> Result<(Done, W), Cli
             packer.add(&full, &path, &found).map_err(failed)?;
         }
     }
-    let out = packer.tar.into_inner().map_err(|error| cannot_read(from, &error))?;
+    let out = packer.tar.into_inner().map_err(|error| read_error(from, &error))?;
     Ok((packer.done, out))
 }
 
@@ -68,10 +68,10 @@ pub(super) fn pack_each<W: Write>(
 ) -> Result<(Vec<CliError>, W), CliError> {
     let mut packer = Packer {
         tar: tar::Builder::new(out),
-        owners: Owners::OfTheOtherSide,
+        owners: Ownership::OfTheOtherSide,
         sparse: false,
         linked: BTreeMap::new(),
-        done: Done::default(),
+        done: CopyStats::default(),
     };
     let mut skipped = Vec::new();
     for (full, name) in items {
@@ -86,34 +86,34 @@ pub(super) fn pack_each<W: Write>(
         match readable {
             Ok(found) => {
                 let added = packer.add(full, Path::new(name), &found);
-                added.map_err(|error| cannot_read(full, &error))?;
+                added.map_err(|error| read_error(full, &error))?;
             }
             // It was deleted in the meantime.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => skipped.push(cannot_read(full, &error)),
+            Err(error) => skipped.push(read_error(full, &error)),
         }
     }
     let out = packer.tar.into_inner();
-    Ok((skipped, out.map_err(|error| cannot_read(Path::new("/"), &error))?))
+    Ok((skipped, out.map_err(|error| read_error(Path::new("/"), &error))?))
 }
 
-fn cannot_read(path: &Path, error: &io::Error) -> CliError {
-    let words = format!("cannot read `{}`: {error}", path.display());
+fn read_error(path: &Path, error: &io::Error) -> CliError {
+    let message = format!("cannot read `{}`: {error}", path.display());
     match error.kind() {
         // Only the connection to the container is a pipe, so this is its error.
-        io::ErrorKind::BrokenPipe => CliError::new(Kind::BrokenPipe, words),
+        io::ErrorKind::BrokenPipe => CliError::new(Kind::BrokenPipe, message),
         // `ErrorKind` is non-exhaustive.
-        _ => CliError::user(words),
+        _ => CliError::user(message),
     }
 }
 
 struct Packer<W: Write> {
     tar: tar::Builder<W>,
-    owners: Owners,
+    owners: Ownership,
     sparse: bool,
     /// Path in the archive of the first name of files with several hard links.
     linked: BTreeMap<(u64, u64), PathBuf>,
-    done: Done,
+    done: CopyStats,
 }
 
 impl<W: Write> Packer<W> {
@@ -122,8 +122,8 @@ impl<W: Write> Packer<W> {
         header.set_mode(found.permissions().mode() & 0o7777);
         header.set_mtime(u64::try_from(found.mtime()).unwrap_or_default());
         let (user, group) = match self.owners {
-            Owners::Kept => (found.uid(), found.gid()),
-            Owners::OfTheOtherSide => (0, 0),
+            Ownership::Kept => (found.uid(), found.gid()),
+            Ownership::OfTheOtherSide => (0, 0),
         };
         header.set_uid(user.into());
         header.set_gid(group.into());
@@ -163,7 +163,7 @@ impl<W: Write> Packer<W> {
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(size);
         // A file that grows in the meantime must not corrupt the archive.
-        let mut content = Counted { inner: File::open(full)?.take(size), n_bytes: 0 };
+        let mut content = CountingReader { inner: File::open(full)?.take(size), n_bytes: 0 };
         self.tar.append_data(&mut header, path, &mut content)?;
         if content.n_bytes != size {
             return Err(io::Error::other("it was truncated while being copied"));
@@ -184,12 +184,12 @@ impl<W: Write> Packer<W> {
     }
 }
 
-struct Counted<R> {
+struct CountingReader<R> {
     inner: R,
     n_bytes: u64,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.inner.read(buffer)?;
         self.n_bytes += length as u64;
@@ -203,13 +203,17 @@ mod tests {
 
     use super::*;
 
-    fn packed(from: &Path, name: Option<&str>, owners: Owners) -> (Done, Vec<u8>) {
-        let packing =
-            Packing { from: from.to_owned(), name: name.map(str::to_owned), owners, sparse: true };
+    fn packed(from: &Path, name: Option<&str>, owners: Ownership) -> (CopyStats, Vec<u8>) {
+        let packing = PackOptions {
+            from: from.to_owned(),
+            name: name.map(str::to_owned),
+            owners,
+            sparse: true,
+        };
         pack(&packing, Vec::new()).unwrap()
     }
 
-    fn shown(tar: &[u8]) -> Vec<String> {
+    fn list_archive(tar: &[u8]) -> Vec<String> {
         let mut archive = tar::Archive::new(tar);
         let entries = archive.entries().unwrap().map(|entry| {
             let mut entry = entry.unwrap();
@@ -243,43 +247,43 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_packed_under_its_name_or_without() {
+    fn folder_is_packed_with_or_without_its_name() {
         let folder = folder();
-        let (done, tar) = packed(folder.path(), None, Owners::OfTheOtherSide);
+        let (done, tar) = packed(folder.path(), None, Ownership::OfTheOtherSide);
         let expected =
             ["a 750", "a/one 640 1", "link 777  -> a//one", "same 640  -> a/one", "two 4755 2"];
-        assert_eq!(shown(&tar), expected);
+        assert_eq!(list_archive(&tar), expected);
         assert_eq!((done.files, done.bytes), (4, 2));
-        let (_, tar) = packed(&folder.path().join("a"), Some("b"), Owners::OfTheOtherSide);
-        assert_eq!(shown(&tar), ["b 750", "b/one 640 1"]);
-        let (_, tar) = packed(&folder.path().join("link"), Some("l"), Owners::OfTheOtherSide);
-        assert_eq!(shown(&tar), ["l 777  -> a//one"]);
+        let (_, tar) = packed(&folder.path().join("a"), Some("b"), Ownership::OfTheOtherSide);
+        assert_eq!(list_archive(&tar), ["b 750", "b/one 640 1"]);
+        let (_, tar) = packed(&folder.path().join("link"), Some("l"), Ownership::OfTheOtherSide);
+        assert_eq!(list_archive(&tar), ["l 777  -> a//one"]);
     }
 
     #[test]
-    fn single_files_are_packed_and_what_is_gone_is_skipped() {
+    fn pack_each_skips_missing_files() {
         let folder = folder();
         let item = |path: &str, name: &str| (folder.path().join(path), name.to_owned());
         let items = [item("a/one", "x/1"), item("gone", "x/2"), item("link", "3"), item("a", "4")];
         let (skipped, tar) = pack_each(&items, Vec::new()).unwrap();
-        assert_eq!(shown(&tar), ["x/1 640 1", "3 777  -> a//one", "4 750"]);
+        assert_eq!(list_archive(&tar), ["x/1 640 1", "3 777  -> a//one", "4 750"]);
         assert_eq!(skipped, []);
     }
 
     #[test]
-    fn long_names_and_links_are_whole() {
+    fn long_names_and_links_are_not_truncated() {
         let folder = tempfile::tempdir().unwrap();
         let long = "n".repeat(200);
         fs::write(folder.path().join(&long), "text").unwrap();
         symlink(format!("../{long}"), folder.path().join("link")).unwrap();
-        let (_, tar) = packed(folder.path(), Some("d"), Owners::OfTheOtherSide);
-        let shown = shown(&tar);
+        let (_, tar) = packed(folder.path(), Some("d"), Ownership::OfTheOtherSide);
+        let shown = list_archive(&tar);
         assert_eq!(shown[1], format!("d/link 777  -> ../{long}"));
         assert!(shown[2].starts_with(&format!("d/{long} ")) && shown[2].ends_with(" text"));
     }
 
     #[test]
-    fn holes_are_left_out_and_come_back_as_holes() {
+    fn sparse_files_stay_sparse() {
         const SIZE: u64 = 20_000_000_001;
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let name = "n".repeat(200);
@@ -289,10 +293,10 @@ mod tests {
             file.set_len(SIZE).unwrap();
             places.iter().for_each(|at| file.write_all_at(b"data", *at).unwrap());
         }
-        let packing = Packing {
+        let packing = PackOptions {
             from: from.path().to_owned(),
             name: None,
-            owners: Owners::Kept,
+            owners: Ownership::Kept,
             sparse: true,
         };
         let mut tar = vec![0; 4_000_000];
@@ -311,11 +315,11 @@ mod tests {
     }
 
     #[test]
-    fn owners_are_roots_unless_they_are_kept() {
+    fn owner_is_root_unless_preserved() {
         let folder = folder();
         let ours = fs::metadata(folder.path()).unwrap();
         for (owners, expected) in
-            [(Owners::OfTheOtherSide, (0, 0)), (Owners::Kept, (ours.uid(), ours.gid()))]
+            [(Ownership::OfTheOtherSide, (0, 0)), (Ownership::Kept, (ours.uid(), ours.gid()))]
         {
             let (_, tar) = packed(&folder.path().join("two"), Some("two"), owners);
             let mut archive = tar::Archive::new(tar.as_slice());
@@ -326,17 +330,17 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_left_out_and_what_is_not_there_is_said() {
+    fn special_files_are_skipped_and_missing_paths_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("socket");
         let _socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
-        let (done, tar) = packed(folder.path(), None, Owners::OfTheOtherSide);
-        assert_eq!(shown(&tar), [""; 0]);
+        let (done, tar) = packed(folder.path(), None, Ownership::OfTheOtherSide);
+        assert_eq!(list_archive(&tar), [""; 0]);
         assert_eq!(done.left_out, [path.display().to_string()]);
-        let packing = Packing {
+        let packing = PackOptions {
             from: folder.path().join("nothing"),
             name: None,
-            owners: Owners::OfTheOtherSide,
+            owners: Ownership::OfTheOtherSide,
             sparse: false,
         };
         let error = pack(&packing, io::sink()).map(|_| ()).unwrap_err();

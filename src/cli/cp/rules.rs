@@ -6,24 +6,24 @@ use crate::model::clean_path;
 
 /// Direction of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     /// From a container.
-    Out { service: String, from: Spot, to: Here },
+    Out { service: String, from: CopyPath, to: LocalEnd },
     /// To a container.
-    Into { from: Here, service: String, to: Spot },
+    Into { from: LocalEnd, service: String, to: CopyPath },
 }
 
 /// The local path or stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Here {
-    Path(Spot),
+pub(super) enum LocalEnd {
+    Path(CopyPath),
     /// A tar stream on standard input or output.
     Stream,
 }
 
 /// A path, and what its notation implies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Spot {
+pub(super) struct CopyPath {
     /// Absolute path without `.`, `..` and empty names.
     pub(super) path: String,
     /// Whether it ends in `/` or `/.`, and so must be a folder.
@@ -42,7 +42,7 @@ pub(super) enum Target {
 
 /// Destination of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Landing {
+pub(super) enum Destination {
     /// The content goes into the existing folder.
     Content,
     /// It goes into the existing folder under its own name.
@@ -51,39 +51,43 @@ pub(super) enum Landing {
     At,
 }
 
-enum End {
-    Inside(String, Spot),
-    Here(Here),
+enum Endpoint {
+    Inside(String, CopyPath),
+    Here(LocalEnd),
 }
 
-impl Way {
+impl Direction {
     /// Parses both arguments. Local paths are relative to `folder`.
     ///
     /// # Errors
     ///
     /// Unless exactly one of them is in a service.
-    pub(super) fn of(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
-        match (End::of(from, folder)?, End::of(to, folder)?) {
-            (End::Inside(service, from), End::Here(to)) => Ok(Self::Out { service, from, to }),
-            (End::Here(from), End::Inside(service, to)) => Ok(Self::Into { from, service, to }),
-            (End::Inside(..), End::Inside(..)) => {
-                let words = format!("both `{from}` and `{to}` are in services");
+    pub(super) fn parse(from: &str, to: &str, folder: &str) -> Result<Self, CliError> {
+        match (Endpoint::parse(from, folder)?, Endpoint::parse(to, folder)?) {
+            (Endpoint::Inside(service, from), Endpoint::Here(to)) => {
+                Ok(Self::Out { service, from, to })
+            }
+            (Endpoint::Here(from), Endpoint::Inside(service, to)) => {
+                Ok(Self::Into { from, service, to })
+            }
+            (Endpoint::Inside(..), Endpoint::Inside(..)) => {
+                let message = format!("both `{from}` and `{to}` are in services");
                 let hint =
                     format!("use two steps: `muster cp {from} - | muster cp - SERVICE:FOLDER`");
-                Err(CliError::user(words).hint(hint))
+                Err(CliError::user(message).hint(hint))
             }
-            (End::Here(_), End::Here(_)) => {
-                let words = format!("neither `{from}` nor `{to}` is in a service");
-                Err(CliError::user(words).hint("use `SERVICE:PATH` for a path in a service"))
+            (Endpoint::Here(_), Endpoint::Here(_)) => {
+                let message = format!("neither `{from}` nor `{to}` is in a service");
+                Err(CliError::user(message).hint("use `SERVICE:PATH` for a path in a service"))
             }
         }
     }
 }
 
-impl End {
-    fn of(text: &str, folder: &str) -> Result<Self, CliError> {
+impl Endpoint {
+    fn parse(text: &str, folder: &str) -> Result<Self, CliError> {
         if text == "-" {
-            return Ok(Self::Here(Here::Stream));
+            return Ok(Self::Here(LocalEnd::Stream));
         }
         match text.split_once(':') {
             // `/a:b`, `./a:b` and `a/b:c` are paths, because no service has such a name.
@@ -91,18 +95,20 @@ impl End {
                 if !name.is_empty() && !name.starts_with('.') && !name.contains('/') =>
             {
                 if path.is_empty() {
-                    let words = format!("`{text}` has no path in service `{name}`");
-                    return Err(CliError::user(words).hint(format!("use `{name}:/` for all files")));
+                    let message = format!("`{text}` has no path in service `{name}`");
+                    return Err(
+                        CliError::user(message).hint(format!("use `{name}:/` for all files"))
+                    );
                 }
                 // Like in Docker, paths in a container are relative to the root.
-                Ok(Self::Inside(name.to_owned(), Spot::new(path, "/")?))
+                Ok(Self::Inside(name.to_owned(), CopyPath::new(path, "/")?))
             }
-            Some(_) | None => Ok(Self::Here(Here::Path(Spot::new(text, folder)?))),
+            Some(_) | None => Ok(Self::Here(LocalEnd::Path(CopyPath::new(text, folder)?))),
         }
     }
 }
 
-impl Spot {
+impl CopyPath {
     /// Parses a path. Relative ones start at `folder`.
     ///
     /// # Errors
@@ -113,8 +119,8 @@ impl Spot {
             return Err(CliError::user("a path is empty").hint("use `.` for this folder"));
         }
         if text.len() > PATH_MAX || text.contains('\0') {
-            let words = format!("a path can have at most {PATH_MAX} bytes, and no zero bytes");
-            return Err(CliError::user(words));
+            let message = format!("a path can have at most {PATH_MAX} bytes, and no zero bytes");
+            return Err(CliError::user(message));
         }
         let path = if text.starts_with('/') {
             clean_path(text)
@@ -147,21 +153,21 @@ pub(super) fn split(path: &str) -> (&str, &str) {
 /// # Errors
 ///
 /// If the source cannot be copied there.
-pub(super) fn landing(
-    (source, is_folder): (&Spot, bool),
-    (spot, target): (&Spot, Target),
-) -> Result<Landing, CliError> {
+pub(super) fn destination(
+    (source, is_folder): (&CopyPath, bool),
+    (spot, target): (&CopyPath, Target),
+) -> Result<Destination, CliError> {
     let (from, to) = (&source.path, &spot.path);
     if source.asks_folder && !is_folder {
         return Err(CliError::user(format!("`{from}` is not a folder"))
             .hint("remove the `/` at the end to copy it"));
     }
     match (target, is_folder) {
-        (Target::Folder, true) if source.is_content => Ok(Landing::Content),
-        (Target::Folder, _) => Ok(Landing::Below),
+        (Target::Folder, true) if source.is_content => Ok(Destination::Content),
+        (Target::Folder, _) => Ok(Destination::Below),
         (Target::Other, true) => {
-            let words = format!("cannot copy folder `{from}` to `{to}`, which is not a folder");
-            Err(CliError::user(words).hint("choose a folder or a new name"))
+            let message = format!("cannot copy folder `{from}` to `{to}`, which is not a folder");
+            Err(CliError::user(message).hint("choose a folder or a new name"))
         }
         (Target::Other, false) if spot.asks_folder => {
             Err(CliError::user(format!("`{to}` is not a folder"))
@@ -171,7 +177,7 @@ pub(super) fn landing(
             Err(CliError::user(format!("folder `{to}` does not exist"))
                 .hint("create the folder, or remove the `/` to use this name for the file"))
         }
-        (Target::Missing, _) | (Target::Other, false) => Ok(Landing::At),
+        (Target::Missing, _) | (Target::Other, false) => Ok(Destination::At),
     }
 }
 
@@ -179,25 +185,25 @@ pub(super) fn landing(
 mod tests {
     use super::*;
 
-    fn spot(text: &str) -> Spot {
-        Spot::new(text, "/home/anna").unwrap()
+    fn copy_path(text: &str) -> CopyPath {
+        CopyPath::new(text, "/home/anna").unwrap()
     }
 
     #[track_caller]
-    fn check_way(from: &str, to: &str, expected: &str) {
-        let show = |spot: &Spot| {
+    fn check_direction(from: &str, to: &str, expected: &str) {
+        let show = |spot: &CopyPath| {
             let asks = if spot.asks_folder { "/" } else { "" };
             format!("{}{asks}{}", spot.path, if spot.is_content { "*" } else { "" })
         };
-        let here = |here: &Here| match here {
-            Here::Path(spot) => show(spot),
-            Here::Stream => "stream".to_owned(),
+        let here = |here: &LocalEnd| match here {
+            LocalEnd::Path(spot) => show(spot),
+            LocalEnd::Stream => "stream".to_owned(),
         };
-        let way = match Way::of(from, to, "/home/anna") {
-            Ok(Way::Out { service, from, to }) => {
+        let way = match Direction::parse(from, to, "/home/anna") {
+            Ok(Direction::Out { service, from, to }) => {
                 format!("out of {service} {} to {}", show(&from), here(&to))
             }
-            Ok(Way::Into { from, service, to }) => {
+            Ok(Direction::Into { from, service, to }) => {
                 format!("{} into {service} {}", here(&from), show(&to))
             }
             Err(error) => {
@@ -209,36 +215,36 @@ mod tests {
     }
 
     #[test]
-    fn one_side_is_a_service() {
-        check_way("web:/etc/hosts", "hosts", "out of web /etc/hosts to /home/anna/hosts");
-        check_way("web:etc/../srv/", "/tmp/./x", "out of web /srv/ to /tmp/x");
-        check_way("hosts", "web:/etc/", "/home/anna/hosts into web /etc/");
-        check_way(".", "web-run:/app/.", "/home/anna/* into web-run /app/*");
-        check_way("..", "web:/", "/home/ into web //*");
-        check_way("web:/", "-", "out of web //* to stream");
-        check_way("-", "web:/tmp", "stream into web /tmp");
+    fn one_side_must_be_a_service() {
+        check_direction("web:/etc/hosts", "hosts", "out of web /etc/hosts to /home/anna/hosts");
+        check_direction("web:etc/../srv/", "/tmp/./x", "out of web /srv/ to /tmp/x");
+        check_direction("hosts", "web:/etc/", "/home/anna/hosts into web /etc/");
+        check_direction(".", "web-run:/app/.", "/home/anna/* into web-run /app/*");
+        check_direction("..", "web:/", "/home/ into web //*");
+        check_direction("web:/", "-", "out of web //* to stream");
+        check_direction("-", "web:/tmp", "stream into web /tmp");
     }
 
     #[test]
-    fn a_colon_in_a_path_of_this_machine_is_told_by_what_is_before_it() {
-        check_way("./a:b", "web:/c", "/home/anna/a:b into web /c");
-        check_way("/srv/a:b", "web:/c", "/srv/a:b into web /c");
-        check_way("srv/a:b", "web:/c", "/home/anna/srv/a:b into web /c");
-        check_way("web:/a:b", ".", "out of web /a:b to /home/anna/*");
+    fn local_path_with_a_colon_is_detected_by_its_prefix() {
+        check_direction("./a:b", "web:/c", "/home/anna/a:b into web /c");
+        check_direction("/srv/a:b", "web:/c", "/srv/a:b into web /c");
+        check_direction("srv/a:b", "web:/c", "/home/anna/srv/a:b into web /c");
+        check_direction("web:/a:b", ".", "out of web /a:b to /home/anna/*");
     }
 
     #[test]
-    fn what_names_no_copy_is_said() {
-        check_way("a", "b", "neither `a` nor `b` is in a service");
-        check_way("-", "-", "neither `-` nor `-` is in a service");
-        check_way("a:/x", "b:/y", "both `a:/x` and `b:/y` are in services");
-        check_way("web:", "x", "`web:` has no path in service `web`");
-        check_way("", "web:/x", "a path is empty");
+    fn invalid_arguments_are_reported() {
+        check_direction("a", "b", "neither `a` nor `b` is in a service");
+        check_direction("-", "-", "neither `-` nor `-` is in a service");
+        check_direction("a:/x", "b:/y", "both `a:/x` and `b:/y` are in services");
+        check_direction("web:", "x", "`web:` has no path in service `web`");
+        check_direction("", "web:/x", "a path is empty");
     }
 
     #[track_caller]
     fn check(source: &str, is_folder: bool, to: &str, target: Target, expected: &str) {
-        let found = match landing((&spot(source), is_folder), (&spot(to), target)) {
+        let found = match destination((&copy_path(source), is_folder), (&copy_path(to), target)) {
             Ok(landing) => format!("{landing:?}"),
             Err(error) => error.to_string(),
         };
@@ -246,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_goes_where_docker_puts_it() {
+    fn file_destination_matches_docker() {
         check("/f", false, "/d", Target::Missing, "At");
         check("/f", false, "/d/", Target::Missing, "folder `/d` does not exist");
         check("/f", false, "/d", Target::Other, "At");
@@ -259,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_goes_where_docker_puts_it() {
+    fn folder_destination_matches_docker() {
         let onto = "cannot copy folder `/s` to `/d`, which is not a folder";
         for source in ["/s", "/s/"] {
             check(source, true, "/d", Target::Missing, "At");
@@ -274,9 +280,9 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_a_folder_and_a_name() {
-        assert_eq!(spot("/a/b").split(), ("/a", "b"));
-        assert_eq!(spot("/a").split(), ("/", "a"));
-        assert_eq!(spot("/").split(), ("/", ""));
+    fn path_splits_into_parent_and_name() {
+        assert_eq!(copy_path("/a/b").split(), ("/a", "b"));
+        assert_eq!(copy_path("/a").split(), ("/", "a"));
+        assert_eq!(copy_path("/").split(), ("/", ""));
     }
 }

@@ -13,20 +13,20 @@ use std::time::{Duration, SystemTime};
 use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::rules::Target;
-use super::{Done, Owners};
+use super::{CopyStats, Ownership};
 use crate::cli::errors::CliError;
 use crate::telemetry::chain;
 
 /// Maximum number of links to follow; more are a loop.
 const LINKS_MAX: usize = 40;
 /// Size of a tar block in bytes.
-const BLOCK: u64 = 512;
+const BLOCK_SIZE: u64 = 512;
 /// Permissions that the owner needs to create files in a folder.
 const WRITABLE: u32 = 0o700;
 
 /// What to unpack, and where.
 #[derive(Debug, Clone)]
-pub(super) struct Unpacking {
+pub(super) struct UnpackOptions {
     /// Target path.
     pub(super) root: PathBuf,
     /// First name of all paths in the archive. `None` for the content of a folder.
@@ -34,7 +34,7 @@ pub(super) struct Unpacking {
     /// Whether the source is a folder.
     pub(super) is_folder: bool,
     /// Owner of the files: the current user, or the same ids as in the container.
-    pub(super) owners: Owners,
+    pub(super) owners: Ownership,
 }
 
 /// Resolves the links of a path, and returns what is there.
@@ -42,7 +42,7 @@ pub(super) struct Unpacking {
 /// # Errors
 ///
 /// If it cannot be read, or its parent folder does not exist.
-pub(super) fn settle(path: &str) -> Result<(PathBuf, Target), CliError> {
+pub(super) fn resolve_path(path: &str) -> Result<(PathBuf, Target), CliError> {
     let failed = |error: io::Error| CliError::user(format!("cannot access `{path}`: {error}"));
     let mut place = PathBuf::from(path);
     for _ in 0..LINKS_MAX {
@@ -76,41 +76,41 @@ pub(super) fn settle(path: &str) -> Result<(PathBuf, Target), CliError> {
 ///
 /// If the archive is invalid, contains forbidden paths, or cannot be written. Files before the
 /// error remain.
-pub(super) fn unpack(unpacking: &Unpacking, from: impl Read) -> Result<Done, CliError> {
+pub(super) fn unpack(unpacking: &UnpackOptions, from: impl Read) -> Result<CopyStats, CliError> {
     let mut unpacker = Unpacker::new(unpacking)?;
     let mut archive = Archive::new(from);
     let unread =
         |error: io::Error| CliError::cluster(format!("invalid archive: {}", chain(&error)));
     for entry in archive.entries().map_err(unread)? {
         let mut entry = entry.map_err(unread)?;
-        unpacker.take(&mut entry)?;
+        unpacker.handle_entry(&mut entry)?;
     }
     unpacker.finish()
 }
 
 struct Unpacker<'u> {
-    unpacking: &'u Unpacking,
+    unpacking: &'u UnpackOptions,
     /// Nothing is written outside this folder.
     folder: PathBuf,
     /// Permissions and times of folders, which are set at the end.
     folders: Vec<(PathBuf, u32, u64)>,
     /// Whether to keep the permissions of an existing folder.
     is_kept: bool,
-    done: Done,
+    done: CopyStats,
 }
 
 impl<'u> Unpacker<'u> {
-    fn new(unpacking: &'u Unpacking) -> Result<Self, CliError> {
+    fn new(unpacking: &'u UnpackOptions) -> Result<Self, CliError> {
         let root = &unpacking.root;
-        let failed = |error: io::Error| cannot_write(root, &error);
+        let failed = |error: io::Error| write_error(root, &error);
         let found = match fs::symlink_metadata(root) {
             Ok(found) => Some(found),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(failed(error)),
         };
         let in_the_place = |what: &str, of: &str| {
-            let words = format!("cannot replace `{}`, {of}, with a {what}", root.display());
-            CliError::user(words).hint("remove it first, or choose another target")
+            let message = format!("cannot replace `{}`, {of}, with a {what}", root.display());
+            CliError::user(message).hint("remove it first, or choose another target")
         };
         let mut is_kept = false;
         let folder = match (unpacking.is_folder, found) {
@@ -129,10 +129,10 @@ impl<'u> Unpacker<'u> {
             (false, _) => root.parent().unwrap_or(Path::new("/")),
         };
         let folder = folder.canonicalize().map_err(failed)?;
-        Ok(Self { unpacking, folder, folders: Vec::new(), is_kept, done: Done::default() })
+        Ok(Self { unpacking, folder, folders: Vec::new(), is_kept, done: CopyStats::default() })
     }
 
-    fn take(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), CliError> {
+    fn handle_entry(&mut self, entry: &mut Entry<'_, impl Read>) -> Result<(), CliError> {
         let kind = entry.header().entry_type();
         if kind.is_pax_global_extensions() || kind.is_pax_local_extensions() {
             return Ok(());
@@ -145,24 +145,25 @@ impl<'u> Unpacker<'u> {
             ))
             .hint("check the container; nothing was written to this path")
         };
-        let path = entry.path().ok().and_then(|path| self.inner(&path)).ok_or_else(strange)?;
+        let path =
+            entry.path().ok().and_then(|path| self.relative_path(&path)).ok_or_else(strange)?;
         let is_itself = path.as_os_str().is_empty();
         if self.unpacking.is_folder {
             return match (is_itself, kind.is_dir()) {
-                (true, true) => self.take_root(entry),
+                (true, true) => self.apply_root(entry),
                 (true, false) => Err(strange()),
-                (false, _) => self.put(entry, &path),
+                (false, _) => self.extract(entry, &path),
             };
         }
         if !is_itself || kind.is_dir() {
             return Err(strange());
         }
         let root = self.unpacking.root.clone();
-        self.put(entry, Path::new(root.file_name().unwrap_or_default()))
+        self.extract(entry, Path::new(root.file_name().unwrap_or_default()))
     }
 
     /// Returns a path relative to the copied folder, or `None` if it is outside.
-    fn inner(&self, path: &Path) -> Option<PathBuf> {
+    fn relative_path(&self, path: &Path) -> Option<PathBuf> {
         let mut names = Vec::new();
         for part in path.components() {
             match part {
@@ -181,14 +182,14 @@ impl<'u> Unpacker<'u> {
     }
 
     /// Applies the entry of the folder itself, which exists already.
-    fn take_root(&mut self, entry: &Entry<'_, impl Read>) -> Result<(), CliError> {
+    fn apply_root(&mut self, entry: &Entry<'_, impl Read>) -> Result<(), CliError> {
         if self.is_kept {
             return Ok(());
         }
-        let failed = |error: io::Error| cannot_write(&self.folder, &error);
+        let failed = |error: io::Error| write_error(&self.folder, &error);
         let header = entry.header();
         let (mode, at) = (header.mode().map_err(failed)?, header.mtime().map_err(failed)?);
-        if self.unpacking.owners == Owners::Kept {
+        if self.unpacking.owners == Ownership::Kept {
             let owner =
                 |id: io::Result<u64>| id.and_then(|id| id.try_into().map_err(io::Error::other));
             let user = owner(header.uid()).map_err(failed)?;
@@ -200,9 +201,9 @@ impl<'u> Unpacker<'u> {
     }
 
     /// Unpacks an entry to a path below the folder.
-    fn put(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> Result<(), CliError> {
+    fn extract(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> Result<(), CliError> {
         let place = self.folder.join(path);
-        let failed = |error: io::Error| cannot_write(&place, &error);
+        let failed = |error: io::Error| write_error(&place, &error);
         let kind = entry.header().entry_type();
         let (target, size) = match kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -224,9 +225,10 @@ impl<'u> Unpacker<'u> {
                 return Ok(());
             }
         };
-        let head = self.head(entry.header(), (path, size), target.as_deref()).map_err(failed)?;
+        let head =
+            self.entry_header(entry.header(), (path, size), target.as_deref()).map_err(failed)?;
         let again = head.clone();
-        let keeps = self.unpacking.owners == Owners::Kept;
+        let keeps = self.unpacking.owners == Ownership::Kept;
         let put = unpack_one(head, (&mut *entry, size), &self.folder, keeps);
         let put = match (kind, put) {
             // The crate replaces everything except hard links. The path was checked before.
@@ -250,7 +252,7 @@ impl<'u> Unpacker<'u> {
 
     /// Creates the header of an archive with a single entry, because the crate only reads names
     /// from there.
-    fn head(
+    fn entry_header(
         &self,
         theirs: &Header,
         (path, size): (&Path, u64),
@@ -270,7 +272,7 @@ impl<'u> Unpacker<'u> {
                 header.set_entry_type(EntryType::Link);
                 let first = Path::new(OsStr::from_bytes(target.unwrap_or_default()));
                 let outside = || io::Error::other("it is a link to a file outside the copy");
-                let first = self.inner(first).ok_or_else(outside)?;
+                let first = self.relative_path(first).ok_or_else(outside)?;
                 head.append_link(&mut header, path, first)?;
             }
             (_, Some(target)) => {
@@ -295,11 +297,11 @@ impl<'u> Unpacker<'u> {
         Ok(head.get_ref().clone())
     }
 
-    fn finish(self) -> Result<Done, CliError> {
-        let is_exact = self.unpacking.owners == Owners::Kept;
+    fn finish(self) -> Result<CopyStats, CliError> {
+        let is_exact = self.unpacking.owners == Ownership::Kept;
         // The innermost folder first, because its parents can become inaccessible.
         for (path, mode, at) in self.folders.iter().rev() {
-            let failed = |error: io::Error| cannot_write(path, &error);
+            let failed = |error: io::Error| write_error(path, &error);
             let folder = File::open(path).map_err(failed)?;
             // Another process can replace a folder in the meantime.
             if !fs::symlink_metadata(path).map_err(failed)?.is_dir() {
@@ -323,7 +325,7 @@ fn unpack_one(
     folder: &Path,
     keeps: bool,
 ) -> io::Result<()> {
-    let padding = io::repeat(0).take(size.next_multiple_of(BLOCK) - size);
+    let padding = io::repeat(0).take(size.next_multiple_of(BLOCK_SIZE) - size);
     let mut archive = Archive::new(head.as_slice().chain(entry).chain(padding));
     archive.set_preserve_permissions(keeps);
     archive.set_preserve_ownerships(keeps);
@@ -335,7 +337,7 @@ fn unpack_one(
     }
 }
 
-fn cannot_write(path: &Path, error: &io::Error) -> CliError {
+fn write_error(path: &Path, error: &io::Error) -> CliError {
     let mut first: &dyn std::error::Error = error;
     while let Some(cause) = first.source() {
         first = cause;
@@ -346,8 +348,8 @@ fn cannot_write(path: &Path, error: &io::Error) -> CliError {
         Some(first) if is_systems(first) => first.to_string(),
         Some(_) | None => chain(error),
     };
-    let words = format!("cannot write `{}`: {detail}", path.display());
-    CliError::user(printable(&words))
+    let message = format!("cannot write `{}`: {detail}", path.display());
+    CliError::user(printable(&message))
 }
 
 /// Escapes a name from the archive.

@@ -5,8 +5,8 @@ use std::path::Path;
 use tokio::sync::mpsc;
 
 use super::into::from_disk;
-use super::pack::{Packing, pack};
-use super::{Owners, bar, warn_of_skipped};
+use super::pack::{PackOptions, pack};
+use super::{Ownership, bar, warn_of_skipped};
 use crate::api::FillVolume;
 use crate::api::client::Client;
 use crate::cli::Context;
@@ -14,7 +14,7 @@ use crate::cli::errors::CliError;
 use crate::docker::stream_of;
 
 /// Maximum number of buffered chunks.
-const PIECES: usize = 4;
+const CHUNK_QUEUE_CAPACITY: usize = 4;
 
 /// Creates a volume with the content of a folder.
 ///
@@ -27,13 +27,13 @@ pub(in crate::cli) async fn fill(
     folder: &Path,
     request: &FillVolume,
 ) -> Result<(), CliError> {
-    let (sender, input) = mpsc::channel(PIECES);
+    let (sender, input) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
     let frames = client.fill(request, stream_of(input)).await?;
-    let words = format!("copying `{}` to `{}`", folder.display(), request.host);
-    let bar = bar(context, &words);
+    let message = format!("copying `{}` to `{}`", folder.display(), request.host);
+    let bar = bar(context, &message);
     // The same ids as with a bind mount.
     let packing =
-        Packing { from: folder.to_owned(), name: None, owners: Owners::Kept, sparse: true };
+        PackOptions { from: folder.to_owned(), name: None, owners: Ownership::Kept, sparse: true };
     let done = from_disk((sender, frames), move |sent| pack(&packing, sent), &bar).await;
     bar.finish_and_clear();
     warn_of_skipped(&done?, context);

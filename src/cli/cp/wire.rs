@@ -10,15 +10,15 @@ use tokio::sync::mpsc;
 
 use crate::api::client::Client;
 use crate::api::console::FRAME_MAX;
-use crate::api::{CopyRequest, CopyStep, Frame, Frames, Looked};
+use crate::api::{CopyRequest, CopyStep, Frame, Frames, StatResponse};
 use crate::cli::errors::{CliError, Kind};
 use crate::docker::stream_of;
 use crate::model::{AppName, ServiceName};
 
 /// Maximum number of buffered chunks between a thread and the connection.
-const PIECES: usize = 4;
+const CHUNK_QUEUE_CAPACITY: usize = 4;
 /// An archive ends with this many zero bytes, unless it is truncated.
-const END: usize = 1024;
+const TRAILER_LEN: usize = 1024;
 
 /// The replicas of a service.
 #[derive(Debug)]
@@ -29,12 +29,12 @@ pub(super) struct Replicas {
 }
 
 impl Replicas {
-    async fn ask(
+    async fn request(
         &self,
         index: Option<u32>,
         step: CopyStep,
     ) -> Result<(mpsc::Sender<Frame>, Frames), CliError> {
-        let (sender, input) = mpsc::channel(PIECES);
+        let (sender, input) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
         let (app, service) = (self.app.clone(), self.service.clone());
         let request = CopyRequest { app, service, index, step };
         let frames = self.client.copy(&request, stream_of(input)).await?;
@@ -46,10 +46,15 @@ impl Replicas {
     /// # Errors
     ///
     /// If there is no such replica, or the agent does not respond.
-    pub(super) async fn look(&self, index: Option<u32>, path: &str) -> Result<Looked, CliError> {
-        let (_held, mut frames) = self.ask(index, CopyStep::Look { path: path.to_owned() }).await?;
+    pub(super) async fn stat(
+        &self,
+        index: Option<u32>,
+        path: &str,
+    ) -> Result<StatResponse, CliError> {
+        let (_held, mut frames) =
+            self.request(index, CopyStep::Look { path: path.to_owned() }).await?;
         let mut json = BytesMut::new();
-        while let Some(piece) = said(&mut frames).await? {
+        while let Some(piece) = next_output(&mut frames).await? {
             json.extend_from_slice(&piece);
         }
         serde_json::from_slice(&json).map_err(|error| {
@@ -68,10 +73,10 @@ impl Replicas {
         index: u32,
         path: String,
     ) -> Result<(mpsc::Sender<Frame>, Frames), CliError> {
-        self.ask(Some(index), CopyStep::Read { path }).await
+        self.request(Some(index), CopyStep::Read { path }).await
     }
 
-    /// Writes a tar stream to a folder. [`ended`] returns the result; keep the sender until then.
+    /// Writes a tar stream to a folder. [`await_completion`] returns the result; keep the sender until then.
     ///
     /// # Errors
     ///
@@ -81,7 +86,7 @@ impl Replicas {
         index: u32,
         folder: String,
     ) -> Result<(mpsc::Sender<Frame>, Frames), CliError> {
-        self.ask(Some(index), CopyStep::Write { folder }).await
+        self.request(Some(index), CopyStep::Write { folder }).await
     }
 }
 
@@ -95,12 +100,12 @@ pub(super) async fn receive(
     mut take: impl AsyncFnMut(Bytes) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let mut n_zeros = 0;
-    while let Some(piece) = said(&mut frames).await? {
+    while let Some(piece) = next_output(&mut frames).await? {
         let zeros = piece.iter().rev().take_while(|byte| **byte == 0).count();
         n_zeros = if zeros == piece.len() { n_zeros + zeros } else { zeros };
         take(piece).await?;
     }
-    if n_zeros < END {
+    if n_zeros < TRAILER_LEN {
         return Err(CliError::cluster("Docker sent an incomplete archive"));
     }
     Ok(())
@@ -111,8 +116,8 @@ pub(super) async fn receive(
 /// # Errors
 ///
 /// If writing failed.
-pub(super) async fn ended(mut frames: Frames) -> Result<(), CliError> {
-    while said(&mut frames).await?.is_some() {}
+pub(super) async fn await_completion(mut frames: Frames) -> Result<(), CliError> {
+    while next_output(&mut frames).await?.is_some() {}
     Ok(())
 }
 
@@ -121,7 +126,7 @@ pub(super) async fn ended(mut frames: Frames) -> Result<(), CliError> {
 /// # Errors
 ///
 /// If the step failed, or the connection ended too early.
-async fn said(frames: &mut Frames) -> Result<Option<Bytes>, CliError> {
+async fn next_output(frames: &mut Frames) -> Result<Option<Bytes>, CliError> {
     while let Some(frame) = frames.next().await {
         match frame? {
             Frame::Output(piece) => return Ok(Some(piece)),
@@ -139,19 +144,19 @@ async fn said(frames: &mut Frames) -> Result<Option<Bytes>, CliError> {
 }
 
 /// Writer for data to a container.
-pub(super) struct Sent {
+pub(super) struct FrameWriter {
     to: mpsc::Sender<Frame>,
     held: BytesMut,
     bar: ProgressBar,
 }
 
-impl Sent {
+impl FrameWriter {
     pub(super) fn new(to: mpsc::Sender<Frame>, bar: ProgressBar) -> Self {
         Self { to, held: BytesMut::with_capacity(FRAME_MAX), bar }
     }
 
     /// Marks the end of the data.
-    pub(super) fn end(mut self) {
+    pub(super) fn finish(mut self) {
         // The receiver may be closed already. Its response contains the result.
         if self.flush().is_ok() {
             let _ = self.to.blocking_send(Frame::InputEnd);
@@ -159,7 +164,7 @@ impl Sent {
     }
 }
 
-impl Write for Sent {
+impl Write for FrameWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(FRAME_MAX - self.held.len());
         self.held.extend_from_slice(&bytes[..length]);
@@ -183,24 +188,24 @@ impl Write for Sent {
 
 /// Returns true if the error only means that the receiver is closed. The response contains the
 /// reason.
-pub(super) fn is_gone(error: &CliError) -> bool {
+pub(super) fn is_receiver_closed(error: &CliError) -> bool {
     error.kind == Kind::BrokenPipe
 }
 
 /// Reader for data from a container.
-pub(super) struct Came {
+pub(super) struct ChunkReader {
     from: mpsc::Receiver<Option<Bytes>>,
     piece: Bytes,
     is_whole: bool,
 }
 
 /// Creates a channel to a thread. `None` marks the end; without it, the data is truncated.
-pub(super) fn came() -> (mpsc::Sender<Option<Bytes>>, Came) {
-    let (to, from) = mpsc::channel(PIECES);
-    (to, Came { from, piece: Bytes::new(), is_whole: false })
+pub(super) fn chunk_channel() -> (mpsc::Sender<Option<Bytes>>, ChunkReader) {
+    let (to, from) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
+    (to, ChunkReader { from, piece: Bytes::new(), is_whole: false })
 }
 
-impl Read for Came {
+impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() && !self.is_whole {
             match self.from.blocking_recv() {
@@ -235,23 +240,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_archive_without_its_end_is_an_error() {
+    async fn archive_without_a_trailer_is_an_error() {
         let whole = vec![output(&[7; 600]), output(&[0; 700]), output(&[0; 400])];
         let end = || vec![Ok(Frame::Alive), Ok(Frame::Ended(0))];
         assert_eq!(received([whole.clone(), end()].concat()).await, Ok(1700));
         let cut = vec![output(&[0; 700]), output(&[7; 10]), output(&[0; 700])];
-        let words = "Docker sent an incomplete archive";
-        assert_eq!(received([cut, end()].concat()).await, Err(words.to_owned()));
-        let words = "the connection closed before the response was complete";
-        assert_eq!(received(whole.clone()).await, Err(words.to_owned()));
+        let message = "Docker sent an incomplete archive";
+        assert_eq!(received([cut, end()].concat()).await, Err(message.to_owned()));
+        let message = "the connection closed before the response was complete";
+        assert_eq!(received(whole.clone()).await, Err(message.to_owned()));
         let lost = vec![Err(ApiError::cluster("the connection broke: reset"))];
-        let words = "the connection broke: reset";
-        assert_eq!(received([whole, lost].concat()).await, Err(words.to_owned()));
+        let message = "the connection broke: reset";
+        assert_eq!(received([whole, lost].concat()).await, Err(message.to_owned()));
     }
 
     #[test]
-    fn a_reader_tells_an_end_from_a_break() {
-        let (to, mut came) = came();
+    fn reader_distinguishes_eof_from_disconnect() {
+        let (to, mut came) = chunk_channel();
         for piece in ["one", "", "two"] {
             to.blocking_send(Some(Bytes::from(piece))).unwrap();
         }
@@ -259,19 +264,19 @@ mod tests {
         let mut text = String::new();
         came.read_to_string(&mut text).unwrap();
         assert_eq!(text, "onetwo");
-        let (to, mut cut) = super::came();
+        let (to, mut cut) = super::chunk_channel();
         to.blocking_send(Some(Bytes::from("half"))).unwrap();
         drop(to);
         assert!(cut.read_to_string(&mut text).is_err());
     }
 
     #[test]
-    fn what_is_written_goes_in_frames_and_then_its_end() {
-        let (to, mut from) = mpsc::channel(PIECES);
+    fn writer_sends_frames_then_an_end_marker() {
+        let (to, mut from) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
         let writer = std::thread::spawn(move || {
-            let mut sent = Sent::new(to, ProgressBar::hidden());
+            let mut sent = FrameWriter::new(to, ProgressBar::hidden());
             sent.write_all(&vec![7; 2 * FRAME_MAX + 5]).unwrap();
-            sent.end();
+            sent.finish();
         });
         let mut lengths = Vec::new();
         while let Some(frame) = from.blocking_recv() {
@@ -283,9 +288,9 @@ mod tests {
         }
         writer.join().unwrap();
         assert_eq!(lengths, [FRAME_MAX, FRAME_MAX, 5, 0]);
-        let (to, from) = mpsc::channel(PIECES);
+        let (to, from) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
         drop(from);
-        let mut nobody = Sent::new(to, ProgressBar::hidden());
+        let mut nobody = FrameWriter::new(to, ProgressBar::hidden());
         let error = nobody.write_all(&vec![7; FRAME_MAX]).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::BrokenPipe);
     }

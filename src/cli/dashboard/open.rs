@@ -14,12 +14,12 @@ use tokio::net::TcpListener;
 
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, show};
-use crate::dashboard::local::{LINK_LIFE, LocalSession};
+use crate::dashboard::local::{LINK_TTL, LocalSession};
 use crate::dashboard::{secret, server};
 use crate::supervisor::Supervisor;
 
 /// Interval between checks whether the session has ended.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Serves the dashboard until the session ends or the user interrupts the command. Port 0 selects a free one.
 pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Outcome, CliError> {
@@ -41,7 +41,7 @@ pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Out
         true => context.printer.json(&serde_json::json!({ "url": url }))?,
         false => context.printer.data(&url)?,
     }
-    let life = show::age(LINK_LIFE.as_secs());
+    let life = show::age(LINK_TTL.as_secs());
     context.printer.say(&format!("the link is valid once, for {life}; press Ctrl-C to stop"));
     if std::env::var_os("SSH_CONNECTION").is_some() {
         let port = address.port();
@@ -61,7 +61,7 @@ pub(super) async fn run(port: u16, opens: bool, context: &Context) -> Result<Out
     context.is_attached.store(true, Ordering::Relaxed);
     let ended = async {
         while !session.has_ended() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
 use crate::api::client::Client;
-use crate::api::{Advice, ApiError, CheckoutDone, CheckoutJob, GitPlan, GitProject};
+use crate::api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
 use crate::cli::apply;
-use crate::cli::args::{CheckoutArgs, ProjectArgs, ProjectRest};
+use crate::cli::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
 use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::wanted::{Manner, Selection, Wanted};
+use crate::cli::wanted::{ApplyOptions, DesiredApp, Selection};
 use crate::cli::{Context, printer, project, up};
 use crate::compose::has_project;
 use crate::model::{AppName, MountSource, Revision, clean_path, relative_to};
@@ -27,27 +27,27 @@ pub(super) async fn run(context: &Context) -> Result<Outcome, CliError> {
     let _ = set_parent_process_death_signal(Some(Signal::KILL));
     let job = serde_json::from_reader(std::io::stdin())
         .map_err(|error| CliError::user(format!("only agents can use this command: {error}")))?;
-    let result = carry_out(job, context).await.map_err(flattened);
+    let result = execute(job, context).await.map_err(flatten_error);
     context.printer.json_line(&result).map(|()| Outcome::Done)
 }
 
-async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, CliError> {
+async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, CliError> {
     if let Some(jail) = &job.jail {
-        enter(jail)?;
+        enter_jail(jail)?;
         if job.app.is_none() {
-            return only_name(&job);
+            return empty_plan(&job);
         }
     }
     let client = context.client();
     // Warnings go to standard error, where the agent collects them.
-    let mut wanted = Wanted::load(Selection::default(), project(&job)?, "up", context)?;
+    let mut wanted = DesiredApp::load(Selection::default(), project(&job)?, "up", context)?;
     check_mounts(&wanted.translation.revision, &job.root)?;
     if job.jail.is_some() {
         check_builds(&wanted.translation.builds)?;
     }
     hide_local_files(&mut wanted, &client).await?;
-    let (preview, _) = wanted.preview(&client, &Manner::default()).await?;
-    apply::refused(&preview)?;
+    let (preview, _) = wanted.preview(&client, &ApplyOptions::default()).await?;
+    apply::check_refusals(&preview)?;
     let note = |Advice { message, hint }: Advice| match hint {
         Some(hint) => format!("{message}; {hint}"),
         None => message,
@@ -59,15 +59,15 @@ async fn carry_out(job: CheckoutJob, context: &Context) -> Result<CheckoutDone, 
         changes: preview.changes.into_iter().take(LISTED_MAX).collect(),
         notes: preview.notes.into_iter().take(LISTED_MAX).map(note).collect(),
     };
-    let Some(command) = job.command else { return Ok(CheckoutDone { plan, submitted: None }) };
+    let Some(command) = job.command else { return Ok(CheckoutResult { plan, submitted: None }) };
     // Without progress, the error of a failed build contains its last lines.
     let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
-    Ok(CheckoutDone { plan, submitted: Some(applied.submitted) })
+    Ok(CheckoutResult { plan, submitted: Some(applied.submitted) })
 }
 
 /// Makes a folder the root of the file system. No path or link in the repository can then lead to a file of the host,
 /// whichever key names it.
-fn enter(jail: &Path) -> Result<(), CliError> {
+fn enter_jail(jail: &Path) -> Result<(), CliError> {
     chroot(jail).and_then(|()| chdir("/")).map_err(|error| {
         CliError::cluster(format!("cannot confine the checkout: {error}"))
             .hint("give the agent the capability `CAP_SYS_CHROOT`")
@@ -75,10 +75,10 @@ fn enter(jail: &Path) -> Result<(), CliError> {
 }
 
 /// Returns an empty plan with the name of the Compose project.
-fn only_name(job: &CheckoutJob) -> Result<CheckoutDone, CliError> {
+fn empty_plan(job: &CheckoutJob) -> Result<CheckoutResult, CliError> {
     let app = AppName::new(project::load(&project(job)?, &[], None)?.project.name);
     let plan = GitPlan { app, from: None, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
-    Ok(CheckoutDone { plan, submitted: None })
+    Ok(CheckoutResult { plan, submitted: None })
 }
 
 /// Refuses builds that need Git or OpenSSH, which a jail does not have.
@@ -88,8 +88,8 @@ fn check_builds(builds: &[Build]) -> Result<(), CliError> {
         !build.ssh.is_empty() || build.contexts.values().chain([&build.context]).any(is_url)
     };
     let Some(Build { service, .. }) = builds.iter().find(needs_program) else { return Ok(()) };
-    let words = format!("a confined source cannot build `{service}` with `ssh` or from a URL");
-    Err(CliError::user(words).hint("build the image elsewhere and push it to a registry"))
+    let message = format!("a confined source cannot build `{service}` with `ssh` or from a URL");
+    Err(CliError::user(message).hint("build the image elsewhere and push it to a registry"))
 }
 
 /// Returns the options that select the project in the checkout.
@@ -108,7 +108,7 @@ fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
             .hint("name its folder or the file with `--path`"));
     }
     variables.entry("PWD".to_owned()).or_insert_with(|| folder.display().to_string());
-    let rest = ProjectRest {
+    let rest = CommonProjectArgs {
         project_name: job.app.as_ref().map(ToString::to_string),
         project_directory: None,
         profiles,
@@ -138,7 +138,7 @@ fn check_mounts(revision: &Revision, root: &Path) -> Result<(), CliError> {
 
 /// Keeps the agent from preferring paths of this host. It only does that for a revision without a host, and which host
 /// polls must make no difference.
-async fn hide_local_files(wanted: &mut Wanted, client: &Client) -> Result<(), CliError> {
+async fn hide_local_files(wanted: &mut DesiredApp, client: &Client) -> Result<(), CliError> {
     if let Some(host) = client.status().await?.host {
         wanted.translation.revision.origin.host = host;
     }
@@ -146,7 +146,7 @@ async fn hide_local_files(wanted: &mut Wanted, client: &Client) -> Result<(), Cl
 }
 
 /// Combines all problems of an error and its excerpt in one message.
-fn flattened(error: CliError) -> ApiError {
+fn flatten_error(error: CliError) -> ApiError {
     let CliError { kind, mut complaints, excerpt } = error;
     let is_single = complaints.len() == 1 && excerpt.is_none();
     let hint = complaints.first_mut().filter(|_| is_single).and_then(|one| one.hint.take());

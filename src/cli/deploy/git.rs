@@ -7,12 +7,12 @@ use data_encoding::{BASE64, BASE64_NOPAD};
 use sha2::{Digest, Sha256};
 
 use super::status;
-use super::wait::{WaitArgs, failure, how_to_look};
+use super::wait::{WaitArgs, failure, status_hint};
 use crate::api::client::{Client, ClientError};
 use crate::api::{
     ErrorKind, GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit,
 };
-use crate::cli::args::{self, ProjectArgs, ProjectRest};
+use crate::cli::args::{self, CommonProjectArgs, ProjectArgs};
 use crate::cli::errors::{CliError, Kind, Outcome};
 use crate::cli::{Context, stored, terminal, text_file};
 use crate::model::AppName;
@@ -42,7 +42,7 @@ pub(super) struct GitArgs {
     #[arg(long)]
     confined: bool,
     /// Variable for the Compose file; without a value, that of this shell. Can be repeated
-    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = parse_variable)]
     env: Vec<(String, String)>,
     /// Read an access token for HTTPS from standard input
     #[arg(long, conflicts_with = "ssh_key")]
@@ -73,7 +73,7 @@ pub(super) async fn run(
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let request = args.request(global, context).await?;
     context.printer.say("fetching the newest commit");
@@ -94,7 +94,7 @@ pub(super) async fn run(
         context.printer.say(&format!("trusting the key of the SSH server: {key}"));
     }
     context.printer.say(&format!("branch `{branch}` is at {}: {subject}", short_commit(&commit)));
-    status::say_plan(&plan, context);
+    status::print_plan(&plan, context);
     if args.dry_run {
         return Ok(Outcome::Done);
     }
@@ -110,7 +110,7 @@ pub(super) async fn run(
         ));
         terminal::confirm(args.yes, &context.printer).await?;
     }
-    context.if_interrupted(how_to_look(&app));
+    context.set_interrupt_hint(status_hint(&app));
     let known_hosts = request.known_hosts.clone().or(known_hosts);
     let request =
         GitRequest { app: Some(app.clone()), branch: Some(branch), known_hosts, ..request };
@@ -125,11 +125,11 @@ impl GitArgs {
         global: ProjectArgs,
         context: &Context,
     ) -> Result<GitRequest, CliError> {
-        let ProjectArgs { files, rest } = global.then(self.project.clone());
-        let ProjectRest { project_name, project_directory, profiles, env_files, .. } = rest;
+        let ProjectArgs { files, rest } = global.merge(self.project.clone());
+        let CommonProjectArgs { project_name, project_directory, profiles, env_files, .. } = rest;
         if project_directory.is_some() {
-            let words = "`--project-directory` does not apply to a repository";
-            return Err(CliError::new(Kind::Usage, words).hint("use `--path`"));
+            let message = "`--project-directory` does not apply to a repository";
+            return Err(CliError::new(Kind::Usage, message).hint("use `--path`"));
         }
         let texts =
             |paths: Vec<PathBuf>| paths.iter().map(|one| one.display().to_string()).collect();
@@ -160,9 +160,9 @@ impl GitArgs {
         if self.url.starts_with("http://") {
             context.printer.warn("`http://` sends the token without encryption");
         }
-        let token = match terminal::can_ask() {
-            true => terminal::ask(&context.printer, "access token: ", true).await?,
-            false => terminal::secret_from_input("token")?,
+        let token = match terminal::can_prompt() {
+            true => terminal::prompt(&context.printer, "access token: ", true).await?,
+            false => terminal::secret_from_stdin("token")?,
         };
         let username = self.username.clone().unwrap_or_else(|| "git".to_owned());
         Ok(Some(GitCredential::Token { username, token }))
@@ -184,7 +184,7 @@ fn is_path(url: &str) -> bool {
 }
 
 /// Parses `NAME=VALUE`, or `NAME` with the value from the environment.
-fn variable(text: &str) -> Result<(String, String), String> {
+fn parse_variable(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some(("", _)) => Err("the name is missing: use `NAME=VALUE`".to_owned()),
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),

@@ -7,7 +7,7 @@ use crate::cli::{Context, apply, args, printer, show};
 use crate::model::AppName;
 
 /// Width of the labels of `status`.
-const LABEL: usize = 10;
+const LABEL_WIDTH: usize = 10;
 
 pub(super) async fn list(context: &Context) -> Result<Outcome, CliError> {
     let all = context.client().git_sources().await?;
@@ -36,7 +36,7 @@ fn row(view: &GitView) -> Vec<String> {
     let commit = |id: &Option<String>| show::or_dash(id.as_deref().map_or("", short_commit));
     vec![
         view.app.to_string(),
-        word(view.state).to_owned(),
+        state_label(view.state).to_owned(),
         commit(&view.running_commit),
         commit(&view.latest_commit),
         view.branch.clone(),
@@ -45,7 +45,7 @@ fn row(view: &GitView) -> Vec<String> {
     ]
 }
 
-fn word(state: GitState) -> &'static str {
+fn state_label(state: GitState) -> &'static str {
     match state {
         GitState::Syncing => "syncing",
         GitState::Failed => "failed",
@@ -68,7 +68,7 @@ pub(super) async fn show(app: &AppName, context: &Context) -> Result<Outcome, Cl
     for (label, text) in fields(&view) {
         for (index, line) in text.lines().enumerate() {
             let label = if index == 0 { label } else { "" };
-            context.printer.data(&format!("{label:LABEL$}{}", printer::line(line)))?;
+            context.printer.data(&format!("{label:LABEL_WIDTH$}{}", printer::line(line)))?;
         }
     }
     if let Some(plan) = &view.pending_plan {
@@ -76,9 +76,9 @@ pub(super) async fn show(app: &AppName, context: &Context) -> Result<Outcome, Cl
             let table = show::plan(&plan.changes, printer::stdout_width());
             context.printer.data(&format!("\n{table}\n"))?;
         }
-        say_summary(plan, context);
+        print_summary(plan, context);
     }
-    say_next_steps(&view, context);
+    print_next_steps(&view, context);
     Ok(Outcome::Done)
 }
 
@@ -92,7 +92,7 @@ fn fields(view: &GitView) -> Vec<(&'static str, String)> {
     let every = jiff::SignedDuration::from_secs(view.every_seconds.try_into().unwrap_or(i64::MAX));
     vec![
         ("app", view.app.to_string()),
-        ("state", word(view.state).to_owned()),
+        ("state", state_label(view.state).to_owned()),
         ("url", view.url.clone()),
         ("branch", view.branch.clone()),
         ("path", view.path.clone()),
@@ -109,7 +109,7 @@ fn fields(view: &GitView) -> Vec<(&'static str, String)> {
 }
 
 /// Prints the commands that approve a pending commit and undo drift.
-pub(super) fn say_next_steps(view: &GitView, context: &Context) {
+pub(super) fn print_next_steps(view: &GitView, context: &Context) {
     let app = &view.app;
     if let Some(commit) = view.pending_commit.as_deref().map(short_commit) {
         context.printer.say(&format!(
@@ -122,12 +122,12 @@ pub(super) fn say_next_steps(view: &GitView, context: &Context) {
 }
 
 /// Prints a plan to standard error.
-pub(super) fn say_plan(plan: &GitPlan, context: &Context) {
-    apply::say_changes(&plan.changes, context);
-    say_summary(plan, context);
+pub(super) fn print_plan(plan: &GitPlan, context: &Context) {
+    apply::show_changes(&plan.changes, context);
+    print_summary(plan, context);
 }
 
-fn say_summary(plan: &GitPlan, context: &Context) {
+fn print_summary(plan: &GitPlan, context: &Context) {
     let summary = match (show::plan_summary(&plan.changes), plan.more_changes) {
         (summary, _) if summary.is_empty() => "no replica would change".to_owned(),
         (summary, 0) => summary,

@@ -6,7 +6,9 @@ use super::status;
 use crate::api::client::Client;
 use crate::api::{GitAccepted, GitState, GitView, Submitted, short_commit};
 use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::follow::{Goal, LOOK, PATIENCE, Until, follow, follow_current, is_passing};
+use crate::cli::follow::{
+    Goal, POLL_INTERVAL, RESPONSE_TIMEOUT, Until, follow, follow_current, is_transient,
+};
 use crate::cli::{Context, args, printer, show};
 use crate::model::AppName;
 
@@ -22,7 +24,7 @@ pub(super) struct WaitArgs {
 }
 
 /// Returns how to check a source later.
-pub(super) fn how_to_look(app: &AppName) -> String {
+pub(super) fn status_hint(app: &AppName) -> String {
     format!("the cluster continues; check with `muster deploy status {app}`")
 }
 
@@ -38,11 +40,11 @@ impl WaitArgs {
         accepted: GitAccepted,
         context: &Context,
     ) -> Result<Outcome, CliError> {
-        context.if_interrupted(how_to_look(app));
+        context.set_interrupt_hint(status_hint(app));
         let (client, begun) = (context.client(), Instant::now());
         let mut view = client.git_source(app).await?;
         if self.detach {
-            context.printer.say(&how_to_look(app));
+            context.printer.say(&status_hint(app));
             return print_json(&view, context);
         }
         context.printer.say(&format!("waiting for `{}`, which polls the repository", view.host));
@@ -70,7 +72,7 @@ impl WaitArgs {
         if let Some(commit) = view.running_commit.as_deref().map(short_commit) {
             context.printer.say(&format!("app `{app}` runs commit {commit} of `{}`", view.branch));
         }
-        status::say_next_steps(&view, context);
+        status::print_next_steps(&view, context);
         Ok(Outcome::Done)
     }
 
@@ -87,13 +89,13 @@ impl WaitArgs {
                     return Ok(view);
                 }
                 Ok(_) => heard = Instant::now(),
-                Err(error) if is_passing(&error) && heard.elapsed() < PATIENCE => {}
+                Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {}
                 Err(error) => return Err(error.into()),
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let words = format!("app `{app}` is not deployed after {}", show::elapsed(self.timeout));
-        Err(CliError::cluster(words).hint(how_to_look(app)))
+        let message = format!("app `{app}` is not deployed after {}", show::elapsed(self.timeout));
+        Err(CliError::cluster(message).hint(status_hint(app)))
     }
 }
 

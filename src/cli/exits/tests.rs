@@ -4,10 +4,10 @@ use super::*;
 use crate::api::fake::samples;
 
 /// A replica: service, number, state, exit code, start time.
-type One<'a> = (&'a str, u32, Phase, Option<i64>, u64);
+type ReplicaRow<'a> = (&'a str, u32, Phase, Option<i64>, u64);
 
-fn detail(all: &[One<'_>]) -> AppDetail {
-    let replica = |(service, index, phase, exit_code, began): &One<'_>| ReplicaView {
+fn detail(all: &[ReplicaRow<'_>]) -> AppDetail {
+    let replica = |(service, index, phase, exit_code, began): &ReplicaRow<'_>| ReplicaView {
         exit_code: *exit_code,
         began: exit_code.map(|_| *began),
         phase: Some(*phase),
@@ -20,17 +20,17 @@ fn detail(all: &[One<'_>]) -> AppDetail {
     samples::detail(all.iter().map(replica).collect(), services.collect())
 }
 
-fn runs(service: &str) -> One<'_> {
+fn running(service: &str) -> ReplicaRow<'_> {
     (service, 1, Phase::Running, None, 0)
 }
 
-fn ended(service: &str, code: i64) -> One<'_> {
+fn exited(service: &str, code: i64) -> ReplicaRow<'_> {
     let phase = if code == 0 { Phase::Completed } else { Phase::Failed };
     (service, 1, phase, Some(code), 5)
 }
 
-fn rules(on_exit: OnExit, exit_code_from: Option<&str>) -> Rules {
-    Rules {
+fn rules(on_exit: OnExit, exit_code_from: Option<&str>) -> ExitRules {
+    ExitRules {
         on_exit,
         exit_code_from: exit_code_from.map(ServiceName::from),
         services: BTreeSet::new(),
@@ -40,114 +40,119 @@ fn rules(on_exit: OnExit, exit_code_from: Option<&str>) -> Rules {
 
 /// Checks which service stops the others after these states, if any, and the exit code.
 #[track_caller]
-fn check(rules: Rules, seen: &[&[One<'_>]], trigger: Option<&str>, code: i64) {
-    let mut exits = Exits::new(rules, None);
+fn check(rules: ExitRules, seen: &[&[ReplicaRow<'_>]], trigger: Option<&str>, code: i64) {
+    let mut exits = ExitTracker::new(rules, None);
     for all in seen {
-        exits.take_in(&detail(all));
+        exits.observe(&detail(all));
     }
     let found = exits.trigger().map(|exit| exit.replica.service.as_str());
     assert_eq!((found, exits.code()), (trigger, code), "{exits:?}");
 }
 
 #[test]
-fn the_first_exit_stops_the_others_if_this_is_asked_for() {
+fn first_exit_stops_the_others_on_request() {
     use OnExit::{Continue, Stop, StopAfterFailure};
-    let both = |web: i64, tests: i64| [ended("web", web), ended("tests", tests)];
+    let both = |web: i64, tests: i64| [exited("web", web), exited("tests", tests)];
     check(rules(Continue, None), &[&both(1, 2)], None, 0);
-    check(rules(Stop, None), &[&[runs("web"), ended("tests", 0)]], Some("tests"), 0);
-    check(rules(Stop, None), &[&[runs("web"), ended("tests", 3)]], Some("tests"), 3);
+    check(rules(Stop, None), &[&[running("web"), exited("tests", 0)]], Some("tests"), 0);
+    check(rules(Stop, None), &[&[running("web"), exited("tests", 3)]], Some("tests"), 3);
     check(rules(StopAfterFailure, None), &[&both(0, 0)], None, 0);
     check(rules(StopAfterFailure, None), &[&both(0, 4)], Some("tests"), 4);
     // If several containers exit at the same time, a failure takes precedence.
     check(rules(Stop, None), &[&both(0, 4)], Some("tests"), 4);
     // Otherwise, the first exit takes precedence.
-    let first: &[One<'_>] = &[ended("web", 2), runs("tests")];
+    let first: &[ReplicaRow<'_>] = &[exited("web", 2), running("tests")];
     check(rules(Stop, None), &[first, &both(2, 4)], Some("web"), 2);
 }
 
 #[test]
-fn the_exit_code_is_that_of_the_chosen_service() {
+fn exit_code_comes_from_the_selected_service() {
     let from = |on_exit| rules(on_exit, Some("tests"));
-    let first: &[One<'_>] = &[ended("web", 2), runs("tests")];
-    let then: &[One<'_>] = &[ended("web", 2), ended("tests", 137)];
+    let first: &[ReplicaRow<'_>] = &[exited("web", 2), running("tests")];
+    let then: &[ReplicaRow<'_>] = &[exited("web", 2), exited("tests", 137)];
     check(from(OnExit::Stop), &[first], Some("web"), 2);
     check(from(OnExit::Stop), &[first, then], Some("web"), 137);
-    check(from(OnExit::Stop), &[&[runs("web"), ended("tests", 0)]], Some("tests"), 0);
-    check(from(OnExit::StopAfterFailure), &[&[ended("tests", 0), ended("web", 1)]], Some("web"), 0);
+    check(from(OnExit::Stop), &[&[running("web"), exited("tests", 0)]], Some("tests"), 0);
+    check(
+        from(OnExit::StopAfterFailure),
+        &[&[exited("tests", 0), exited("web", 1)]],
+        Some("web"),
+        0,
+    );
 }
 
 #[test]
-fn a_service_that_others_wait_for_may_complete() {
-    let all = |code| [ended("migrate", code), runs("tests")];
+fn awaited_dependency_may_complete() {
+    let all = |code| [exited("migrate", code), running("tests")];
     check(rules(OnExit::Stop, None), &[&all(0)], None, 0);
     check(rules(OnExit::Stop, None), &[&all(1)], Some("migrate"), 1);
 }
 
 #[test]
-fn what_ended_before_is_not_an_exit() {
+fn earlier_exits_are_ignored() {
     let before =
-        detail(&[ended("tests", 1), runs("web"), ("web", 2, Phase::Completed, Some(0), 1)]);
-    let mut exits = Exits::new(rules(OnExit::Stop, None), Some(&before));
-    assert_eq!(exits.take_in(&before), []);
+        detail(&[exited("tests", 1), running("web"), ("web", 2, Phase::Completed, Some(0), 1)]);
+    let mut exits = ExitTracker::new(rules(OnExit::Stop, None), Some(&before));
+    assert_eq!(exits.observe(&before), []);
     assert!(!exits.are_complete(&before), "`tests` starts again");
     let again = ("tests", 1, Phase::Failed, Some(1), 9);
-    let new = exits.take_in(&detail(&[again, runs("web")]));
-    assert_eq!(new.iter().map(Exit::words).collect::<Vec<_>>(), ["tests-1 exited with code 1"]);
+    let new = exits.observe(&detail(&[again, running("web")]));
+    assert_eq!(new.iter().map(Exit::describe).collect::<Vec<_>>(), ["tests-1 exited with code 1"]);
     let rest = ("web", 2, Phase::Completed, Some(0), 1);
-    let over = detail(&[again, ended("web", 0), rest]);
-    exits.take_in(&over);
+    let over = detail(&[again, exited("web", 0), rest]);
+    exits.observe(&over);
     assert!(exits.are_complete(&over));
 }
 
 #[test]
-fn a_container_that_restarts_is_reported_each_time_and_is_not_over() {
-    let mut exits = Exits::new(rules(OnExit::Continue, None), None);
+fn restarting_container_reports_each_exit_without_finishing() {
+    let mut exits = ExitTracker::new(rules(OnExit::Continue, None), None);
     for began in [1, 2] {
         let again = detail(&[("web", 1, Phase::Backoff, Some(1), began)]);
-        let new = exits.take_in(&again);
-        assert_eq!(new[0].words(), "web-1 exited with code 1 and restarts");
-        assert_eq!(exits.take_in(&again), []);
+        let new = exits.observe(&again);
+        assert_eq!(new[0].describe(), "web-1 exited with code 1 and restarts");
+        assert_eq!(exits.observe(&again), []);
         assert!(!exits.are_complete(&again) && !exits.have_started(&again));
     }
 }
 
 #[test]
-fn a_container_that_waits_to_start_has_not_exited() {
-    let mut exits = Exits::new(rules(OnExit::Stop, None), None);
+fn pending_container_has_not_exited() {
+    let mut exits = ExitTracker::new(rules(OnExit::Stop, None), None);
     let mut all = detail(&[("tests", 1, Phase::Pending, None, 0)]);
     all.replicas[0].held = Some(Held::Stopped);
-    assert_eq!(exits.take_in(&all), []);
+    assert_eq!(exits.observe(&all), []);
     assert!(!exits.are_complete(&all));
     // Another user has stopped the service.
     all.services[0].held = Some(Held::Stopped);
-    assert_eq!(exits.take_in(&all).len(), 1);
+    assert_eq!(exits.observe(&all).len(), 1);
     assert!(exits.are_complete(&all));
 }
 
 #[test]
-fn only_chosen_services_count() {
+fn only_selected_services_count() {
     let services = BTreeSet::from(["web".into()]);
-    let mut exits = Exits::new(Rules { services, ..rules(OnExit::Stop, None) }, None);
-    let all = detail(&[runs("web"), ended("db", 1)]);
-    assert_eq!(exits.take_in(&all), []);
+    let mut exits = ExitTracker::new(ExitRules { services, ..rules(OnExit::Stop, None) }, None);
+    let all = detail(&[running("web"), exited("db", 1)]);
+    assert_eq!(exits.observe(&all), []);
     assert!(exits.have_started(&all) && !exits.are_complete(&all));
-    let all = detail(&[ended("web", 0), runs("db")]);
-    exits.take_in(&all);
+    let all = detail(&[exited("web", 0), running("db")]);
+    exits.observe(&all);
     assert!(exits.are_complete(&all));
 }
 
 #[test]
-fn a_container_that_cannot_start_has_not_exited() {
+fn start_failure_is_not_an_exit() {
     let failed = ("web", 1, Phase::Failed, None, 0);
     let all = AppDetail { failed: true, ..detail(&[failed]) };
-    assert!(Exits::new(rules(OnExit::Stop, None), None).take_in(&all).is_empty());
-    assert!(not_started(&all, &"shop".into()).is_some());
-    let all = AppDetail { failed: true, ..detail(&[ended("web", 1)]) };
-    assert_eq!(not_started(&all, &"shop".into()), None);
+    assert!(ExitTracker::new(rules(OnExit::Stop, None), None).observe(&all).is_empty());
+    assert!(start_error(&all, &"shop".into()).is_some());
+    let all = AppDetail { failed: true, ..detail(&[exited("web", 1)]) };
+    assert_eq!(start_error(&all, &"shop".into()), None);
 }
 
 #[test]
-fn a_container_whose_exit_matters_runs_once() {
+fn container_runs_once_if_its_exit_ends_the_command() {
     use OnExit::{Continue, Stop, StopAfterFailure};
     let on_failure = RestartPolicy::OnFailure { max_attempts: None };
     for (on_exit, policy, is_default, expected) in [
@@ -163,7 +168,7 @@ fn a_container_whose_exit_matters_runs_once() {
 }
 
 #[test]
-fn services_that_have_completed_are_found() {
-    let all = detail(&[ended("migrate", 0), ended("tests", 1), runs("web")]);
+fn completed_services_are_detected() {
+    let all = detail(&[exited("migrate", 0), exited("tests", 1), running("web")]);
     assert_eq!(completed(&all), BTreeSet::from(["migrate".into()]));
 }

@@ -51,13 +51,13 @@ pub(in crate::cli) struct OutputArgs {
     menu: Option<bool>,
     /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
     #[arg(short = 't', value_name = "SECONDS", help_heading = HEADING,
-          value_parser = lifecycle::grace)]
+          value_parser = lifecycle::parse_grace)]
     pub(super) grace: Option<u32>,
 }
 
 impl OutputArgs {
     /// Returns true if the command stays in the foreground.
-    pub(in crate::cli) fn is_asked(&self) -> bool {
+    pub(in crate::cli) fn is_requested(&self) -> bool {
         let Self { attach, no_attach, exit_code_from, .. } = self;
         !attach.is_empty()
             || !no_attach.is_empty()
@@ -84,7 +84,7 @@ impl OutputArgs {
     /// # Errors
     ///
     /// If an option names a service that is not in the revision.
-    pub(super) fn printed(
+    pub(super) fn attached_services(
         &self,
         revision: &Revision,
         selected: &[String],
@@ -127,7 +127,7 @@ impl OutputArgs {
             };
             for index in 1..=count {
                 let (app, service) = (revision.app.clone(), service.clone());
-                prefixes.learn(&ReplicaId { app, service, index });
+                prefixes.register(&ReplicaId { app, service, index });
             }
         }
         let query = LogsQuery {

@@ -142,7 +142,7 @@ mod tests {
     use crate::model::{Past, Phase};
 
     #[test]
-    fn durations_are_those_of_docker() {
+    fn durations_match_docker() {
         const DAY: u64 = 86_400;
         for (seconds, expected) in [
             (0, "Less than a second"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn states_are_told_with_the_times_of_the_container() {
+    fn status_includes_container_times() {
         let now = WallSeconds(100_000);
         let mut one = samples::replica("web", 1);
         one.age_seconds = 180;

@@ -9,28 +9,28 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, try_join_all};
 use serde::Serialize;
 
-use super::ssh::{Machine, Sockets, quoted};
-use super::steps::{Program, Step, Wanted, steps};
-use super::survey::{PROGRAM, Survey};
-use super::work::{self, Naming};
+use super::ssh::{ControlSockets, Machine, shell_quote};
+use super::steps::{Binary, SetupOptions, Step, steps};
+use super::survey::{BINARY_PATH, MachineFacts};
+use super::work::{self, HostOptions};
 use crate::api::client::{Client, ClientError};
 use crate::api::{Liveness, OperatorToken, TokenRequest};
-use crate::cli::contexts::Contexts;
-use crate::cli::elsewhere::Elsewhere;
+use crate::cli::contexts::ContextStore;
+use crate::cli::elsewhere::RemoteCluster;
 use crate::cli::errors::{CliError, Outcome};
-use crate::cli::line::Line;
+use crate::cli::line::ProgressLine;
 use crate::cli::{Context, args, context as accounts, show};
 use crate::config::DEFAULT_PORT;
 use crate::model::HostId;
 
 /// Name of a new context if the user gives none.
-const CONTEXT: &str = "default";
+const DEFAULT_CONTEXT: &str = "default";
 /// How long a token for new hosts is valid.
 const TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
 /// Maximum time for a new host to appear in the cluster.
-const SEEN: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Add machines to the cluster
 ///
@@ -65,7 +65,7 @@ pub(super) struct AddArgs {
 
 /// A machine, in the output of `--json`.
 #[derive(Debug, Serialize)]
-struct Added {
+struct AddedHost {
     machine: String,
     /// What was done, or would be done with `--dry-run`.
     steps: Vec<String>,
@@ -74,7 +74,7 @@ struct Added {
 /// A machine with its state and the steps to take.
 struct Candidate<'m> {
     machine: &'m Machine,
-    survey: Survey,
+    survey: MachineFacts,
     steps: Vec<Step>,
 }
 
@@ -89,9 +89,9 @@ impl Cluster {
     /// Finds the cluster that other commands would use.
     async fn find(context: &Context) -> Result<Self, CliError> {
         let client = context.client();
-        if let Some(elsewhere) = context.elsewhere() {
-            let contexts = Contexts::of_user();
-            let exists = contexts.map_or(Ok(false), |all| all.has(elsewhere.name()))?;
+        if let Some(elsewhere) = context.remote() {
+            let contexts = ContextStore::for_user();
+            let exists = contexts.map_or(Ok(false), |all| all.contains(elsewhere.name()))?;
             let name = elsewhere.name().to_owned();
             return Ok(if exists { Self::Known(client) } else { Self::New(name) });
         }
@@ -99,7 +99,7 @@ impl Cluster {
             Ok(status) if status.cluster.is_some() => Ok(Self::Known(client)),
             Ok(_) => Err(CliError::user("this machine has an agent without a cluster")
                 .hint("create one with `muster init`, or name a new context: `--context NAME`")),
-            Err(ClientError::NoAgent { .. }) => Ok(Self::New(CONTEXT.to_owned())),
+            Err(ClientError::NoAgent { .. }) => Ok(Self::New(DEFAULT_CONTEXT.to_owned())),
             Err(error) => Err(error.into()),
         }
     }
@@ -111,10 +111,10 @@ pub(super) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
         return Err(error.hint("add the machines one by one"));
     }
     let begun = Instant::now();
-    context.if_interrupted("nothing was changed");
-    let (path, program) = work::program(args.program.as_deref())?;
+    context.set_interrupt_hint("nothing was changed");
+    let (path, program) = work::read_binary(args.program.as_deref())?;
     let cluster = Cluster::find(context).await?;
-    let sockets = Sockets::create()?;
+    let sockets = ControlSockets::create()?;
     let mut machines = Vec::new();
     // One after the other, because `ssh` may ask for passwords.
     for target in &args.machines {
@@ -136,13 +136,13 @@ pub(super) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, Cli
 
 async fn add(
     args: &AddArgs,
-    (path, program): (&Path, &Program),
+    (path, program): (&Path, &Binary),
     cluster: Cluster,
     machines: &[Machine],
     context: &Context,
-) -> Result<Vec<Added>, CliError> {
+) -> Result<Vec<AddedHost>, CliError> {
     let before = args::now().0;
-    let surveys = try_join_all(machines.iter().map(Survey::of)).await?;
+    let surveys = try_join_all(machines.iter().map(MachineFacts::gather)).await?;
     let surveyed = (before, args::now().0);
     let members: BTreeSet<HostId> = match &cluster {
         Cluster::Known(client) => client.nodes().await?.into_iter().map(|node| node.id).collect(),
@@ -158,32 +158,35 @@ async fn add(
         }
     };
     let install_docker = args.install_docker;
-    let wanted = Wanted { program, install_docker, surveyed, members: Some(&members) };
+    let wanted = SetupOptions { program, install_docker, surveyed, members: Some(&members) };
     let candidates = candidates(wanted, machines, surveys, founder)?;
     candidates.iter().for_each(|one| show_steps(one, context));
-    let added = candidates.iter().map(|one| Added {
+    let added = candidates.iter().map(|one| AddedHost {
         machine: one.machine.target.clone(),
-        steps: one.steps.iter().map(Step::words).collect(),
+        steps: one.steps.iter().map(Step::describe).collect(),
     });
     let added = added.collect();
     if args.dry_run {
         return Ok(added);
     }
-    context.if_interrupted("run the same command again to continue");
-    let lines: Vec<Line<'_>> =
-        machines.iter().map(|machine| Line::new(&context.printer, &machine.target)).collect();
+    context.set_interrupt_hint("run the same command again to continue");
+    let lines: Vec<ProgressLine<'_>> = machines
+        .iter()
+        .map(|machine| ProgressLine::new(&context.printer, &machine.target))
+        .collect();
     let prepared = candidates
         .iter()
         .zip(&lines)
         .map(async |(one, line)| work::prepare(one.machine, &one.steps, path, line).await);
     let mut results = join_all(prepared).await;
-    let naming = Naming { name: args.name.clone(), labels: args.labels.clone(), advertise: None };
+    let naming =
+        HostOptions { name: args.name.clone(), labels: args.labels.clone(), advertise: None };
     // The context of a new cluster.
     let mut created = None;
     let client = match (cluster, founder) {
         (Cluster::Known(client), _) => Some(client),
         (Cluster::New(name), Some(index)) if results[index].is_ok() => {
-            match found(&candidates[index], &naming, &name, context).await {
+            match bootstrap(&candidates[index], &naming, &name, context).await {
                 Ok(elsewhere) => {
                     let elsewhere = created.insert(elsewhere);
                     Some(elsewhere.client())
@@ -203,13 +206,13 @@ async fn add(
                 if !one.steps.contains(&Step::Join) {
                     return Ok(());
                 }
-                line.say(&Step::Join.words());
+                line.set_message(&Step::Join.describe());
                 join(one.machine, &naming, client).await
             });
         results = join_all(joined).await;
     }
     for (line, result) in lines.into_iter().zip(&results) {
-        line.end(result);
+        line.finish(result);
     }
     // Otherwise, the context could not reach the new hosts if the first one failed within the next hour.
     if let Some(elsewhere) = created.as_ref().or(context.elsewhere.as_ref())
@@ -226,15 +229,15 @@ async fn add(
 
 /// Determines the steps for every machine before any of them is changed.
 fn candidates<'m>(
-    wanted: Wanted<'_>,
+    wanted: SetupOptions<'_>,
     machines: &'m [Machine],
-    surveys: Vec<Survey>,
+    surveys: Vec<MachineFacts>,
     founder: Option<usize>,
 ) -> Result<Vec<Candidate<'m>>, CliError> {
     let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
     for (index, (machine, survey)) in machines.iter().zip(surveys).enumerate() {
         let wanted =
-            Wanted { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
+            SetupOptions { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
         match steps(&machine.target, &survey, &wanted) {
             Ok(steps) => candidates.push(Candidate { machine, survey, steps }),
             Err(error) => refusals.push(error),
@@ -251,42 +254,42 @@ fn show_steps(one: &Candidate<'_>, context: &Context) {
         context.printer.say(&format!("{about} is already a host"));
         return;
     }
-    let words = steps.iter().map(|step| format!("\n  {}", step.words()));
+    let words = steps.iter().map(|step| format!("\n  {}", step.describe()));
     context.printer.say_lines(&format!("{about}{}", words.collect::<String>()));
 }
 
 /// Creates the cluster, unless it exists, and a context for it.
-async fn found(
+async fn bootstrap(
     founder: &Candidate<'_>,
-    naming: &Naming,
+    naming: &HostOptions,
     name: &str,
     context: &Context,
-) -> Result<Arc<Elsewhere>, CliError> {
+) -> Result<Arc<RemoteCluster>, CliError> {
     let Candidate { machine, survey, steps } = founder;
-    let contexts = Contexts::of_user()
+    let contexts = ContextStore::for_user()
         .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
     if steps.contains(&Step::Create) {
         // A rented server may not know its public address.
         let outside = machine.address().await.filter(|ip| !survey.addresses.contains(ip));
         let advertise = outside.map(|ip| SocketAddr::from((ip, DEFAULT_PORT)));
-        work::create(machine, &Naming { advertise, ..naming.clone() }).await?;
+        work::create(machine, &HostOptions { advertise, ..naming.clone() }).await?;
     }
     let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
     let user = user.unwrap_or_else(|| "admin".to_owned());
-    let script = format!("{PROGRAM} operator create {} --json", quoted(&user));
+    let script = format!("{BINARY_PATH} operator create {} --json", shell_quote(&user));
     let invited = machine.run(&script).await?;
     let invitation: OperatorToken =
         serde_json::from_str(&invited).map_err(|error| CliError::cluster(error.to_string()))?;
     accounts::accept(&contexts, name, &invitation.token, context).await?;
-    if contexts.in_use()?.is_none() {
-        contexts.put_in_use(Some(name))?;
+    if contexts.current()?.is_none() {
+        contexts.set_current(Some(name))?;
     }
     context.printer.say(&format!("created the context `{name}` to manage the cluster"));
-    Ok(Elsewhere::new(Some(contexts), name.to_owned()))
+    Ok(RemoteCluster::new(Some(contexts), name.to_owned()))
 }
 
 /// Joins a machine to the cluster, and waits until it appears there.
-async fn join(machine: &Machine, naming: &Naming, client: &Client) -> Result<(), CliError> {
+async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Result<(), CliError> {
     let request = TokenRequest { ttl_seconds: TOKEN_TTL.as_secs(), uses: 1 };
     let token = client.create_token(&request).await?.token;
     let status = work::join(machine, naming, &token).await?;
@@ -299,12 +302,12 @@ async fn join(machine: &Machine, naming: &Naming, client: &Client) -> Result<(),
         if nodes.iter().any(is_seen) {
             return Ok(());
         }
-        if begun.elapsed() >= SEEN {
-            let words =
+        if begun.elapsed() >= JOIN_TIMEOUT {
+            let message =
                 format!("`{}` has joined, but does not appear in the cluster", machine.target);
-            return Err(CliError::cluster(words)
+            return Err(CliError::cluster(message)
                 .hint(format!("check that UDP port {DEFAULT_PORT} is open on all hosts")));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ssh::{Machine, Sockets};
-use super::survey::{PROGRAM, Survey};
+use super::ssh::{ControlSockets, Machine};
+use super::survey::{BINARY_PATH, MachineFacts};
 use crate::api::{Action, Change, HostChange, Removal, RemoveRequest};
-use crate::cli::apply::say_changes;
+use crate::cli::apply::show_changes;
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::{Context, args, drain};
 use crate::model::{Availability, HostId};
 
 /// Waits until the agent has removed its containers, as it does once its host has left the cluster.
-const EMPTY: &str = r#"
+const AWAIT_EMPTY_SCRIPT: &str = r#"
 for n in $(seq 300); do
   left=$(docker ps --all --quiet --filter label=muster.app) || exit
   [ -n "$left" ] || exit 0
@@ -23,7 +23,7 @@ exit 1
 "#;
 
 /// Deletes the state, the kernel settings of `doctor --fix`, and `$program` with the copies that upgrades leave.
-const DELETE_FILES: &str = r#"
+const DELETE_FILES_SCRIPT: &str = r#"
 rm -rf /var/lib/muster/* /etc/muster/state.key /etc/sysctl.d/90-muster.conf || exit
 rm -f "$program" "$program.previous" "$program.new" || exit
 # They may be mount points, or contain the user's files.
@@ -54,42 +54,44 @@ pub(super) struct RmArgs {
 }
 
 pub(super) async fn run(args: RmArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
-    let sockets = Sockets::create()?;
+    context.set_interrupt_hint("nothing was changed");
+    let sockets = ControlSockets::create()?;
     let machine = Machine::connect(&args.machine, args.identity.as_deref(), &sockets).await?;
     remove(&args, &machine, context).await?;
     Ok(Outcome::Done)
 }
 
 async fn remove(args: &RmArgs, machine: &Machine, context: &Context) -> Result<(), CliError> {
-    let survey = Survey::of(machine).await?;
-    let host = survey.own_node().map(|node| node.id.clone());
+    let survey = MachineFacts::gather(machine).await?;
+    let host = survey.local_node().map(|node| node.id.clone());
     if survey.nodes.len() > 1 && host.is_none() {
-        let words = format!("cannot tell which host of its cluster `{}` is", machine.target);
-        return Err(CliError::user(words).hint("use `muster node rm` with its name"));
+        let message = format!("cannot tell which host of its cluster `{}` is", machine.target);
+        return Err(CliError::user(message).hint("use `muster node rm` with its name"));
     }
     let is_last = survey.nodes.len() == 1;
     if is_last && survey.nodes[0].replicas > 0 {
-        let words = format!("`{}` is the last host, and still runs containers", machine.target);
-        return Err(CliError::user(words).hint("run `muster down` for each app first"));
+        let message = format!("`{}` is the last host, and still runs containers", machine.target);
+        return Err(CliError::user(message).hint("run `muster down` for each app first"));
     }
     if let Some(host) = host.filter(|_| !is_last) {
         leave(args, machine, &host, context).await?;
         if args.dry_run {
             return Ok(());
         }
-        context.if_interrupted("run the same command again to continue");
-        machine.run(EMPTY).await?;
+        context.set_interrupt_hint("run the same command again to continue");
+        machine.run(AWAIT_EMPTY_SCRIPT).await?;
     }
     if args.dry_run {
         context.printer.say("muster would be removed; nothing was changed");
         return Ok(());
     }
-    machine.run(&format!("if [ -x {PROGRAM} ]; then {PROGRAM} agent uninstall; fi")).await?;
+    machine
+        .run(&format!("if [ -x {BINARY_PATH} ]; then {BINARY_PATH} agent uninstall; fi"))
+        .await?;
     if let Some(firewall) = survey.firewall {
         machine.run(&firewall.close_script()).await?;
     }
-    machine.run(&format!("program={PROGRAM}{DELETE_FILES}")).await?;
+    machine.run(&format!("program={BINARY_PATH}{DELETE_FILES_SCRIPT}")).await?;
     let machine = &args.machine;
     context.printer.say(&format!("removed muster from `{machine}`; Docker and the volumes remain"));
     Ok(())
@@ -121,23 +123,23 @@ async fn leave(
     let plan = client.plan_host(&change).await?;
     let stays = plan.changes.iter().find(|change| change.action == Action::Stay);
     if let (Some(Change { subject, reason, .. }), false) = (stays, args.force) {
-        let words = format!("`{subject}` cannot leave `{}`: {reason}", plan.host);
-        return Err(CliError::user(words).hint(
+        let message = format!("`{subject}` cannot leave `{}`: {reason}", plan.host);
+        return Err(CliError::user(message).hint(
             "move it to another host first, or see what would happen with `--force --dry-run`",
         ));
     }
-    say_changes(&merge_plans(&plan.changes, removal.changes), context);
+    show_changes(&merge_plans(&plan.changes, removal.changes), context);
     drain::warn_of_lost_data(&plan, context);
     if args.dry_run {
         context.printer.say(&format!("host `{}` would be removed; nothing was changed", plan.host));
         return Ok(());
     }
-    context.if_interrupted(drain::how_to_look(&plan.host));
+    context.set_interrupt_hint(drain::status_hint(&plan.host));
     client.change_host(&change).await?;
     let end = drain::follow(context, &client, &plan, change.availability, args.timeout).await?;
     if let (Some(stays), false) = (end.stays.first(), args.force) {
-        let words = format!("`{}` stays on `{}`: {}", stays.replica, plan.host, stays.reason);
-        return Err(CliError::user(words).hint(format!(
+        let message = format!("`{}` stays on `{}`: {}", stays.replica, plan.host, stays.reason);
+        return Err(CliError::user(message).hint(format!(
             "move its data with `muster node drain --with-volumes {0}`, add `--force`, or undo the \
              drain with `muster node activate {0}`",
             plan.host

@@ -13,15 +13,15 @@ use tokio::process::Command;
 use crate::cli::errors::CliError;
 
 /// Seconds to wait for a machine to respond.
-const CONNECT_S: u32 = 15;
+const CONNECT_TIMEOUT_SECONDS: u32 = 15;
 /// How long a connection stays open if this program is killed.
-const LONGEST: &str = "ControlPersist=2h";
+const CONTROL_PERSIST: &str = "ControlPersist=2h";
 
 /// Folder with the control sockets of the SSH connections. Closes the connections when it is dropped.
 #[derive(Debug)]
-pub(super) struct Sockets(PathBuf);
+pub(super) struct ControlSockets(PathBuf);
 
-impl Sockets {
+impl ControlSockets {
     /// Creates the folder, which only this user can enter.
     ///
     /// # Errors
@@ -38,7 +38,7 @@ impl Sockets {
     }
 }
 
-impl Drop for Sockets {
+impl Drop for ControlSockets {
     fn drop(&mut self) {
         let sockets = fs::read_dir(&self.0).into_iter().flatten().flatten();
         for socket in sockets.filter(|one| one.file_type().is_ok_and(|kind| kind.is_socket())) {
@@ -96,7 +96,7 @@ impl Address {
     }
 
     /// Returns the arguments as a user types them.
-    fn words(&self) -> String {
+    fn display_args(&self) -> String {
         let port = self.port.as_ref().map(|port| format!("-p {port} ")).unwrap_or_default();
         port + &self.destination
     }
@@ -111,7 +111,7 @@ impl Machine {
     pub(super) async fn connect(
         target: &str,
         identity: Option<&Path>,
-        sockets: &Sockets,
+        sockets: &ControlSockets,
     ) -> Result<Self, CliError> {
         let socket = sockets.0.join("%C");
         let mut machine = Self {
@@ -122,10 +122,17 @@ impl Machine {
         };
         // Not a pipe, because the process in the background would keep it open.
         let said = sockets.0.join("said");
-        let file = File::create(&said).map_err(|error| cannot_run(&error))?;
+        let file = File::create(&said).map_err(|error| spawn_error(&error))?;
         let mut command = machine.ssh(&["-fN", "-o", "ControlMaster=yes"]);
-        command.args(["-o", LONGEST, "-o", "ServerAliveInterval=5", "-o", "Compression=yes"]);
-        command.arg("-o").arg(format!("ConnectTimeout={CONNECT_S}"));
+        command.args([
+            "-o",
+            CONTROL_PERSIST,
+            "-o",
+            "ServerAliveInterval=5",
+            "-o",
+            "Compression=yes",
+        ]);
+        command.arg("-o").arg(format!("ConnectTimeout={CONNECT_TIMEOUT_SECONDS}"));
         if !io::stdin().is_terminal() {
             command.args(["-o", "BatchMode=yes"]);
         }
@@ -134,11 +141,11 @@ impl Machine {
         }
         command.arg("--").arg(&machine.address.destination);
         let status = command.stdout(Stdio::null()).stderr(file).status().await;
-        if !status.map_err(|error| cannot_run(&error))?.success() {
+        if !status.map_err(|error| spawn_error(&error))?.success() {
             let said = fs::read_to_string(&said).unwrap_or_default();
-            let words = format!("cannot connect to `{target}`: {}", last_line(&said));
-            return Err(CliError::user(words)
-                .hint(format!("check that `ssh {}` works", machine.address.words())));
+            let message = format!("cannot connect to `{target}`: {}", last_line(&said));
+            return Err(CliError::user(message)
+                .hint(format!("check that `ssh {}` works", machine.address.display_args())));
         }
         if machine.run("id -u").await?.trim() != "0" {
             machine.sudo = true;
@@ -166,13 +173,13 @@ impl Machine {
     /// # Errors
     ///
     /// If it fails.
-    pub(super) async fn tell(&self, script: &str, text: &str) -> Result<String, CliError> {
+    pub(super) async fn run_with_text(&self, script: &str, text: &str) -> Result<String, CliError> {
         // The text fits into the pipe's buffer.
         let input = io::pipe().and_then(|(input, mut pipe)| {
             writeln!(pipe, "{text}")?;
             Ok(input)
         });
-        self.run_with(script, input.map_err(|error| cannot_run(&error))?.into()).await
+        self.run_with(script, input.map_err(|error| spawn_error(&error))?.into()).await
     }
 
     /// Runs a shell script as root with this standard input.
@@ -184,9 +191,9 @@ impl Machine {
         let mut command = self.ssh(&["-o", "ControlMaster=no"]);
         let sudo = if self.sudo { "sudo -n " } else { "" };
         command.arg("--").arg(&self.address.destination);
-        command.arg(format!("{sudo}sh -c {}", quoted(script)));
+        command.arg(format!("{sudo}sh -c {}", shell_quote(script)));
         let output = command.stdin(input).kill_on_drop(true).output().await;
-        let Output { status, stdout, stderr } = output.map_err(|error| cannot_run(&error))?;
+        let Output { status, stdout, stderr } = output.map_err(|error| spawn_error(&error))?;
         if status.success() {
             return Ok(String::from_utf8_lossy(&stdout).into_owned());
         }
@@ -229,7 +236,7 @@ fn control_path(socket: &Path) -> OsString {
     option
 }
 
-fn cannot_run(error: &io::Error) -> CliError {
+fn spawn_error(error: &io::Error) -> CliError {
     CliError::user(format!("cannot run `ssh`: {error}"))
         .hint("install it; the package is called `openssh-client` on Debian and Ubuntu")
 }
@@ -242,7 +249,7 @@ fn last_line(said: &str) -> &str {
 }
 
 /// Quotes a text for a shell.
-pub(super) fn quoted(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
@@ -251,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_named_as_for_ssh_with_an_optional_port() {
+    fn address_parses_like_ssh_with_an_optional_port() {
         let check = |target: &str, port: Option<&str>, destination: &str| {
             let expected =
                 Address { port: port.map(str::to_owned), destination: destination.to_owned() };
@@ -268,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_is_the_error_of_muster_or_the_last_line() {
+    fn last_line_prefers_a_muster_error() {
         let said = "warning: old\nerror: no agent is running\n  hint: start one\n";
         assert_eq!(last_line(said), "no agent is running");
         assert_eq!(last_line("Warning: added\nPermission denied (publickey).\n\n"), {

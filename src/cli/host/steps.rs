@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::survey::Survey;
+use super::survey::MachineFacts;
 use crate::cli::dashboard;
-use crate::cli::errors::{CliError, Complaint, Kind};
+use crate::cli::errors::{CliError, ErrorMessage, Kind};
 use crate::config::DEFAULT_PORT;
 use crate::doctor::{Firewall, Port};
 use crate::model::HostId;
 
 /// Maximum difference between two clocks in seconds. A machine that is further behind rejects new certificates, because
 /// they are not valid yet.
-const CLOCK_MAX: u64 = 60;
+const CLOCK_SKEW_MAX: u64 = 60;
 /// Free space that a host needs for the program and its state, in kB.
-const FREE_MIN: u64 = 500_000;
+const FREE_KB_MIN: u64 = 500_000;
 
 /// Installs `$packages`. A new machine often runs apt by itself, and `apt-get update` does not wait for its lock.
-const APT: &str = r#"
+const APT_SCRIPT: &str = r#"
 export DEBIAN_FRONTEND=noninteractive
 for n in $(seq 150); do
   said=$(LC_ALL=C apt-get update -qq 2>&1) && break
@@ -50,7 +50,7 @@ pub(super) enum Step {
 
 impl Step {
     /// Describes the step in the imperative.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         match self {
             Self::Program => "copy muster to /usr/local/bin".to_owned(),
             Self::Packages { names, .. } => format!("install the packages {}", names.join(", ")),
@@ -65,7 +65,7 @@ impl Step {
 
 /// The program to install.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Program {
+pub(super) struct Binary {
     /// Its SHA-256 hash.
     pub(super) hash: String,
     /// Its processor, as `uname -m` names it.
@@ -74,8 +74,8 @@ pub(super) struct Program {
 
 /// What the user asked for.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'w> {
-    pub(super) program: &'w Program,
+pub(super) struct SetupOptions<'w> {
+    pub(super) program: &'w Binary,
     /// Whether to install Docker where it is missing.
     pub(super) install_docker: bool,
     /// Local Unix time at the start and end of the survey, which can be slow.
@@ -91,8 +91,8 @@ pub(super) struct Wanted<'w> {
 /// All reasons why it cannot become a host.
 pub(super) fn steps(
     target: &str,
-    survey: &Survey,
-    wanted: &Wanted<'_>,
+    survey: &MachineFacts,
+    wanted: &SetupOptions<'_>,
 ) -> Result<Vec<Step>, CliError> {
     let is_member = match wanted.members {
         None => !survey.nodes.is_empty(),
@@ -101,14 +101,14 @@ pub(super) fn steps(
     if is_member {
         return Ok(Vec::new());
     }
-    let family = Family::of(&survey.distribution);
-    let mut reasons = reasons_against(survey, wanted, family);
+    let family = DistroFamily::detect(&survey.distribution);
+    let mut reasons = blockers(survey, wanted, family);
     if !survey.nodes.is_empty() {
         let hint = "run `muster leave` on that machine";
         reasons.push(("it belongs to another cluster".to_owned(), hint.to_owned()));
     }
     if !reasons.is_empty() {
-        let complaints = reasons.into_iter().map(|(message, hint)| Complaint {
+        let complaints = reasons.into_iter().map(|(message, hint)| ErrorMessage {
             message: format!("`{target}`: {message}"),
             hint: Some(hint),
         });
@@ -133,18 +133,18 @@ pub(super) fn steps(
 }
 
 /// Returns the ports that muster may need, except for those that would expose another program.
-fn ports(survey: &Survey) -> Vec<Port> {
-    let [udp, tcp] = Port::of_agent(DEFAULT_PORT);
-    let web = Port::of_ingress().into_iter().chain([Port::of_dashboard(dashboard::DEFAULT_PORT)]);
+fn ports(survey: &MachineFacts) -> Vec<Port> {
+    let [udp, tcp] = Port::for_agent(DEFAULT_PORT);
+    let web = Port::for_ingress().into_iter().chain([Port::for_dashboard(dashboard::DEFAULT_PORT)]);
     let free = [tcp].into_iter().chain(web).filter(|port| !survey.listening.contains(&port.number));
     [udp].into_iter().chain(free).collect()
 }
 
 /// Returns all reasons why a machine cannot become a host, each with a hint.
-fn reasons_against(
-    survey: &Survey,
-    wanted: &Wanted<'_>,
-    family: Option<Family>,
+fn blockers(
+    survey: &MachineFacts,
+    wanted: &SetupOptions<'_>,
+    family: Option<DistroFamily>,
 ) -> Vec<(String, String)> {
     let mut reasons = Vec::new();
     let mut refuse = |message: String, hint: &str| reasons.push((message, hint.to_owned()));
@@ -173,7 +173,7 @@ fn reasons_against(
         Some(version) if is_old(version) => {
             refuse(format!("its Docker {version} is older than 20.10"), "upgrade Docker");
         }
-        Some(_) if survey.lacks_docker_cli && family != Some(Family::Debian) => {
+        Some(_) if survey.lacks_docker_cli && family != Some(DistroFamily::Debian) => {
             refuse("it has no `docker` command".to_owned(), by_hand);
         }
         _ if family.is_none() && !survey.has_nft => {
@@ -188,13 +188,13 @@ fn reasons_against(
         let hint = "stop the program that `ss -lunp` shows";
         refuse(format!("another program uses UDP port {DEFAULT_PORT}"), hint);
     }
-    if survey.free < FREE_MIN {
+    if survey.free < FREE_KB_MIN {
         let words = format!("it has only {} MB of free space in /var/lib", survey.free / 1000);
         refuse(words, "free at least 500 MB");
     }
     let (before, after) = wanted.surveyed;
     let apart = before.saturating_sub(survey.clock).max(survey.clock.saturating_sub(after));
-    if apart > CLOCK_MAX {
+    if apart > CLOCK_SKEW_MAX {
         let hint = "run `timedatectl set-ntp true` on the machine whose clock is wrong";
         refuse(format!("its clock differs from this machine's by {apart} s"), hint);
     }
@@ -209,7 +209,7 @@ fn is_old(version: &str) -> bool {
 
 /// Distributions with the same package manager, and with Docker in their packages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Family {
+enum DistroFamily {
     Debian,
     Fedora,
     Amazon,
@@ -217,9 +217,9 @@ enum Family {
     Suse,
 }
 
-impl Family {
+impl DistroFamily {
     /// Determines the family from `ID` and `ID_LIKE` of os-release(5).
-    fn of(distribution: &str) -> Option<Self> {
+    fn detect(distribution: &str) -> Option<Self> {
         let names: Vec<&str> = distribution.split_whitespace().collect();
         // Derived from Fedora, but packaged with Podman instead of Docker.
         if names.contains(&"rhel") || names.contains(&"centos") {
@@ -236,7 +236,7 @@ impl Family {
     }
 
     /// Returns the step that installs the missing packages.
-    fn install(self, survey: &Survey) -> Step {
+    fn install(self, survey: &MachineFacts) -> Step {
         let package = match self {
             Self::Debian => "docker.io",
             Self::Fedora => "moby-engine",
@@ -251,7 +251,7 @@ impl Family {
             names.into_iter().filter(|(is_missing, _)| *is_missing).map(|(_, name)| name).collect();
         let all = names.join(" ");
         let command = match self {
-            Self::Debian => format!("packages='{all}'{APT}"),
+            Self::Debian => format!("packages='{all}'{APT_SCRIPT}"),
             Self::Fedora | Self::Amazon => format!("dnf install -y -q {all}"),
             Self::Arch => format!("pacman -Sy --noconfirm --needed {all}"),
             Self::Suse => format!("zypper --non-interactive install {all}"),
@@ -264,12 +264,12 @@ impl Family {
 mod tests {
     use super::*;
 
-    fn program() -> Program {
-        Program { hash: "new".to_owned(), machine: "x86_64" }
+    fn binary() -> Binary {
+        Binary { hash: "new".to_owned(), machine: "x86_64" }
     }
 
-    fn good() -> Survey {
-        Survey {
+    fn ready_machine() -> MachineFacts {
+        MachineFacts {
             system: "Linux".to_owned(),
             machine: "x86_64".to_owned(),
             clock: 1000,
@@ -278,85 +278,97 @@ mod tests {
             has_systemd: true,
             docker: Some("27.5.1".to_owned()),
             has_nft: true,
-            ..Survey::default()
+            ..MachineFacts::default()
         }
     }
 
-    fn words(survey: &Survey, install_docker: bool) -> Result<Vec<String>, String> {
-        let (program, members) = (program(), BTreeSet::new());
-        let wanted = Wanted {
+    fn describe_steps(survey: &MachineFacts, install_docker: bool) -> Result<Vec<String>, String> {
+        let (program, members) = (binary(), BTreeSet::new());
+        let wanted = SetupOptions {
             program: &program,
             install_docker,
             surveyed: (900, 1010),
             members: Some(&members),
         };
         let steps = steps("pi", survey, &wanted).map_err(|error| error.to_string())?;
-        Ok(steps.iter().map(Step::words).collect())
+        Ok(steps.iter().map(Step::describe).collect())
     }
 
     #[test]
-    fn a_machine_gets_what_it_lacks() {
+    fn steps_install_only_missing_parts() {
         let joins = ["run the agent as a service", "join the cluster"];
         let expected = [&["copy muster to /usr/local/bin"], &joins[..]].concat();
-        assert_eq!(words(&good(), false).unwrap(), expected);
-        let current = Survey { program: Some("new".to_owned()), ..good() };
-        assert_eq!(words(&current, false).unwrap(), joins);
-        let bare = Survey { docker: None, has_nft: false, ..current.clone() };
+        assert_eq!(describe_steps(&ready_machine(), false).unwrap(), expected);
+        let current = MachineFacts { program: Some("new".to_owned()), ..ready_machine() };
+        assert_eq!(describe_steps(&current, false).unwrap(), joins);
+        let bare = MachineFacts { docker: None, has_nft: false, ..current.clone() };
         let install = ["install the packages docker.io, nftables", "start Docker"];
-        assert_eq!(words(&bare, true).unwrap(), [&install[..], &joins].concat());
-        let closed = Survey { firewall: Some(Firewall::Ufw), ..current };
+        assert_eq!(describe_steps(&bare, true).unwrap(), [&install[..], &joins].concat());
+        let closed = MachineFacts { firewall: Some(Firewall::Ufw), ..current };
         let open = ["open 7400/udp, 7400/tcp, 80/tcp, 443/tcp, 7443/tcp in ufw"];
-        assert_eq!(words(&closed, false).unwrap(), [&open[..], &joins].concat());
+        assert_eq!(describe_steps(&closed, false).unwrap(), [&open[..], &joins].concat());
     }
 
     #[test]
     fn ports_of_other_programs_stay_closed() {
-        let survey = Survey { listening: vec![22, 80, 7443], ..good() };
+        let survey = MachineFacts { listening: vec![22, 80, 7443], ..ready_machine() };
         assert_eq!(Port::list(&ports(&survey)), "7400/udp, 7400/tcp, 443/tcp");
     }
 
     #[test]
-    fn packages_have_the_names_of_the_distribution() {
-        let check = |survey: Survey, expected: &str| {
+    fn package_names_match_the_distribution() {
+        let check = |survey: MachineFacts, expected: &str| {
             assert_eq!(
-                words(&survey, true).unwrap()[1],
+                describe_steps(&survey, true).unwrap()[1],
                 format!("install the packages {expected}")
             );
         };
-        check(Survey { docker: None, distribution: "fedora".into(), ..good() }, "moby-engine");
-        check(Survey { docker: None, distribution: "amzn fedora".into(), ..good() }, "docker");
         check(
-            Survey { docker: Some(String::new()), lacks_docker_cli: true, ..good() },
+            MachineFacts { docker: None, distribution: "fedora".into(), ..ready_machine() },
+            "moby-engine",
+        );
+        check(
+            MachineFacts { docker: None, distribution: "amzn fedora".into(), ..ready_machine() },
+            "docker",
+        );
+        check(
+            MachineFacts { docker: Some(String::new()), lacks_docker_cli: true, ..ready_machine() },
             "docker-cli",
         );
     }
 
     #[test]
-    fn a_slow_survey_is_not_reported_as_clock_skew() {
-        assert!(words(&Survey { clock: 900, ..good() }, false).is_ok());
-        assert!(words(&Survey { clock: 1071, ..good() }, false).is_err());
+    fn slow_survey_is_not_reported_as_clock_skew() {
+        assert!(describe_steps(&MachineFacts { clock: 900, ..ready_machine() }, false).is_ok());
+        assert!(describe_steps(&MachineFacts { clock: 1071, ..ready_machine() }, false).is_err());
     }
 
     #[test]
-    fn a_machine_that_cannot_be_a_host_is_refused_with_every_reason() {
-        let check = |survey: Survey, expected: &str| {
-            assert_eq!(words(&survey, false).unwrap_err(), expected);
+    fn unsuitable_machine_is_rejected_with_every_reason() {
+        let check = |survey: MachineFacts, expected: &str| {
+            assert_eq!(describe_steps(&survey, false).unwrap_err(), expected);
         };
-        let mac = Survey { system: "Darwin".to_owned(), ..good() };
+        let mac = MachineFacts { system: "Darwin".to_owned(), ..ready_machine() };
         check(mac, "`pi`: it runs Darwin, not Linux");
-        check(Survey { docker: None, ..good() }, "`pi`: it has no Docker");
+        check(MachineFacts { docker: None, ..ready_machine() }, "`pi`: it has no Docker");
         let snap = crate::docker::Unsupported::Snap;
-        check(Survey { unsupported_docker: Some(snap), ..good() }, &format!("`pi`: {snap}"));
-        let old = Survey { docker: Some("19.03.8".to_owned()), ..good() };
+        check(
+            MachineFacts { unsupported_docker: Some(snap), ..ready_machine() },
+            &format!("`pi`: {snap}"),
+        );
+        let old = MachineFacts { docker: Some("19.03.8".to_owned()), ..ready_machine() };
         check(old, "`pi`: its Docker 19.03.8 is older than 20.10");
-        let several = Survey { clock: 1, port_is_used: true, ..good() };
+        let several = MachineFacts { clock: 1, port_is_used: true, ..ready_machine() };
         check(
             several,
             "`pi`: another program uses UDP port 7400; \
              `pi`: its clock differs from this machine's by 899 s",
         );
-        let no_docker =
-            Survey { docker: None, distribution: "rocky rhel centos fedora".into(), ..good() };
-        assert!(words(&no_docker, true).is_err(), "the distribution has no Docker");
+        let no_docker = MachineFacts {
+            docker: None,
+            distribution: "rocky rhel centos fedora".into(),
+            ..ready_machine()
+        };
+        assert!(describe_steps(&no_docker, true).is_err(), "the distribution has no Docker");
     }
 }

@@ -9,7 +9,7 @@ use crate::docker::Unsupported;
 use crate::doctor::Firewall;
 
 /// Where the program is installed.
-pub(super) const PROGRAM: &str = "/usr/local/bin/muster";
+pub(super) const BINARY_PATH: &str = "/usr/local/bin/muster";
 
 /// Prints each property as a line `KEY VALUE`, followed by the hosts of the cluster as JSON.
 const SCRIPT: &str = r#"
@@ -51,7 +51,7 @@ exit 0
 
 /// State of a machine.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Survey {
+pub(super) struct MachineFacts {
     /// `Linux`.
     pub(super) system: String,
     /// Processor, such as `x86_64`.
@@ -87,18 +87,18 @@ pub(super) struct Survey {
     pub(super) nodes: Vec<Node>,
 }
 
-impl Survey {
+impl MachineFacts {
     /// Examines a machine.
     ///
     /// # Errors
     ///
     /// If the connection breaks.
-    pub(super) async fn of(machine: &Machine) -> Result<Self, CliError> {
+    pub(super) async fn gather(machine: &Machine) -> Result<Self, CliError> {
         Ok(Self::parse(&machine.run(SCRIPT).await?))
     }
 
     /// Returns the entry of this machine in the cluster's list of hosts.
-    pub(super) fn own_node(&self) -> Option<&Node> {
+    pub(super) fn local_node(&self) -> Option<&Node> {
         let mut nodes = self.nodes.iter();
         // Behind NAT, the host advertises an address that the machine does not have.
         let by_address = nodes.find(|node| self.addresses.contains(&node.address.ip()));
@@ -157,11 +157,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_machine_lacks_has_no_line() {
+    fn missing_lines_parse_as_absent_features() {
         let said = "system Linux\nmachine aarch64\nname pi\nclock 1700000000\nfree 4000000\n\
                     addresses 127.0.0.1 10.0.0.7 fe80::1 \ndistribution raspbian debian\nsystemd yes\n\
                     docker stopped\nfirewall ufw\nlistening 22 80 \nnodes\n";
-        let expected = Survey {
+        let expected = MachineFacts {
             system: "Linux".to_owned(),
             machine: "aarch64".to_owned(),
             name: "pi".to_owned(),
@@ -173,8 +173,8 @@ mod tests {
             docker: Some(String::new()),
             firewall: Some(Firewall::Ufw),
             listening: vec![22, 80],
-            ..Survey::default()
+            ..MachineFacts::default()
         };
-        assert_eq!(Survey::parse(said), expected);
+        assert_eq!(MachineFacts::parse(said), expected);
     }
 }

@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::ssh::{Machine, Sockets, quoted};
-use super::steps::Program;
-use super::survey::Survey;
-use super::work::{copy, program};
+use super::ssh::{ControlSockets, Machine, shell_quote};
+use super::steps::Binary;
+use super::survey::MachineFacts;
+use super::work::{copy, read_binary};
 use crate::api::client::{Client, ClientError};
 use crate::api::{AppSummary, Liveness, Node};
-use crate::cli::errors::{CliError, Complaint, Outcome};
-use crate::cli::follow::is_passing;
-use crate::cli::line::Line;
+use crate::cli::errors::{CliError, ErrorMessage, Outcome};
+use crate::cli::follow::is_transient;
+use crate::cli::line::ProgressLine;
 use crate::cli::{Context, args, show};
 use crate::model::HostId;
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Replaces `$path` by the copied program, keeps the previous one, and restarts the agent.
-const REPLACE: &str = r#"
+const REPLACE_SCRIPT: &str = r#"
 # The file may be newer than the program that runs, after an interruption.
 agent=$(systemctl show --property=MainPID --value muster)
 if [ "$agent" = 0 ]; then previous=$path; else previous=/proc/$agent/exe; fi
@@ -31,7 +31,7 @@ restart "$@"
 "#;
 
 /// Puts the previous program back. It may be unable to read encrypted state, so the present one decrypts it first.
-const PUT_BACK: &str = r#"
+const ROLLBACK_SCRIPT: &str = r#"
 [ -x "$path.previous" ] || { echo "error: there is no previous program" >&2; exit 1; }
 systemctl stop muster
 log=$(mktemp)
@@ -49,7 +49,7 @@ restart "$@"
 "#;
 
 /// The unit of a package only needs a restart; that of `agent install` is written again, with the same options.
-const RESTART: &str = r#"
+const RESTART_SCRIPT: &str = r#"
 restart() {
   if [ -e /etc/systemd/system/muster.service ]; then "$path" agent install "$@"
   else systemctl restart muster; fi
@@ -84,43 +84,46 @@ pub(in crate::cli) struct UpgradeArgs {
 
 /// A host, in the output of `--json`.
 #[derive(Debug, Serialize)]
-struct Upgraded {
+struct UpgradedHost {
     machine: String,
     /// Whether it was changed, or would be with `--dry-run`.
     changed: bool,
 }
 
 pub(in crate::cli) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let begun = Instant::now();
     let client = context.client();
-    let new = if args.back { None } else { Some(program(args.program.as_deref())?) };
+    let new = if args.back { None } else { Some(read_binary(args.program.as_deref())?) };
     let mut targets = args.machines.clone();
     if targets.is_empty() {
         targets = client.nodes().await?.iter().map(target).collect();
     }
-    let sockets = Sockets::create()?;
+    let sockets = ControlSockets::create()?;
     let mut hosts = Vec::new();
     // Check all hosts before changing any.
     for target in &targets {
         let machine = Machine::connect(target, args.identity.as_deref(), &sockets).await?;
-        let survey = Survey::of(&machine).await?;
+        let survey = MachineFacts::gather(&machine).await?;
         hosts.push(Host::of(machine, &survey, new.as_ref().map(|(_, program)| program))?);
     }
     upgrade(&args, new.as_ref().map(|(path, _)| &**path), &hosts, context).await?;
-    let done: Vec<Upgraded> = hosts
+    let done: Vec<UpgradedHost> = hosts
         .iter()
-        .map(|host| Upgraded { machine: host.machine.target.clone(), changed: !host.is_current })
+        .map(|host| UpgradedHost {
+            machine: host.machine.target.clone(),
+            changed: !host.is_current,
+        })
         .collect();
     if context.json {
         context.printer.json(&done)?;
     }
     let changed = show::count(done.iter().filter(|host| host.changed).count(), "host");
-    let words = match args.dry_run {
+    let message = match args.dry_run {
         true => format!("{changed} would change"),
         false => format!("{changed} changed after {}", show::elapsed(begun.elapsed())),
     };
-    context.printer.say(&words);
+    context.printer.say(&message);
     Ok(Outcome::Done)
 }
 
@@ -145,9 +148,9 @@ struct Host {
 }
 
 impl Host {
-    fn of(machine: Machine, survey: &Survey, new: Option<&Program>) -> Result<Self, CliError> {
-        let refuse = |words: &str| CliError::user(format!("`{}` {words}", machine.target));
-        let Some(node) = survey.own_node() else {
+    fn of(machine: Machine, survey: &MachineFacts, new: Option<&Binary>) -> Result<Self, CliError> {
+        let refuse = |message: &str| CliError::user(format!("`{}` {message}", machine.target));
+        let Some(node) = survey.local_node() else {
             return Err(refuse("is not a host of a cluster").hint("add it with `muster host add`"));
         };
         let Some((path, options)) = &survey.service else {
@@ -155,8 +158,8 @@ impl Host {
                 .hint("run `muster agent install` there, or replace the program by hand"));
         };
         if let Some(new) = new.filter(|new| new.machine != survey.machine) {
-            let words = format!("has the processor {}, not {}", survey.machine, new.machine);
-            return Err(refuse(&words)
+            let message = format!("has the processor {}, not {}", survey.machine, new.machine);
+            return Err(refuse(&message)
                 .hint("upgrade hosts with another processor separately, with `--program FILE`"));
         }
         let id = node.id.clone();
@@ -165,10 +168,10 @@ impl Host {
         Ok(Self { machine, id, path, options, is_current })
     }
 
-    /// Runs [`REPLACE`] or [`PUT_BACK`].
+    /// Runs [`REPLACE_SCRIPT`] or [`ROLLBACK_SCRIPT`].
     async fn run(&self, script: &str) -> Result<(), CliError> {
-        let variables = format!("path={}; set -- {}", quoted(&self.path), self.options);
-        self.machine.run(&format!("{variables}{RESTART}{script}")).await.map(drop)
+        let variables = format!("path={}; set -- {}", shell_quote(&self.path), self.options);
+        self.machine.run(&format!("{variables}{RESTART_SCRIPT}{script}")).await.map(drop)
     }
 }
 
@@ -190,51 +193,51 @@ async fn upgrade(
             continue;
         }
         let before = client.apps().await?;
-        context.if_interrupted("the hosts may have different versions; run the command again");
-        let line = Line::new(&context.printer, target);
+        context.set_interrupt_hint("the hosts may have different versions; run the command again");
+        let line = ProgressLine::new(&context.printer, target);
         let replaced = match new {
             Some(program) => {
-                line.say("copying the program");
+                line.set_message("copying the program");
                 let copied = copy(&host.machine, program, &format!("{}.new", host.path)).await;
                 if copied.is_err() {
-                    line.end(&copied);
+                    line.finish(&copied);
                     return copied;
                 }
-                line.say("restarting the agent");
-                host.run(REPLACE).await
+                line.set_message("restarting the agent");
+                host.run(REPLACE_SCRIPT).await
             }
             None => {
-                line.say("putting back the previous program");
-                host.run(PUT_BACK).await
+                line.set_message("putting back the previous program");
+                host.run(ROLLBACK_SCRIPT).await
             }
         };
-        line.say("waiting until the host and its apps are healthy");
+        line.set_message("waiting until the host and its apps are healthy");
         let result = match replaced {
-            Ok(()) => healthy(&client, &host.id, &before, args.timeout).await,
+            Ok(()) => await_healthy(&client, &host.id, &before, args.timeout).await,
             Err(error) => Err(error),
         };
         let Err(mut error) = result else {
-            line.end(&Ok(()));
+            line.finish(&Ok(()));
             continue;
         };
         if !args.back {
-            line.say("putting back the previous program");
-            let message = match host.run(PUT_BACK).await {
+            line.set_message("putting back the previous program");
+            let message = match host.run(ROLLBACK_SCRIPT).await {
                 Ok(()) => format!("`{target}` runs its previous program again"),
                 Err(error) => format!("the previous program could not be put back: {error}"),
             };
             let hint = Some(format!("see `journalctl -u muster` on `{target}`"));
-            error.complaints.push(Complaint { message, hint });
+            error.complaints.push(ErrorMessage { message, hint });
         }
         let result = Err(error);
-        line.end(&result);
+        line.finish(&result);
         return result;
     }
     Ok(())
 }
 
 /// Waits until the cluster sees a host, and each app has as many ready replicas as before.
-async fn healthy(
+async fn await_healthy(
     client: &Client,
     host: &HostId,
     before: &[AppSummary],
@@ -242,22 +245,22 @@ async fn healthy(
 ) -> Result<(), CliError> {
     let begun = Instant::now();
     loop {
-        let wrong = match wrong(client, host, before).await {
+        let wrong = match regressions(client, host, before).await {
             Ok(None) => return Ok(()),
             Ok(Some(wrong)) => wrong,
-            Err(error) if is_passing(&error) => error.to_string(),
+            Err(error) if is_transient(&error) => error.to_string(),
             Err(error) => return Err(error.into()),
         };
         if begun.elapsed() >= limit {
             let time = show::elapsed(limit);
             return Err(CliError::cluster(format!("not healthy within {time}: {wrong}")));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns what is worse than before.
-async fn wrong(
+async fn regressions(
     client: &Client,
     host: &HostId,
     before: &[AppSummary],

@@ -4,16 +4,16 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::ssh::{Machine, quoted};
-use super::steps::{Program, Step};
-use super::survey::PROGRAM;
+use super::ssh::{Machine, shell_quote};
+use super::steps::{Binary, Step};
+use super::survey::BINARY_PATH;
 use crate::api::Status;
 use crate::cli::errors::CliError;
-use crate::cli::line::Line;
+use crate::cli::line::ProgressLine;
 use crate::model::sha256_hex;
 
 /// Writes standard input to `$path` if it is a program that runs there.
-const COPY: &str = r#"
+const COPY_SCRIPT: &str = r#"
 new=$(mktemp "$(dirname "$path")/.muster.XXXXXX")
 trap 'rm -f "$new"' EXIT
 cat >"$new" && chmod 755 "$new" || exit
@@ -26,14 +26,14 @@ mv "$new" "$path"
 "#;
 
 /// Length of the ELF header up to and including the processor type.
-const HEADER: usize = 20;
+const ELF_HEADER_LEN: usize = 20;
 
 /// Reads the program to install, by default this one.
 ///
 /// # Errors
 ///
 /// If it cannot be read, or is not a program for Linux.
-pub(super) fn program(chosen: Option<&Path>) -> Result<(PathBuf, Program), CliError> {
+pub(super) fn read_binary(chosen: Option<&Path>) -> Result<(PathBuf, Binary), CliError> {
     let path = match chosen {
         Some(path) => path.to_owned(),
         None => std::env::current_exe()
@@ -41,16 +41,16 @@ pub(super) fn program(chosen: Option<&Path>) -> Result<(PathBuf, Program), CliEr
     };
     let bytes = std::fs::read(&path)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", path.display())))?;
-    let machine = processor(&bytes).ok_or_else(|| {
+    let machine = elf_arch(&bytes).ok_or_else(|| {
         CliError::user(format!("`{}` is not a Linux program for x86_64 or aarch64", path.display()))
             .hint("use the file `muster` that `cargo build --release` creates")
     })?;
-    Ok((path, Program { hash: sha256_hex(&bytes), machine }))
+    Ok((path, Binary { hash: sha256_hex(&bytes), machine }))
 }
 
 /// Returns the processor of a program as `uname -m` names it, see elf(5).
-fn processor(program: &[u8]) -> Option<&'static str> {
-    let header = program.get(..HEADER).filter(|header| header.starts_with(b"\x7fELF"))?;
+fn elf_arch(program: &[u8]) -> Option<&'static str> {
+    let header = program.get(..ELF_HEADER_LEN).filter(|header| header.starts_with(b"\x7fELF"))?;
     match [header[18], header[19]] {
         [62, 0] => Some("x86_64"),
         [183, 0] => Some("aarch64"),
@@ -60,18 +60,18 @@ fn processor(program: &[u8]) -> Option<&'static str> {
 
 /// Options for `init` and `join`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Naming {
+pub(super) struct HostOptions {
     pub(super) name: Option<String>,
     pub(super) labels: Vec<(String, String)>,
     /// Public address, if the machine's own addresses are not reachable.
     pub(super) advertise: Option<SocketAddr>,
 }
 
-impl Naming {
+impl HostOptions {
     fn options(&self) -> String {
         let mut options = String::new();
         let mut add = |name: &str, value: &str| {
-            options.push_str(&format!(" {name} {}", quoted(value)));
+            options.push_str(&format!(" {name} {}", shell_quote(value)));
         };
         if let Some(name) = &self.name {
             add("--name", name);
@@ -94,7 +94,7 @@ impl Naming {
 pub(super) async fn copy(machine: &Machine, program: &Path, to: &str) -> Result<(), CliError> {
     let file = File::open(program)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", program.display())))?;
-    let script = format!("path={}; {COPY}", quoted(to));
+    let script = format!("path={}; {COPY_SCRIPT}", shell_quote(to));
     machine.run_with(&script, file.into()).await.map(drop)
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn prepare(
     machine: &Machine,
     steps: &[Step],
     program: &Path,
-    line: &Line<'_>,
+    line: &ProgressLine<'_>,
 ) -> Result<(), CliError> {
     for step in steps {
         let script = match step {
@@ -116,13 +116,13 @@ pub(super) async fn prepare(
             Step::Program => None,
             Step::Packages { command, .. } => Some(command.clone()),
             Step::Docker => Some("systemctl enable --now docker".to_owned()),
-            Step::Agent => Some(format!("{PROGRAM} agent install")),
+            Step::Agent => Some(format!("{BINARY_PATH} agent install")),
             Step::Open(firewall, ports) => Some(firewall.open_script(ports)),
         };
-        line.say(&step.words());
+        line.set_message(&step.describe());
         match script {
             Some(script) => _ = machine.run(&script).await?,
-            None => copy(machine, program, PROGRAM).await?,
+            None => copy(machine, program, BINARY_PATH).await?,
         }
     }
     Ok(())
@@ -133,8 +133,8 @@ pub(super) async fn prepare(
 /// # Errors
 ///
 /// If the agent refuses.
-pub(super) async fn create(machine: &Machine, naming: &Naming) -> Result<(), CliError> {
-    machine.run(&format!("{PROGRAM} init --json{}", naming.options())).await.map(drop)
+pub(super) async fn create(machine: &Machine, naming: &HostOptions) -> Result<(), CliError> {
+    machine.run(&format!("{BINARY_PATH} init --json{}", naming.options())).await.map(drop)
 }
 
 /// Lets a machine join with a token.
@@ -144,11 +144,11 @@ pub(super) async fn create(machine: &Machine, naming: &Naming) -> Result<(), Cli
 /// If the agent refuses, or does not reach the cluster.
 pub(super) async fn join(
     machine: &Machine,
-    naming: &Naming,
+    naming: &HostOptions,
     token: &str,
 ) -> Result<Status, CliError> {
-    let script = format!("{PROGRAM} join - --json{}", naming.options());
-    let said = machine.tell(&script, token).await?;
+    let script = format!("{BINARY_PATH} join - --json{}", naming.options());
+    let said = machine.run_with_text(&script, token).await?;
     serde_json::from_str(&said).map_err(|error| {
         CliError::cluster(format!("unexpected response of `{}`: {error}", machine.target))
     })
@@ -159,15 +159,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_says_for_which_processor_it_is() {
-        let (_, program) = program(None).unwrap();
+    fn architecture_is_read_from_the_elf_header() {
+        let (_, program) = read_binary(None).unwrap();
         assert_eq!(program.machine, std::env::consts::ARCH);
-        assert_eq!(processor(b"#!/bin/sh\necho a script of more than 20 bytes\n"), None);
+        assert_eq!(elf_arch(b"#!/bin/sh\necho a script of more than 20 bytes\n"), None);
     }
 
     #[test]
     fn names_and_labels_are_quoted_for_the_shell() {
-        let naming = Naming {
+        let naming = HostOptions {
             name: Some("it's".to_owned()),
             labels: vec![("disk".to_owned(), "$(reboot)".to_owned())],
             advertise: None,

@@ -51,7 +51,7 @@ async fn print(context: &Context) -> Result<(), CliError> {
 }
 
 async fn rotate(request: &RotateLocalAuthority, context: &Context) -> Result<(), CliError> {
-    context.if_interrupted("it may have been rotated; check with `muster ingress ca`");
+    context.set_interrupt_hint("it may have been rotated; check with `muster ingress ca`");
     let rotated = context.client().rotate_local_authority(request).await?;
     if context.json {
         context.printer.json(&rotated)?;

@@ -26,7 +26,7 @@ pub(super) async fn run(format: &Format, context: &Context) -> Result<Outcome, C
     }
     let columns = ["ADDRESS", "APP", "SERVICE", "CERTIFICATE", "EXPIRES"].map(Column::new);
     context.print_list(&all.sites, |site| &site.host, &columns, row)?;
-    say_state(&all, context);
+    report_state(&all, context);
     Ok(Outcome::Done)
 }
 
@@ -64,7 +64,7 @@ fn fields(site: &SiteView) -> format::Row {
 }
 
 /// Reports problems, and what to do for certificates that browsers trust.
-fn say_state(all: &WebAddressesView, context: &Context) {
+fn report_state(all: &WebAddressesView, context: &Context) {
     let printer = &context.printer;
     if all.sites.is_empty() {
         printer.say("no web addresses; give a service one with `x-ingress` in its Compose file");

@@ -9,7 +9,7 @@ use crate::cli::{Context, project};
 use crate::model::{AppName, HANDOVER_COMMAND};
 
 /// Maximum time until the cluster has applied the change. It starts no container.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serve the labels of an app that has run behind your own reverse proxy
 ///
@@ -23,13 +23,13 @@ pub(super) struct ServeArgs {
 }
 
 pub(super) async fn run(args: ServeArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let (app, client) = (AppName::new(args.app), context.client());
     let current = client.revision(&app).await?;
     edits::check_running(&current)?;
-    let revision = project::by(project::opened(&current)?, HANDOVER_COMMAND);
+    let revision = project::with_origin(project::edit_revision(&current)?, HANDOVER_COMMAND);
     let request = SubmitRequest::new(revision, Some(current.id().clone()), HANDOVER_COMMAND);
-    let applied = apply(context, &client, request, Wait::Started(TIMEOUT)).await?;
+    let applied = apply(context, &client, request, Wait::Started(APPLY_TIMEOUT)).await?;
     if context.json {
         context.printer.json(&applied)?;
     }

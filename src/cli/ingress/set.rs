@@ -9,7 +9,7 @@ use crate::cli::errors::{CliError, Outcome};
 use crate::cli::text_file::read;
 
 /// Directory of Let's Encrypt for tests.
-const STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
+const STAGING_DIRECTORY: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 
 /// Get certificates from a public authority
 ///
@@ -48,20 +48,20 @@ pub(super) struct SetArgs {
 }
 
 pub(super) async fn run(args: SetArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let external = match (args.eab_key_id, &args.eab_key_file) {
         (Some(id), Some(file)) => Some(ExternalAccount { id, key: first_line("key", file)? }),
         (_, _) => None,
     };
     let request = SetAcme {
         email: args.email,
-        directory: args.directory.or_else(|| args.staging.then(|| STAGING.to_owned())),
+        directory: args.directory.or_else(|| args.staging.then(|| STAGING_DIRECTORY.to_owned())),
         directory_ca: args.directory_ca.as_deref().map(read).transpose()?,
         external,
         dns_command: args.dns_command,
         off: args.off,
     };
-    context.if_interrupted("the settings may be stored; check with `muster ingress ls`");
+    context.set_interrupt_hint("the settings may be stored; check with `muster ingress ls`");
     let view = context.client().set_acme(&request).await?;
     if context.json {
         context.printer.json(&view)?;

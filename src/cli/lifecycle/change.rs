@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Chosen;
+use super::ServiceArgs;
 use crate::api::{SubmitRequest, edits};
 use crate::cli::apply::{Wait, apply_until};
 use crate::cli::args::ProjectArgs;
@@ -26,7 +26,7 @@ impl Change {
     /// Loads the current revision and selects services.
     pub(super) async fn begin(
         project: ProjectArgs,
-        chosen: &Chosen,
+        chosen: &ServiceArgs,
         context: &Context,
     ) -> Result<Self, CliError> {
         Self::of(&project::app_name(&project)?, &chosen.services, context).await
@@ -42,7 +42,7 @@ impl Change {
         services: &[String],
         context: &Context,
     ) -> Result<Self, CliError> {
-        context.if_interrupted("nothing was changed");
+        context.set_interrupt_hint("nothing was changed");
         Self::select(&context.client().revision(app).await?, services)
     }
 
@@ -54,7 +54,7 @@ impl Change {
     pub(super) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
         let names = edits::select(current, services)?;
         let expected = current.id().clone();
-        let revision = project::by(project::opened(current)?, "");
+        let revision = project::with_origin(project::edit_revision(current)?, "");
         Ok(Self { revision, expected, names })
     }
 
@@ -108,11 +108,11 @@ impl Change {
         self,
         command: &str,
         done: &str,
-        chosen: Chosen,
+        chosen: ServiceArgs,
         context: &Context,
     ) -> Result<Outcome, CliError> {
-        let wait = Wait::asked(chosen.detach, chosen.wait_timeout);
-        let wait = if chosen.until_ready { wait } else { wait.like(context.dialect) };
+        let wait = Wait::from_flags(chosen.detach, chosen.wait_timeout);
+        let wait = if chosen.until_ready { wait } else { wait.for_dialect(context.dialect) };
         let command = match chosen.services.as_slice() {
             [] => command.to_owned(),
             some => format!("{command} {}", some.join(" ")),
@@ -142,7 +142,7 @@ impl Change {
         let time = show::elapsed(applied.elapsed);
         context.printer.say(&match (applied.submitted.changed, wait) {
             (false, _) => format!("nothing to do for {}", names.join(", ")),
-            (true, Wait::No) => follow::how_to_look(&app),
+            (true, Wait::No) => follow::status_hint(&app),
             (true, Wait::UpTo(_) | Wait::Started(_)) => {
                 format!("{done} {} after {time}", names.join(", "))
             }

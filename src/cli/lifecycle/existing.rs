@@ -18,7 +18,7 @@ pub(in crate::cli) async fn existing(
     services: &[String],
     context: &Context,
 ) -> Result<Option<Change>, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let current = match context.client().revision(&project::app_name(project)?).await {
         Err(error) if !error.is_not_found() => return Err(error.into()),
         current => current,

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use crate::api::client::{Client, ClientError};
 use crate::api::{Liveness, Node, RebootPlan, RebootRequest};
-use crate::cli::apply::say_changes;
+use crate::cli::apply::show_changes;
 use crate::cli::errors::{CliError, Outcome};
-use crate::cli::follow::is_passing;
+use crate::cli::follow::is_transient;
 use crate::cli::{Context, args, show, terminal};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the cluster must stay healthy after a reboot, to catch replicas that crash on startup.
-const MONITOR: Duration = Duration::from_secs(5);
+const MONITOR_PERIOD: Duration = Duration::from_secs(5);
 
 /// Reboot hosts, one at a time
 ///
@@ -39,10 +39,10 @@ pub(super) struct RebootArgs {
 }
 
 /// Number of replicas that are not ready, by `app/service`.
-type Unready = BTreeMap<String, u32>;
+type UnreadyCounts = BTreeMap<String, u32>;
 
 pub(super) async fn run(args: RebootArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let nodes = client.nodes().await?;
     let hosts = match args.all {
@@ -56,10 +56,10 @@ pub(super) async fn run(args: RebootArgs, context: &Context) -> Result<Outcome, 
             plans.push(plan);
         }
     }
-    let local = nodes.iter().find(|node| node.this && context.elsewhere().is_none());
+    let local = nodes.iter().find(|node| node.this && context.remote().is_none());
     let is_local = |plan: &RebootPlan| local.is_some_and(|node| node.id == plan.id);
     plans.sort_by_key(is_local);
-    say_changes(&Vec::from_iter(plans.iter().flat_map(|plan| plan.changes.clone())), context);
+    show_changes(&Vec::from_iter(plans.iter().flat_map(|plan| plan.changes.clone())), context);
     context.printer.say(&format!("hosts to reboot: {}", names(&plans)));
     let before = unready(&client).await?;
     for (service, _) in before.iter().filter(|(_, n)| **n > 0) {
@@ -73,7 +73,7 @@ pub(super) async fn run(args: RebootArgs, context: &Context) -> Result<Outcome, 
                 rest => format!("; not rebooted: {}", names(rest)),
             };
             let hint = format!("check `{}` with `muster nodes` and `muster ls`{rest}", plan.host);
-            context.if_interrupted(&hint);
+            context.set_interrupt_hint(&hint);
             let (host, boot_id) = (plan.id.to_string(), Some(plan.boot_id.clone()));
             context.printer.say(&match is_local(plan) {
                 true => format!("rebooting this host; afterwards, {hint}"),
@@ -96,8 +96,8 @@ fn names(plans: &[RebootPlan]) -> String {
     plans.iter().map(|plan| format!("`{}`", plan.host)).collect::<Vec<_>>().join(", ")
 }
 
-async fn unready(client: &Client) -> Result<Unready, ClientError> {
-    let mut all = Unready::new();
+async fn unready(client: &Client) -> Result<UnreadyCounts, ClientError> {
+    let mut all = UnreadyCounts::new();
     for summary in client.apps().await?.iter().filter(|app| app.ready < app.wanted) {
         for one in client.app(&summary.app).await?.services {
             let name = format!("{}/{}", summary.app, one.service);
@@ -110,7 +110,7 @@ async fn unready(client: &Client) -> Result<Unready, ClientError> {
 /// Waits until a host has booted again, and no service lacks more replicas than `before`.
 async fn await_recovery(
     plan: &RebootPlan,
-    before: &Unready,
+    before: &UnreadyCounts,
     timeout: Duration,
     context: &Context,
 ) -> Result<(), CliError> {
@@ -120,7 +120,7 @@ async fn await_recovery(
         let waiting = match tokio::try_join!(client.nodes(), unready(&client)) {
             Ok((nodes, now)) => waiting_for(plan, &nodes, before, &now),
             // The agent that answers may be the one that is rebooting.
-            Err(error) if is_passing(&error) || matches!(error, ClientError::Refused(_)) => {
+            Err(error) if is_transient(&error) || matches!(error, ClientError::Refused(_)) => {
                 context.printer.detail(&error.to_string());
                 Some("an agent to respond".to_owned())
             }
@@ -128,7 +128,7 @@ async fn await_recovery(
         };
         let time = show::elapsed(begun.elapsed());
         match waiting {
-            None if unhealthy_at.elapsed() >= MONITOR => {
+            None if unhealthy_at.elapsed() >= MONITOR_PERIOD => {
                 context.printer.say(&format!("rebooted `{host}` in {time}"));
                 return Ok(());
             }
@@ -153,8 +153,8 @@ async fn await_recovery(
 fn waiting_for(
     plan: &RebootPlan,
     nodes: &[Node],
-    before: &Unready,
-    now: &Unready,
+    before: &UnreadyCounts,
+    now: &UnreadyCounts,
 ) -> Option<String> {
     let host = &plan.host;
     let node = nodes.iter().find(|node| node.id == plan.id && node.liveness == Liveness::Alive);

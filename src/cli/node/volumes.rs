@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::client::Client;
-use crate::api::{Action, HostPlan, Stays};
+use crate::api::{Action, HostPlan, PinnedReplica};
 use crate::cli::Context;
 use crate::cli::errors::{CliError, Kind};
 use crate::cli::volume::moving::{MoveArgs, move_volume};
 
 /// Changes the plan of a drain for replicas that can move with their volumes.
 pub(super) fn add_moves(plan: &mut HostPlan) {
-    let (moving, stays): (Vec<Stays>, Vec<Stays>) =
+    let (moving, stays): (Vec<PinnedReplica>, Vec<PinnedReplica>) =
         std::mem::take(&mut plan.stays).into_iter().partition(|one| one.fits.is_some());
     plan.stays = stays;
-    for Stays { replica, volume, fits, .. } in moving {
+    for PinnedReplica { replica, volume, fits, .. } in moving {
         let subject = replica.to_string();
         for change in plan.changes.iter_mut().filter(|change| change.subject == subject) {
             change.action = Action::Move;

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::api::fake::samples;
 use crate::api::{Action, Change, ReplicaView};
-use crate::cli::errors::Complaint;
+use crate::cli::errors::ErrorMessage;
 use crate::cli::progress;
 use crate::cli::show::{self, Column};
 use crate::model::ReplicaId;
@@ -49,7 +49,7 @@ fn replica(text: &str) -> ReplicaView {
 
 proptest! {
     #[test]
-    fn a_table_has_a_line_for_each_row(text in texts(), other in texts()) {
+    fn table_has_one_line_per_row(text in texts(), other in texts()) {
         let columns = [Column::new("NAME"), Column::wrapping("STATUS")];
         let rows = vec![vec![text.clone(), other.clone()], vec![other.clone(), text.clone()]];
         check(&block(&show::table(&columns, &rows, None)), 3);
@@ -66,19 +66,19 @@ proptest! {
     }
 
     #[test]
-    fn a_message_has_one_line_and_an_error_one_for_each_part(text in texts()) {
+    fn messages_and_error_parts_take_one_line_each(text in texts()) {
         let is_forged = text.contains('\u{fdd0}');
         if !is_forged {
             check(&text::message(&format!("{} {text}", Paint::Yellow.on("warning:"))), 1);
-            check(&text::message(&progress::words(&replica(&text))), 1);
+            check(&text::message(&progress::describe(&replica(&text))), 1);
         }
-        let complaint = Complaint { message: text.clone(), hint: Some(text.clone()) };
+        let complaint = ErrorMessage { message: text.clone(), hint: Some(text.clone()) };
         let (complaints, excerpt) = (vec![complaint.clone(), complaint], Some(uncoloured(&text)));
-        check(&failure(&CliError { kind: Kind::User, complaints, excerpt }), 5);
+        check(&format_error(&CliError { kind: Kind::User, complaints, excerpt }), 5);
     }
 
     #[test]
-    fn json_means_the_same(text in texts()) {
+    fn escaping_preserves_json_values(text in texts()) {
         let sent = text::json(&serde_json::to_string(&text).unwrap());
         check(&sent, 1);
         prop_assert_eq!(serde_json::from_str::<String>(&sent).unwrap(), text);
@@ -86,7 +86,7 @@ proptest! {
 }
 
 #[test]
-fn what_terminals_obey_is_shown() {
+fn control_characters_are_escaped() {
     let cases = [
         ("plain é 漢", "plain é 漢"),
         ("a\n\tb\r", "a\\n\\tb\\r"),

@@ -3,14 +3,14 @@
 
 use std::fmt::Write;
 
-/// Marks a colour until the text is printed: this character, the colour's code, and [`END`].
+/// Marks a colour until the text is printed: this character, the colour's code, and [`COLOUR_END`].
 /// Unicode reserves both for internal use. Text from outside that contains them can only change
 /// colours.
-const BEGIN: char = '\u{fdd0}';
-const END: char = '\u{fdd1}';
+const COLOUR_START: char = '\u{fdd0}';
+const COLOUR_END: char = '\u{fdd1}';
 
 /// Start of an ANSI colour sequence. The code and `m` follow.
-const COLOUR: &str = "\u{1b}[";
+const ANSI_PREFIX: &str = "\u{1b}[";
 
 /// A colour or weight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,14 +47,14 @@ impl Paint {
             Self::Magenta => 35,
             Self::Cyan => 36,
         };
-        format!("{BEGIN}{code}{END}{text}{BEGIN}0{END}")
+        format!("{COLOUR_START}{code}{COLOUR_END}{text}{COLOUR_START}0{COLOUR_END}")
     }
 }
 
 /// Escapes a text from outside, which becomes one line without colours.
 pub fn line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
-    text.chars().for_each(|letter| show(letter, &mut line));
+    text.chars().for_each(|letter| push_escaped(letter, &mut line));
     line
 }
 
@@ -66,7 +66,7 @@ pub fn uncoloured(text: &str) -> String {
 /// Keeps the colours that a library has added. Text from outside must be escaped with [`line()`]
 /// before.
 pub fn coloured(text: &str) -> String {
-    replace_colours(text, |code| format!("{BEGIN}{code}{END}"))
+    replace_colours(text, |code| format!("{COLOUR_START}{code}{COLOUR_END}"))
 }
 
 /// Formats a message, which stays on one line. Only hints, which start with a colour, have their
@@ -75,7 +75,7 @@ pub(super) fn message(text: &str) -> String {
     let mut lines = text.split('\n');
     let mut message = lines.next().unwrap_or_default().to_owned();
     for line in lines {
-        message.push_str(if line.trim_start().starts_with(BEGIN) { "\n" } else { "\\n" });
+        message.push_str(if line.trim_start().starts_with(COLOUR_START) { "\n" } else { "\\n" });
         message.push_str(line);
     }
     block(&message)
@@ -87,13 +87,13 @@ pub fn block(text: &str) -> String {
     let mut rest = text;
     while let Some(letter) = rest.chars().next() {
         if let Some((code, after)) = colour(rest) {
-            write!(block, "{COLOUR}{code}m").expect("a string takes all");
+            write!(block, "{ANSI_PREFIX}{code}m").expect("a string takes all");
             rest = after;
             continue;
         }
         match letter {
             '\n' => block.push('\n'),
-            _ => show(letter, &mut block),
+            _ => push_escaped(letter, &mut block),
         }
         rest = &rest[letter.len_utf8()..];
     }
@@ -113,7 +113,7 @@ pub(super) fn json(text: &str) -> String {
     json
 }
 
-fn show(letter: char, text: &mut String) {
+fn push_escaped(letter: char, text: &mut String) {
     match letter {
         '\n' => text.push_str("\\n"),
         '\r' => text.push_str("\\r"),
@@ -130,14 +130,14 @@ fn show(letter: char, text: &mut String) {
 /// reverses text, for example.
 fn is_hidden(letter: char) -> bool {
     letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | BEGIN | END)
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | COLOUR_START | COLOUR_END)
         || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns the colour code at the start of a text, and the rest.
 fn colour(text: &str) -> Option<(&str, &str)> {
-    let (code, rest) = code(text.strip_prefix(BEGIN)?);
-    Some((code, rest.strip_prefix(END)?))
+    let (code, rest) = code(text.strip_prefix(COLOUR_START)?);
+    Some((code, rest.strip_prefix(COLOUR_END)?))
 }
 
 fn code(text: &str) -> (&str, &str) {
@@ -146,13 +146,13 @@ fn code(text: &str) -> (&str, &str) {
 }
 
 fn replace_colours(text: &str, with: impl Fn(&str) -> String) -> String {
-    let mut parts = text.split(COLOUR);
+    let mut parts = text.split(ANSI_PREFIX);
     let mut replaced = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (code, rest) = code(part);
         match rest.strip_prefix('m') {
             Some(rest) => replaced.extend([with(code).as_str(), rest]),
-            None => replaced.extend([COLOUR, part]),
+            None => replaced.extend([ANSI_PREFIX, part]),
         }
     }
     replaced

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn an_app_starts_after_those_that_create_its_networks() {
+    fn app_starts_after_the_apps_that_create_its_networks() {
         let proxy = app(&["web"], &[]);
         let database = app(&["data"], &["web"]);
         let photos = app(&["default"], &["web", "data", "elsewhere"]);

@@ -11,21 +11,21 @@ use crate::cli::show;
 use crate::model::Liveness;
 
 /// Hosts use at most this fraction of the screen.
-const HOSTS_PART: u16 = 3;
+const HOSTS_FRACTION: u16 = 3;
 /// Minimum width for bars next to the numbers of hosts.
-const BARS_FROM: u16 = 60;
+const BARS_WIDTH_MIN: u16 = 60;
 /// Maximum length of a bar.
 const BAR_MAX: u16 = 40;
 /// Minimum length of a bar next to a row. A usual terminal has no space for it.
 const ROW_BAR_MIN: u16 = 20;
 /// Width of the other columns of a host.
-const HOST_WORDS: u16 = 62;
+const HOST_TEXT_WIDTH: u16 = 62;
 
 /// Draws the screen.
-pub(super) fn all(frame: &mut Frame<'_>, state: &State) {
+pub(super) fn render(frame: &mut Frame<'_>, state: &State) {
     let area = frame.area();
     let hosts = state.hosts();
-    let most = (area.height / HOSTS_PART).max(2);
+    let most = (area.height / HOSTS_FRACTION).max(2);
     let n_hosts = u16::try_from(hosts.len() + 1).unwrap_or(u16::MAX).min(most);
     let parts = Layout::vertical([
         Constraint::Length(1),
@@ -35,20 +35,20 @@ pub(super) fn all(frame: &mut Frame<'_>, state: &State) {
         Constraint::Length(1),
     ]);
     let [title, top, _, table, foot] = parts.areas(area);
-    let look = Look { coloured: state.coloured };
+    let look = Theme { coloured: state.coloured };
     frame.render_widget(Paragraph::new(look.title(state)), title);
     look.hosts(frame, top, &hosts);
     look.rows(frame, table, state);
-    frame.render_widget(Paragraph::new(look.foot(state)), foot);
+    frame.render_widget(Paragraph::new(look.footer(state)), foot);
 }
 
 /// Style of the output.
-struct Look {
+struct Theme {
     coloured: bool,
 }
 
-impl Look {
-    fn of(&self, colour: Color) -> Style {
+impl Theme {
+    fn style(&self, colour: Color) -> Style {
         if self.coloured { Style::new().fg(colour) } else { Style::new() }
     }
 
@@ -62,12 +62,12 @@ impl Look {
         let mut spans = vec![
             Span::styled("muster top", Style::new().add_modifier(Modifier::BOLD)),
             Span::raw(format!("  {}, {}, ", plural(apps, "app"), plural(services, "service"))),
-            Span::styled(format!("{ready} of {wanted} replicas ready"), self.of(colour)),
+            Span::styled(format!("{ready} of {wanted} replicas ready"), self.style(colour)),
         ];
-        let silent = state.silent();
+        let silent = state.silent_hosts();
         if !silent.is_empty() {
-            let words = format!("  no response from {}", silent.join(", "));
-            spans.push(Span::styled(words, self.of(Color::Red)));
+            let message = format!("  no response from {}", silent.join(", "));
+            spans.push(Span::styled(message, self.style(Color::Red)));
         }
         Line::from(spans)
     }
@@ -75,8 +75,8 @@ impl Look {
     fn hosts(&self, frame: &mut Frame<'_>, area: Rect, hosts: &[Host]) {
         let longest = hosts.iter().map(|host| host.name.chars().count()).max().unwrap_or(0);
         let name = u16::try_from(longest.clamp(4, 20)).unwrap_or(20);
-        let left = area.width.saturating_sub(HOST_WORDS + name);
-        let bar = if area.width < BARS_FROM { 0 } else { (left / 2).min(BAR_MAX) };
+        let left = area.width.saturating_sub(HOST_TEXT_WIDTH + name);
+        let bar = if area.width < BARS_WIDTH_MIN { 0 } else { (left / 2).min(BAR_MAX) };
         let mut head = vec!["HOST", "STATE", "REPLICAS", "CPU", "", "MEMORY", ""];
         let mut widths = vec![name, 8, 8, 16, bar, 19, bar];
         if bar < 4 {
@@ -96,18 +96,18 @@ impl Look {
             };
             let (cpus, all) = host.cpus;
             let (memory, size) = host.memory;
-            let parts = [part(cpus, all), part(memory as f64, size as f64)];
-            let words = [
+            let parts = [fraction(cpus, all), fraction(memory as f64, size as f64)];
+            let message = [
                 format!("{:>5} of {all} CPUs", format!("{cpus:.2}")),
                 format!("{:>7} of {}", show::bytes(memory), show::bytes(size)),
             ];
             let mut cells = vec![
                 Cell::from(host.name.clone()),
-                Cell::from(Span::styled(state, self.of(colour))),
+                Cell::from(Span::styled(state, self.style(colour))),
                 Cell::from(format!("{:>8}", host.replicas)),
             ];
-            for (words, part) in words.into_iter().zip(parts) {
-                cells.push(Cell::from(words));
+            for (message, part) in message.into_iter().zip(parts) {
+                cells.push(Cell::from(message));
                 if bar >= 4 {
                     cells.push(Cell::from(self.bar(part, bar)));
                 }
@@ -116,8 +116,8 @@ impl Look {
         };
         let mut rows: Vec<Cells<'_>> = hosts.iter().take(shown).map(row).collect();
         if hidden > 0 {
-            let words = format!("{} more", hosts.len() - shown);
-            rows.push(Cells::new([Cell::from(words)]));
+            let message = format!("{} more", hosts.len() - shown);
+            rows.push(Cells::new([Cell::from(message)]));
         }
         let header = Cells::new(head).style(Style::new().add_modifier(Modifier::BOLD));
         let table = Table::new(rows, widths.into_iter().map(Constraint::Length));
@@ -131,7 +131,7 @@ impl Look {
             part if part >= 0.7 => Color::Yellow,
             _ => Color::Green,
         };
-        self.bar_of(part, width, self.of(colour))
+        self.bar_of(part, width, self.style(colour))
     }
 
     fn bar_of(&self, part: f64, width: u16, style: Style) -> Line<'static> {
@@ -139,19 +139,19 @@ impl Look {
         let rest = usize::from(width).saturating_sub(full);
         Line::from(vec![
             Span::styled("█".repeat(full), style),
-            Span::styled("░".repeat(rest), self.of(Color::DarkGray)),
+            Span::styled("░".repeat(rest), self.style(Color::DarkGray)),
         ])
     }
 
     fn rows(&self, frame: &mut Frame<'_>, area: Rect, state: &State) {
         let rows = state.rows();
         if rows.is_empty() {
-            let words = match state.filter.is_empty() {
+            let message = match state.filter.is_empty() {
                 true if state.open.is_some() => "no measurements of its replicas yet",
                 true => "no apps; start one with `muster up`",
                 false => "no match",
             };
-            return frame.render_widget(Paragraph::new(words), area);
+            return frame.render_widget(Paragraph::new(message), area);
         }
         // For replicas, this column contains the host.
         let longest = |of: fn(&Row) -> &str| {
@@ -168,29 +168,29 @@ impl Look {
         let left = most.saturating_sub(name + spacing);
         let bar = if left < ROW_BAR_MIN { 0 } else { left.min(BAR_MAX) };
         widths.push(bar);
-        let amount = |row: &Row| row.amount(state.sort);
+        let amount = |row: &Row| row.sort_value(state.sort);
         let largest = rows.iter().map(amount).fold(0.0, f64::max);
         let mut position = TableState::new().with_selected(Some(state.position(&rows)));
         let cells = rows.iter().map(|row| {
-            let bar = self.bar_of(part(amount(row), largest), bar, self.of(Color::Cyan));
+            let bar = self.bar_of(fraction(amount(row), largest), bar, self.style(Color::Cyan));
             Cells::new(self.row(row).into_iter().chain([Cell::from(bar)]))
         });
         let table = Table::new(cells, widths.into_iter().map(Constraint::Length))
-            .header(self.head(state))
+            .header(self.header(state))
             .column_spacing(spacing)
             .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED));
         frame.render_stateful_widget(table, area, &mut position);
     }
 
-    fn head(&self, state: &State) -> Cells<'static> {
+    fn header(&self, state: &State) -> Cells<'static> {
         Cells::new(Column::ALL.map(|column| {
-            let words = heading(column, state.open.is_some());
+            let message = heading(column, state.open.is_some());
             let is_sorted = column == state.sort;
             let arrow = if state.reversed == is_name(column) { '▼' } else { '▲' };
-            let words = if is_sorted { format!("{words}{arrow}") } else { words.to_owned() };
+            let message = if is_sorted { format!("{message}{arrow}") } else { message.to_owned() };
             let style = Style::new().add_modifier(Modifier::BOLD);
-            let style = if is_sorted { style.patch(self.of(Color::Cyan)) } else { style };
-            let line = Line::styled(words, style);
+            let style = if is_sorted { style.patch(self.style(Color::Cyan)) } else { style };
+            let line = Line::styled(message, style);
             Cell::from(if is_name(column) { line } else { line.right_aligned() })
         }))
     }
@@ -205,8 +205,8 @@ impl Look {
             Some(_) => format!("{}", row.connections),
             None => format!("{:.1}", row.connections),
         };
-        let place = if row.is_short { self.of(Color::Yellow) } else { Style::new() };
-        let right = |words: String| Cell::from(Line::from(words).right_aligned());
+        let place = if row.is_short { self.style(Color::Yellow) } else { Style::new() };
+        let right = |message: String| Cell::from(Line::from(message).right_aligned());
         [
             Cell::from(row.name.clone()),
             Cell::from(Line::styled(row.place.clone(), place)),
@@ -218,10 +218,10 @@ impl Look {
         ]
     }
 
-    fn foot(&self, state: &State) -> Line<'static> {
+    fn footer(&self, state: &State) -> Line<'static> {
         if let Some(why) = &state.trouble {
-            let words = format!("data is out of date: {why}");
-            return Line::styled(words, self.of(Color::Red));
+            let message = format!("data is out of date: {why}");
+            return Line::styled(message, self.style(Color::Red));
         }
         if state.typing {
             return Line::from(format!("filter: {}_   Enter apply, Esc clear", state.filter));
@@ -232,7 +232,7 @@ impl Look {
             (_, None) => "Enter replicas".to_owned(),
         };
         let keys = format!("q quit  ↑↓ select  ←→ sort  r reverse  / filter  {back}");
-        Line::styled(keys, self.of(Color::DarkGray))
+        Line::styled(keys, self.style(Color::DarkGray))
     }
 }
 
@@ -261,6 +261,6 @@ fn heading(column: Column, of_replicas: bool) -> &'static str {
 }
 
 /// Returns the used fraction.
-fn part(taken: f64, all: f64) -> f64 {
+fn fraction(taken: f64, all: f64) -> f64 {
     if all > 0.0 { taken / all } else { 0.0 }
 }

@@ -8,18 +8,18 @@ use crate::cli::printer::line;
 use crate::model::{AppName, Liveness, ServiceName};
 
 /// Number of rows for Page Up and Page Down.
-const PAGE: usize = 10;
+const PAGE_ROWS: usize = 10;
 
 /// Data of the cluster at one time.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
+pub(super) struct Snapshot {
     /// Statistics of each app.
     pub(super) stats: Vec<AppStats>,
     /// The hosts.
     pub(super) nodes: Vec<Node>,
 }
 
-impl Seen {
+impl Snapshot {
     /// Escapes control characters in all names. They come from Compose files and other hosts.
     fn escaped(mut self) -> Self {
         for app in &mut self.stats {
@@ -85,7 +85,7 @@ impl Column {
     ];
 
     /// Returns true if the highest values come first.
-    fn descends(self) -> bool {
+    fn is_descending(self) -> bool {
         match self {
             Self::Name | Self::Place => false,
             Self::Cpu | Self::Memory | Self::Connections | Self::Received | Self::Sent => true,
@@ -94,12 +94,12 @@ impl Column {
 }
 
 /// A service and its app.
-pub(super) type Place = (AppName, ServiceName);
+pub(super) type ServiceKey = (AppName, ServiceName);
 
 /// A row of either table.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Row {
-    pub(super) service: Place,
+    pub(super) service: ServiceKey,
     /// `web` or `web/1`, with the app if there are several.
     pub(super) name: String,
     /// `2/3`, or the name of the host.
@@ -121,7 +121,7 @@ pub(super) struct Row {
 
 impl Row {
     /// Returns the value of a column for sorting. For names, it is the CPU usage.
-    pub(super) fn amount(&self, column: Column) -> f64 {
+    pub(super) fn sort_value(&self, column: Column) -> f64 {
         match column {
             Column::Name | Column::Place | Column::Cpu => self.cpus.unwrap_or_default(),
             Column::Memory => self.memory as f64,
@@ -146,13 +146,13 @@ pub(super) struct Host {
 /// The complete state.
 #[derive(Debug, Clone)]
 pub(super) struct State {
-    seen: Seen,
+    seen: Snapshot,
     /// Whether to use colours.
     pub(super) coloured: bool,
     pub(super) sort: Column,
     pub(super) reversed: bool,
     /// The service whose replicas are shown.
-    pub(super) open: Option<Place>,
+    pub(super) open: Option<ServiceKey>,
     /// Name of the selected row, which stays selected when the order changes.
     selected: Option<String>,
     pub(super) filter: String,
@@ -165,7 +165,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(coloured: bool) -> Self {
         Self {
-            seen: Seen::default(),
+            seen: Snapshot::default(),
             coloured,
             sort: Column::Cpu,
             reversed: false,
@@ -178,10 +178,10 @@ impl State {
     }
 
     /// Replaces the data.
-    pub(super) fn see(&mut self, seen: Seen) {
+    pub(super) fn update(&mut self, seen: Snapshot) {
         self.trouble = None;
         self.seen = seen.escaped();
-        let is_there = |(app, service): &Place| {
+        let is_there = |(app, service): &ServiceKey| {
             let of_app = self.seen.stats.iter().filter(|one| one.app == *app);
             of_app.flat_map(|one| &one.services).any(|one| one.service == *service)
         };
@@ -191,7 +191,7 @@ impl State {
     }
 
     /// Keeps the old data and sets the reason why it is out of date.
-    pub(super) fn trouble(&mut self, why: String) {
+    pub(super) fn set_error(&mut self, why: String) {
         self.trouble = Some(line(&why));
     }
 
@@ -209,8 +209,8 @@ impl State {
             Key::Letter('r') => self.reversed = !self.reversed,
             Key::Up | Key::Letter('k') => self.select(-1),
             Key::Down | Key::Letter('j') => self.select(1),
-            Key::PageUp => self.select(-(PAGE as isize)),
-            Key::PageDown => self.select(PAGE as isize),
+            Key::PageUp => self.select(-(PAGE_ROWS as isize)),
+            Key::PageDown => self.select(PAGE_ROWS as isize),
             Key::Left => self.sort_by(-1),
             Key::Right => self.sort_by(1),
             Key::Enter => self.open_selected(),
@@ -229,7 +229,7 @@ impl State {
         let wanted = self.filter.to_lowercase();
         let is_wanted = |text: &str| text.to_lowercase().contains(&wanted);
         rows.retain(|row| is_wanted(&row.name) || self.open.is_some() && is_wanted(&row.place));
-        let flips = self.sort.descends() != self.reversed;
+        let flips = self.sort.is_descending() != self.reversed;
         rows.sort_by(|a, b| {
             let order = compare(self.sort, a, b);
             let order = if flips { order.reverse() } else { order };
@@ -270,7 +270,7 @@ impl State {
     }
 
     /// Returns the hosts that did not respond.
-    pub(super) fn silent(&self) -> Vec<String> {
+    pub(super) fn silent_hosts(&self) -> Vec<String> {
         let all = self.seen.stats.iter().flat_map(|one| &one.silent);
         let mut names: Vec<String> = all.map(|one| one.host.clone()).collect();
         names.sort();
@@ -294,7 +294,7 @@ impl State {
         all.collect()
     }
 
-    fn replicas(&self, (app, service): &Place) -> Vec<Row> {
+    fn replicas(&self, (app, service): &ServiceKey) -> Vec<Row> {
         let of_app = self.seen.stats.iter().filter(|one| one.app == *app);
         let all = of_app.flat_map(|one| &one.replicas);
         all.filter(|one| one.replica.service == *service).map(replica_row).collect()

@@ -4,7 +4,7 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
 use super::draw;
-use super::state::{Column, Key, Seen, State};
+use super::state::{Column, Key, Snapshot, State};
 use crate::api::{AppStats, Node, ReplicaStats, ServiceStats, SilentHost};
 use crate::model::{Availability, Capacity, Liveness, ReplicaId, Usage};
 
@@ -66,7 +66,7 @@ fn node(name: &str, liveness: Liveness) -> Node {
     }
 }
 
-fn seen() -> Seen {
+fn snapshot() -> Snapshot {
     let services = vec![service("api", 2, 0.5, 300), service("web", 1, 1.5, 100)];
     let replicas = vec![
         replica("web", 1, "alpha", Some(1.5)),
@@ -74,7 +74,7 @@ fn seen() -> Seen {
         replica("api", 2, "beta", None),
     ];
     let shop = AppStats { app: "shop".into(), services, replicas, silent: Vec::new() };
-    Seen {
+    Snapshot {
         stats: vec![shop],
         nodes: vec![node("beta", Liveness::Dead), node("alpha", Liveness::Alive)],
     }
@@ -82,20 +82,20 @@ fn seen() -> Seen {
 
 fn state() -> State {
     let mut state = State::new(false);
-    state.see(seen());
+    state.update(snapshot());
     state
 }
 
 /// The lines of a screen of that size.
 fn screen(state: &State, width: u16, height: u16) -> Vec<String> {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| draw::all(frame, state)).unwrap();
+    terminal.draw(|frame| draw::render(frame, state)).unwrap();
     let buffer = terminal.backend().buffer();
     let line = |y: u16| -> String { (0..width).map(|x| buffer[(x, y)].symbol()).collect() };
     (0..height).map(|y| line(y).trim_end().to_owned()).collect()
 }
 
-fn type_(state: &mut State, text: &str) {
+fn press(state: &mut State, text: &str) {
     text.chars().for_each(|letter| assert!(state.handle(Key::Letter(letter))));
 }
 
@@ -104,7 +104,7 @@ fn names(state: &State) -> Vec<String> {
 }
 
 #[test]
-fn a_usual_terminal_shows_hosts_services_and_keys() {
+fn standard_terminal_shows_hosts_services_and_keys() {
     let expected = "\
 muster top  1 app, 2 services, 3 of 4 replicas ready
 HOST   STATE     REPLICAS  CPU                       MEMORY
@@ -124,7 +124,7 @@ q quit  ↑↓ select  ←→ sort  r reverse  / filter  Enter replicas";
 }
 
 #[test]
-fn a_wide_terminal_has_bars() {
+fn wide_terminal_shows_bars() {
     let lines = screen(&state(), 200, 50);
     assert!(lines[2].contains("1.75 of 2 CPUs  ") && lines[2].contains("███████"), "{}", lines[2]);
     assert!(lines[3].contains("░░░░░░░"), "{}", lines[3]);
@@ -140,7 +140,7 @@ fn a_wide_terminal_has_bars() {
 }
 
 #[test]
-fn no_size_is_too_small() {
+fn tiny_terminal_does_not_panic() {
     let mut state = state();
     for open in [false, true] {
         for (width, height) in [(1, 1), (5, 3), (20, 4), (40, 6), (300, 2)] {
@@ -151,7 +151,7 @@ fn no_size_is_too_small() {
 }
 
 #[test]
-fn arrows_choose_what_to_sort_by_and_the_selected_one_stays() {
+fn arrows_change_the_sort_column_and_keep_the_selection() {
     let mut state = state();
     assert_eq!((state.sort, names(&state)), (Column::Cpu, vec!["web".into(), "api".into()]));
     state.handle(Key::Down);
@@ -163,7 +163,7 @@ fn arrows_choose_what_to_sort_by_and_the_selected_one_stays() {
     state.handle(Key::Right);
     assert_eq!((state.sort, names(&state)), (Column::Memory, vec!["api".into(), "web".into()]));
     assert_eq!(selected(&state), "api");
-    type_(&mut state, "r");
+    press(&mut state, "r");
     assert_eq!(names(&state), ["web", "api"]);
     for _ in 0..20 {
         state.handle(Key::Left);
@@ -196,15 +196,15 @@ fn enter_shows_the_replicas_of_a_service_and_escape_goes_back() {
     assert_eq!(rows[state.position(&rows)].name, "api", "where it was");
     // A service that is gone has no replicas to show.
     state.handle(Key::Enter);
-    state.see(Seen::default());
+    state.update(Snapshot::default());
     assert!(state.open.is_none() && state.rows().is_empty());
     assert!(screen(&state, 80, 14).iter().any(|line| line.starts_with("no apps")));
 }
 
 #[test]
-fn a_filter_is_typed_kept_and_dropped() {
+fn filter_can_be_typed_applied_and_cleared() {
     let mut state = state();
-    type_(&mut state, "/WqB");
+    press(&mut state, "/WqB");
     assert_eq!((state.filter.as_str(), names(&state)), ("WqB", vec![]));
     assert!(screen(&state, 80, 14)[13].starts_with("filter: WqB_"));
     state.handle(Key::Backspace);
@@ -215,48 +215,50 @@ fn a_filter_is_typed_kept_and_dropped() {
     assert!(screen(&state, 80, 14)[13].ends_with("Esc clear filter `W`"));
     state.handle(Key::Escape);
     assert_eq!(names(&state).len(), 2);
-    type_(&mut state, "/x");
+    press(&mut state, "/x");
     state.handle(Key::Escape);
     assert_eq!((state.typing, state.filter.as_str()), (false, ""));
     assert!(!state.handle(Key::Letter('q')) && !state.handle(Key::Quit));
 }
 
 #[test]
-fn several_apps_are_told_apart_and_silence_is_said() {
-    let mut all = seen();
+fn app_names_and_unresponsive_hosts_are_shown() {
+    let mut all = snapshot();
     let silent =
         vec![SilentHost { host: "gamma".to_owned(), reason: "nothing answers".to_owned() }];
     let services = vec![service("web", 2, 0.1, 10)];
     all.stats.push(AppStats { app: "blog".into(), services, replicas: Vec::new(), silent });
     let mut state = State::new(true);
-    state.see(all);
+    state.update(all);
     assert_eq!(names(&state), ["shop/web", "shop/api", "blog/web"]);
     assert!(screen(&state, 100, 20)[0].ends_with("5 of 6 replicas ready  no response from gamma"));
-    state.trouble("no agent answers".to_owned());
+    state.set_error("no agent answers".to_owned());
     assert_eq!(screen(&state, 100, 20)[19], "data is out of date: no agent answers");
-    state.see(seen());
+    state.update(snapshot());
     assert!(state.trouble.is_none());
 }
 
 #[test]
 fn control_characters_are_escaped_wherever_they_are_drawn() {
     const EVIL: &str = "x\u{1b}[31m\u{1b}]0;t\u{7}\n\u{9b}2J\u{202e}";
-    const SHOWN: &str = r"x\x1b[31m\x1b]0;t\x07\n\x9b2J\u{202e}";
+    const ESCAPED: &str = r"x\x1b[31m\x1b]0;t\x07\n\x9b2J\u{202e}";
     let silent = vec![SilentHost { host: EVIL.to_owned(), reason: EVIL.to_owned() }];
     let mut one = replica(EVIL, 1, EVIL, Some(0.1));
     one.replica.app = EVIL.into();
     let services = vec![service(EVIL, 1, 0.1, 10)];
     let app = AppStats { app: EVIL.into(), services, replicas: vec![one], silent };
-    let seen =
-        Seen { stats: vec![app, seen().stats.remove(0)], nodes: vec![node(EVIL, Liveness::Alive)] };
+    let seen = Snapshot {
+        stats: vec![app, snapshot().stats.remove(0)],
+        nodes: vec![node(EVIL, Liveness::Alive)],
+    };
     let mut state = State::new(true);
-    state.see(seen);
+    state.update(seen);
     #[track_caller]
     fn check(state: &State, n_shown: usize) {
         let screen = screen(state, 300, 20).join("\n");
         let obeyed = |c: char| c != '\n' && (c.is_control() || c == '\u{202e}');
         assert!(!screen.contains(obeyed), "{screen:?}");
-        assert_eq!(screen.matches(SHOWN).count(), n_shown, "{screen}");
+        assert_eq!(screen.matches(ESCAPED).count(), n_shown, "{screen}");
     }
     // The silent host, and app and service in one row. The column of hosts is narrower than the name.
     check(&state, 3);
@@ -265,9 +267,9 @@ fn control_characters_are_escaped_wherever_they_are_drawn() {
     state.handle(Key::Enter);
     // The silent host, the replica, and the service in the last line.
     check(&state, 3);
-    state.trouble(EVIL.to_owned());
+    state.set_error(EVIL.to_owned());
     check(&state, 3);
-    state.see(Seen::default());
+    state.update(Snapshot::default());
     state.handle(Key::Letter('/'));
     for letter in EVIL.chars() {
         state.handle(Key::Letter(letter));

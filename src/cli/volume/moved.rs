@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use crate::cli::errors::CliError;
 use crate::logic::locate::{OwnData, own_data_of, sharing};
 use crate::model::{
-    Begins, Deployment, LocalData, Replicas, Revision, SealedRevision, ServiceName,
+    DataOrigin, Deployment, LocalData, Replicas, Revision, SealedRevision, ServiceName,
 };
 
 /// What moves together with a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Moved {
+pub(super) struct MoveSet {
     pub(super) services: BTreeSet<ServiceName>,
     /// The number of the only replica that moves; `None` if all do.
     pub(super) replica: Option<u32>,
@@ -29,18 +29,18 @@ pub(super) struct MovedVolume {
 
 impl MovedVolume {
     /// Returns the name for users.
-    pub(super) fn shown(&self) -> &str {
+    pub(super) fn display_name(&self) -> &str {
         self.name.as_ref().unwrap_or(&self.key)
     }
 }
 
-impl Moved {
+impl MoveSet {
     /// Returns what moves with a volume, by its name in Docker.
     ///
     /// # Errors
     ///
     /// If a service has to stay on its host.
-    pub(super) fn with(revision: &SealedRevision, volume: &str) -> Result<Self, CliError> {
+    pub(super) fn for_volume(revision: &SealedRevision, volume: &str) -> Result<Self, CliError> {
         let group = sharing(revision, volume);
         let own = own_data_of(revision, volume);
         let (services, data, replica) = match (group, own) {
@@ -49,23 +49,24 @@ impl Moved {
                 (services, data, Some(replica.index))
             }
             (None, None) => {
-                let words = format!("no service has volume `{volume}` on a single host");
-                return Err(CliError::user(words));
+                let message = format!("no service has volume `{volume}` on a single host");
+                return Err(CliError::user(message));
             }
             (Some(group), Some(own)) => {
                 let other = group.services.first().map_or("", |service| service.as_str());
-                let words = format!(
+                let message = format!(
                     "cannot move `{volume}`: service `{other}` also mounts it, besides replica {} \
                      of `{}`",
                     own.replica.index, own.replica.service
                 );
-                return Err(CliError::user(words));
+                return Err(CliError::user(message));
             }
         };
         for service in &services {
             let deployment = revision.deployment(service);
-            let reason = deployment.and_then(|deployment| stays(revision, deployment, &data));
-            if let Some(reason) = reason.or_else(|| shares(revision, deployment?, replica?)) {
+            let reason = deployment.and_then(|deployment| pin_reason(revision, deployment, &data));
+            if let Some(reason) = reason.or_else(|| sharing_reason(revision, deployment?, replica?))
+            {
                 return Err(CliError::user(format!("service `{service}` cannot move: {reason}")));
             }
         }
@@ -82,7 +83,7 @@ impl Moved {
 }
 
 /// Returns why a service has to stay on its host.
-fn stays(
+fn pin_reason(
     revision: &Revision,
     deployment: &Deployment,
     data: &BTreeSet<LocalData>,
@@ -95,7 +96,7 @@ fn stays(
     }
     let all = revision.local_data(deployment);
     let mut all = all.iter().chain(data);
-    let is_bound = |one: &&LocalData| one.begins == Begins::Before || one.path.is_some();
+    let is_bound = |one: &&LocalData| one.begins == DataOrigin::Before || one.path.is_some();
     let LocalData { name, path, .. } = all.find(is_bound)?;
     Some(match path {
         Some(path) if path == name => {
@@ -106,7 +107,7 @@ fn stays(
 }
 
 /// Returns why a single replica of a service cannot move.
-fn shares(revision: &Revision, deployment: &Deployment, replica: u32) -> Option<String> {
+fn sharing_reason(revision: &Revision, deployment: &Deployment, replica: u32) -> Option<String> {
     let common = revision.local_data(deployment).pop_first()?;
     Some(format!("replica {replica} shares `{}` with the others", common.name))
 }
@@ -136,11 +137,11 @@ mod tests {
                 spec.name = format!("{key}-{{{{.Task.Slot}}}}");
             }
         }
-        match Moved::with(&all.into(), name) {
+        match MoveSet::for_volume(&all.into(), name) {
             Ok(moved) => {
                 let services = moved.services.iter().map(ToString::to_string);
                 let replica = moved.replica.map(|replica| replica.to_string());
-                let volumes = moved.volumes.iter().map(|one| one.shown().to_owned());
+                let volumes = moved.volumes.iter().map(|one| one.display_name().to_owned());
                 services.chain(replica).chain(volumes).collect::<Vec<_>>().join(" ")
             }
             Err(error) => error.to_string(),
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_moves_with_all_its_own_volumes() {
+    fn replica_moves_with_all_its_volumes() {
         let own = [("db", db(&["data", "log"]))];
         assert_eq!(moved(&own, "data-2"), "db 2 data-2 log-2");
         assert!(moved(&own, "data-4").contains("no service has volume `data-4`"));

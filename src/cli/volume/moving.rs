@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use crate::api::client::Client;
 use crate::api::{ClusterVolumes, CopyVolume, Node, SubmitRequest, did_you_mean};
-use crate::cli::apply::{self, Applied, apply_until};
+use crate::cli::apply::{self, ApplyOutput, apply_until};
 use crate::cli::errors::{CliError, Outcome};
 use crate::cli::follow::Until;
-use crate::cli::volume::moved::{Moved, MovedVolume};
+use crate::cli::volume::moved::{MoveSet, MovedVolume};
 use crate::cli::{Context, args, project, show};
 use crate::logic::volumes::moves;
 use crate::model::{AppName, Revision, ServiceName};
@@ -34,12 +34,12 @@ pub(in crate::cli) struct MoveArgs {
 }
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
-const SMALL: u64 = 64_000_000;
+const CUTOVER_BYTES: u64 = 64_000_000;
 /// Maximum number of passes while the services run. More do not help if services write faster than the network.
-const ROUNDS: usize = 5;
+const PASSES_MAX: usize = 5;
 
 pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let (app, applied) = move_volume(&args, &context.client(), context).await?;
     apply::finish(&applied, app.as_str(), context)?;
     Ok(Outcome::Done)
@@ -54,7 +54,7 @@ pub(in crate::cli) async fn move_volume(
     args: &MoveArgs,
     client: &Client,
     context: &Context,
-) -> Result<(AppName, Applied), CliError> {
+) -> Result<(AppName, ApplyOutput), CliError> {
     let (all, nodes) = (client.volumes().await?, client.nodes().await?);
     let (app, from) = owner(&all, &args.volume)?;
     let find = |name: &str| nodes.iter().find(|node| node.name == name || node.id.as_str() == name);
@@ -68,12 +68,12 @@ pub(in crate::cli) async fn move_volume(
     })?;
     let from = find(&from).ok_or_else(|| CliError::user(format!("host `{from}` has left")))?;
     let revision = client.revision(&app).await?;
-    let moved = Moved::with(&revision, &args.volume)?;
+    let moved = MoveSet::for_volume(&revision, &args.volume)?;
     let is_anonymous =
         |service: &&ServiceName| has_own_data(&all, &revision, service, moved.replica);
     if let Some(service) = moved.services.iter().find(is_anonymous) {
-        let words = format!("service `{service}` also has data in a volume without a name");
-        return Err(CliError::user(words).hint("add a named volume for its path to the file"));
+        let message = format!("service `{service}` also has data in a volume without a name");
+        return Err(CliError::user(message).hint("add a named volume for its path to the file"));
     }
     if from.id == to.id {
         context.printer.say(&format!("`{}` is already on host `{}`", args.volume, to.name));
@@ -82,7 +82,7 @@ pub(in crate::cli) async fn move_volume(
     }
     // The app may have changed during the copy, and the move must not undo that.
     let revision = client.revision(&app).await?;
-    if Moved::with(&revision, &args.volume)? != moved {
+    if MoveSet::for_volume(&revision, &args.volume)? != moved {
         return Err(CliError::user(format!("the volumes of app `{app}` changed during the copy"))
             .hint("run the command again"));
     }
@@ -90,8 +90,8 @@ pub(in crate::cli) async fn move_volume(
         name.clone().or_else(|| Some(revision.volumes.get(key)?.name.clone()))
     });
     let names: Vec<String> = names.collect();
-    let command = format!("{}{} {}", moves::COMMAND, args.volume, to.name);
-    let mut ordered = project::by(project::opened(&revision)?, &command);
+    let command = format!("{}{} {}", moves::COMMAND_PREFIX, args.volume, to.name);
+    let mut ordered = project::with_origin(project::edit_revision(&revision)?, &command);
     moves::order(&mut ordered, &revision, &args.volume, &from.id, &to.id);
     let revision = ordered.into();
     let preview = client.plan(&revision, true).await?;
@@ -203,14 +203,15 @@ async fn copy(
     client: &Client,
     context: &Context,
 ) -> Result<(), CliError> {
-    let names: Vec<String> = volumes.iter().map(|one| format!("`{}`", one.shown())).collect();
+    let names: Vec<String> =
+        volumes.iter().map(|one| format!("`{}`", one.display_name())).collect();
     context.printer.say(&format!(
         "copying {} from host `{}` to `{}`; the services keep running",
         names.join(", "),
         from.name,
         to.name
     ));
-    for _ in 0..ROUNDS {
+    for _ in 0..PASSES_MAX {
         let (begun, mut size, mut sent) = (Instant::now(), 0, 0);
         for MovedVolume { key, name } in volumes {
             let request = CopyVolume {
@@ -242,7 +243,7 @@ async fn copy(
             show::decimal_bytes(size),
             show::elapsed(begun.elapsed())
         ));
-        if sent < SMALL {
+        if sent < CUTOVER_BYTES {
             break;
         }
     }

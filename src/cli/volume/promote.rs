@@ -29,7 +29,7 @@ pub(super) struct PromoteArgs {
 }
 
 pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome, CliError> {
-    context.if_interrupted("nothing was changed");
+    context.set_interrupt_hint("nothing was changed");
     let client = context.client();
     let look = PromoteVolume { volume: args.volume, host: args.host, dry_run: true };
     let found = client.promote_volume(&look).await?;
@@ -44,12 +44,13 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         true => format!("the copy from {time}, which is {age} old"),
         false => format!("the data that host `{}` set aside at {time}", found.from),
     };
-    let words = format!("{} will continue on host `{}` with {data}", names.join(", "), found.host);
+    let message =
+        format!("{} will continue on host `{}` with {data}", names.join(", "), found.host);
     if args.dry_run {
-        context.printer.data(&words)?;
+        context.printer.data(&message)?;
         return Ok(Outcome::Done);
     }
-    context.printer.say(&words);
+    context.printer.say(&message);
     let from = &found.from;
     context.printer.say(&match is_standby {
         true => format!(
@@ -58,7 +59,8 @@ pub(super) async fn run(args: PromoteArgs, context: &Context) -> Result<Outcome,
         false => "its current data will be set aside for 7 days".to_owned(),
     });
     terminal::confirm(args.yes, &context.printer).await?;
-    context.if_interrupted("the volume may already continue on the other host; run `muster ps`");
+    context
+        .set_interrupt_hint("the volume may already continue on the other host; run `muster ps`");
     // Exactly what was shown, even if another copy is newer by now.
     let host = Some(if is_standby { found.host } else { found.from });
     let request = PromoteVolume { dry_run: false, host, ..look };

@@ -20,7 +20,7 @@ const LINE_MAX: usize = 16 * 1024;
 /// Maximum number of files that a container may refuse before the whole delivery fails.
 const REFUSED_MAX: usize = 5;
 /// Exit codes of an engine for a program that does not exist or cannot be run.
-const NO_PROGRAM: [i64; 2] = [126, 127];
+const EXEC_FAILURE_CODES: [i64; 2] = [126, 127];
 
 /// A replica of a service.
 #[derive(Debug, Clone)]
@@ -51,12 +51,12 @@ impl Replica {
                     program.iter().map(|word| (*word).to_owned()).chain(arguments).collect();
                 let user = Some("0:0".to_owned());
                 let code = self.run(Hook { command, user, ..Hook::default() }, |_| {}).await?;
-                if NO_PROGRAM.contains(&code) {
-                    let words = format!(
+                if EXEC_FAILURE_CODES.contains(&code) {
+                    let message = format!(
                         "cannot delete files in `{}/{}`: its image has no `{}`",
                         self.service, self.index, program[0]
                     );
-                    skipped.push(CliError::user(words).hint("use the action `rebuild` instead"));
+                    skipped.push(CliError::user(message).hint("use the action `rebuild` instead"));
                     break;
                 }
             }
@@ -88,8 +88,8 @@ impl Replica {
                     if n_refused == REFUSED_MAX {
                         return Err(error);
                     }
-                    let words = format!("cannot copy `{}`: {error}", items[0].0.display());
-                    skipped.push(CliError::user(words));
+                    let message = format!("cannot copy `{}`: {error}", items[0].0.display());
+                    skipped.push(CliError::user(message));
                 }
                 Err(_) => {
                     let rest = items.split_off(items.len() / 2);

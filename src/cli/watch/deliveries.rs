@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rules::{Change, Copy, Kind};
+use super::rules::{Change, EntryKind, FileCopy};
 
-/// Delay before the second attempt to reach a replica. It doubles up to [`PAUSE_MAX`].
-const PAUSE: Duration = Duration::from_millis(500);
-const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// Delay before the second attempt to reach a replica. It doubles up to [`RETRY_BACKOFF_MAX`].
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(15);
 
 /// Identifies a container of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct ContainerKey {
     /// Number of the replica.
     pub(super) index: u32,
     pub(super) host: String,
@@ -48,7 +48,7 @@ struct Progress {
 /// The changes that a container still needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
-    pub(super) place: Place,
+    pub(super) place: ContainerKey,
     /// Path in the container, path on this machine, and the change.
     pub(super) changes: Vec<(String, String, Change)>,
     /// Indices of the rules whose commands run afterwards.
@@ -62,13 +62,13 @@ pub(super) struct Delivery {
 pub(super) struct Deliveries {
     last: u64,
     entries: BTreeMap<String, Entry>,
-    places: BTreeMap<Place, Progress>,
+    places: BTreeMap<ContainerKey, Progress>,
 }
 
 impl Deliveries {
     /// Adds changes to deliver.
-    pub(super) fn add(&mut self, copies: Vec<Copy>) {
-        for Copy { source, target, change, rule } in copies {
+    pub(super) fn add(&mut self, copies: Vec<FileCopy>) {
+        for FileCopy { source, target, change, rule } in copies {
             self.last += 1;
             let old = self.entries.remove(&target);
             let mut rules: BTreeSet<usize> = [rule].into();
@@ -84,7 +84,7 @@ impl Deliveries {
     }
 
     /// Sets the running containers. New ones need all changes.
-    pub(super) fn set_running(&mut self, places: BTreeSet<Place>) {
+    pub(super) fn set_running(&mut self, places: BTreeSet<ContainerKey>) {
         for (place, progress) in &mut self.places {
             progress.is_running = places.contains(place);
         }
@@ -123,14 +123,16 @@ impl Deliveries {
     }
 
     /// Records the result of a delivery. Returns the number of consecutive failures.
-    pub(super) fn end(&mut self, delivery: &Delivery, is_done: bool, now: Instant) -> u32 {
+    pub(super) fn finish(&mut self, delivery: &Delivery, is_done: bool, now: Instant) -> u32 {
         let Some(progress) = self.places.get_mut(&delivery.place) else { return 0 };
         progress.is_busy = false;
         if is_done {
             (progress.seen, progress.failures, progress.not_before) = (delivery.upto, 0, None);
             return 0;
         }
-        let pause = PAUSE.saturating_mul(2_u32.saturating_pow(progress.failures)).min(PAUSE_MAX);
+        let pause = RETRY_BACKOFF_MIN
+            .saturating_mul(2_u32.saturating_pow(progress.failures))
+            .min(RETRY_BACKOFF_MAX);
         progress.failures = progress.failures.saturating_add(1);
         progress.not_before = Some(now + pause);
         progress.failures
@@ -168,14 +170,14 @@ impl Removals {
         let mut all = Self::default();
         for (target, _, change) in &delivery.changes {
             match (change.before, change.now) {
-                (Some(Kind::Folder), None) => all.folders.push(target.clone()),
-                (_, None) | (Some(Kind::Folder), Some(Kind::File)) => {
+                (Some(EntryKind::Folder), None) => all.folders.push(target.clone()),
+                (_, None) | (Some(EntryKind::Folder), Some(EntryKind::File)) => {
                     all.trees.push(target.clone());
                 }
-                (Some(Kind::File), Some(Kind::Folder)) => all.files.push(target.clone()),
+                (Some(EntryKind::File), Some(EntryKind::Folder)) => all.files.push(target.clone()),
                 (None, Some(_))
-                | (Some(Kind::File), Some(Kind::File))
-                | (Some(Kind::Folder), Some(Kind::Folder)) => {}
+                | (Some(EntryKind::File), Some(EntryKind::File))
+                | (Some(EntryKind::Folder), Some(EntryKind::Folder)) => {}
             }
         }
         // A folder sorts before its content.
@@ -190,18 +192,18 @@ mod tests {
 
     use super::*;
 
-    fn place(index: u32, generation: u32) -> Place {
+    fn container_key(index: u32, generation: u32) -> ContainerKey {
         let container = format!("shop-web-{index}.{generation}");
-        Place { index, host: "alpha".to_owned(), container }
+        ContainerKey { index, host: "alpha".to_owned(), container }
     }
 
-    fn copy(path: &str, before: Option<Kind>, now: Option<Kind>) -> Copy {
+    fn copy(path: &str, before: Option<EntryKind>, now: Option<EntryKind>) -> FileCopy {
         let change = Change { before, now };
-        Copy { source: format!("/src{path}"), target: path.to_owned(), change, rule: 0 }
+        FileCopy { source: format!("/src{path}"), target: path.to_owned(), change, rule: 0 }
     }
 
-    fn written(path: &str) -> Copy {
-        copy(path, None, Some(Kind::File))
+    fn written(path: &str) -> FileCopy {
+        copy(path, None, Some(EntryKind::File))
     }
 
     fn targets(delivery: &Delivery) -> Vec<&str> {
@@ -209,10 +211,10 @@ mod tests {
     }
 
     #[test]
-    fn each_container_gets_what_it_lacks_and_a_new_one_gets_everything() {
+    fn containers_get_missing_changes_and_new_ones_get_all() {
         let now = Instant::now();
         let mut all = Deliveries::default();
-        all.set_running([place(1, 1), place(2, 1)].into());
+        all.set_running([container_key(1, 1), container_key(2, 1)].into());
         assert_eq!(all.start(now), None);
         all.add(vec![written("/a")]);
         let (one, two) = (all.start(now).unwrap(), all.start(now).unwrap());
@@ -220,70 +222,70 @@ mod tests {
         // Changes that arrive during a delivery are delivered together afterwards.
         all.add(vec![written("/b"), written("/c")]);
         assert_eq!(all.start(now), None);
-        all.end(&one, true, now);
+        all.finish(&one, true, now);
         assert_eq!(targets(&all.start(now).unwrap()), ["/b", "/c"]);
-        all.end(&two, true, now);
-        all.set_running([place(1, 1), place(2, 2)].into());
+        all.finish(&two, true, now);
+        all.set_running([container_key(1, 1), container_key(2, 2)].into());
         assert_eq!(targets(&all.start(now).unwrap()), ["/a", "/b", "/c"]);
     }
 
     #[test]
-    fn a_failed_delivery_is_repeated_later_with_all_that_is_new() {
+    fn failed_delivery_is_retried_with_newer_changes() {
         let now = Instant::now();
         let mut all = Deliveries::default();
-        all.set_running([place(1, 1)].into());
+        all.set_running([container_key(1, 1)].into());
         all.add(vec![written("/a")]);
         let delivery = all.start(now).unwrap();
         assert!(!all.is_complete());
-        all.end(&delivery, false, now);
+        all.finish(&delivery, false, now);
         // An unreachable container does not delay the restart of the others.
         assert!(all.is_complete());
         all.add(vec![written("/b")]);
         assert_eq!(all.start(now), None);
         let later = all.retry_at().unwrap();
-        assert_eq!(later, now + PAUSE);
+        assert_eq!(later, now + RETRY_BACKOFF_MIN);
         let delivery = all.start(later).unwrap();
         assert_eq!(targets(&delivery), ["/a", "/b"]);
-        all.end(&delivery, false, later);
-        assert_eq!(all.retry_at(), Some(later + 2 * PAUSE));
-        let delivery = all.start(later + 2 * PAUSE).unwrap();
-        all.end(&delivery, true, later);
+        all.finish(&delivery, false, later);
+        assert_eq!(all.retry_at(), Some(later + 2 * RETRY_BACKOFF_MIN));
+        let delivery = all.start(later + 2 * RETRY_BACKOFF_MIN).unwrap();
+        all.finish(&delivery, true, later);
         assert_eq!((all.is_complete(), all.retry_at()), (true, None));
     }
 
     #[test]
-    fn a_container_that_restarts_keeps_its_files() {
+    fn restarted_container_keeps_its_files() {
         let now = Instant::now();
         let mut all = Deliveries::default();
-        all.set_running([place(1, 1)].into());
+        all.set_running([container_key(1, 1)].into());
         all.add(vec![written("/a")]);
         let delivery = all.start(now).unwrap();
-        all.end(&delivery, true, now);
+        all.finish(&delivery, true, now);
         all.set_running([].into());
         all.add(vec![written("/b")]);
         assert_eq!((all.start(now), all.is_complete()), (None, true));
-        all.set_running([place(1, 1)].into());
+        all.set_running([container_key(1, 1)].into());
         assert_eq!(targets(&all.start(now).unwrap()), ["/b"]);
     }
 
     #[test]
-    fn what_a_new_image_contains_is_forgotten() {
+    fn changes_built_into_a_new_image_are_dropped() {
         let now = Instant::now();
         let mut all = Deliveries::default();
         all.add(vec![written("/a"), written("/b")]);
         let built = all.last();
         all.add(vec![written("/c")]);
         all.forget(built, |source| source == "/src/a" || source == "/src/c");
-        all.set_running([place(1, 2)].into());
+        all.set_running([container_key(1, 2)].into());
         assert_eq!(targets(&all.start(now).unwrap()), ["/b", "/c"]);
     }
 
     #[test]
-    fn what_is_in_the_way_is_removed() {
-        let (file, folder) = (Some(Kind::File), Some(Kind::Folder));
+    fn conflicting_paths_are_removed() {
+        let (file, folder) = (Some(EntryKind::File), Some(EntryKind::Folder));
         let now = Instant::now();
         let mut all = Deliveries::default();
-        all.set_running([place(1, 1)].into());
+        all.set_running([container_key(1, 1)].into());
         all.add(vec![
             copy("/d", folder, None),
             copy("/d/e", folder, None),
@@ -330,13 +332,13 @@ mod tests {
         all: Deliveries,
         source: Files,
         image: Files,
-        containers: BTreeMap<Place, Files>,
+        containers: BTreeMap<ContainerKey, Files>,
         generation: u32,
     }
 
     impl World {
         fn deliver(&mut self, succeeds: bool) -> bool {
-            self.now += PAUSE_MAX;
+            self.now += RETRY_BACKOFF_MAX;
             let Some(delivery) = self.all.start(self.now) else { return false };
             let files = self.containers.get_mut(&delivery.place).expect("it exists");
             for (target, _, _) in delivery.changes.iter().filter(|_| succeeds) {
@@ -345,7 +347,7 @@ mod tests {
                     None => files.remove(target),
                 };
             }
-            self.all.end(&delivery, succeeds, self.now);
+            self.all.finish(&delivery, succeeds, self.now);
             true
         }
 
@@ -353,7 +355,7 @@ mod tests {
             self.generation += 1;
             for index in indices {
                 self.containers.retain(|place, _| place.index != index);
-                self.containers.insert(place(index, self.generation), self.image.clone());
+                self.containers.insert(container_key(index, self.generation), self.image.clone());
             }
             self.all.set_running(self.containers.keys().cloned().collect());
         }
@@ -366,7 +368,8 @@ mod tests {
                         Some(value) => self.source.insert(path.clone(), value),
                         None => self.source.remove(&path),
                     };
-                    let (before, now) = (before.map(|_| Kind::File), value.map(|_| Kind::File));
+                    let (before, now) =
+                        (before.map(|_| EntryKind::File), value.map(|_| EntryKind::File));
                     if before.is_some() || now.is_some() {
                         self.all.add(vec![copy(&path, before, now)]);
                     }
@@ -397,7 +400,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn in_the_end_every_container_has_the_files_of_this_machine(
+        fn containers_converge_to_the_local_files(
             steps in proptest::collection::vec(step(), 0..40),
         ) {
             let mut world = World {

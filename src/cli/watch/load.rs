@@ -27,8 +27,8 @@ pub(super) fn rules(
             continue;
         }
         let build = build_folder(service)?;
-        for mut rule in Rule::all(&ServiceName::new(name), develop, build.as_ref())? {
-            rule.path = real(&rule.path);
+        for mut rule in Rule::read_all(&ServiceName::new(name), develop, build.as_ref())? {
+            rule.path = real_path(&rule.path);
             if rule.action.syncs() && is_mounted(service, &rule.path) {
                 context.printer.warn(&format!(
                     "`{}` is not watched for service `{name}`, which mounts it",
@@ -40,8 +40,8 @@ pub(super) fn rules(
         }
     }
     if rules.is_empty() {
-        let words = "none of the services has rules for changed files";
-        return Err(CliError::user(words).hint("add `develop.watch` to a service"));
+        let message = "none of the services has rules for changed files";
+        return Err(CliError::user(message).hint("add `develop.watch` to a service"));
     }
     Ok(rules)
 }
@@ -57,11 +57,11 @@ fn build_folder(service: &Service) -> Result<Option<BuildFolder>, CliError> {
         dockerfile: Some(build.dockerfile.as_deref().unwrap_or("Dockerfile").into()),
         inline: None,
     };
-    Ok(Some(BuildFolder { path: Some(real(context)), ignore: read_ignore(&source)? }))
+    Ok(Some(BuildFolder { path: Some(real_path(context)), ignore: read_ignore(&source)? }))
 }
 
 /// Resolves links, because notifications contain real paths. A path that does not exist yet stays as it is.
-fn real(path: &str) -> String {
+fn real_path(path: &str) -> String {
     let real = Path::new(path).canonicalize().ok();
     real.and_then(|real| real.to_str().map(str::to_owned)).unwrap_or_else(|| path.to_owned())
 }
@@ -69,5 +69,5 @@ fn real(path: &str) -> String {
 fn is_mounted(service: &Service, path: &str) -> bool {
     let binds = service.volumes.iter().filter(|volume| volume.bind.is_some());
     let mut sources = binds.filter_map(|volume| volume.source.as_deref());
-    sources.any(|source| is_within(path, &real(source)))
+    sources.any(|source| is_within(path, &real_path(source)))
 }

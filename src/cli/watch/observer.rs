@@ -10,20 +10,20 @@ use notify::{ErrorKind, Event, EventKind, RecommendedWatcher, RecursiveMode, Wat
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::tree::{Observe, Touched};
+use super::tree::{DirtyPaths, Observe};
 use crate::cli::errors::CliError;
 
 /// How long to wait for further changes. Editors and other tools often write several files at once.
-const QUIET: Duration = Duration::from_millis(40);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(40);
 /// Maximum time to collect changes, for programs that write continuously.
-const LONGEST: Duration = Duration::from_millis(400);
+const DEBOUNCE_DELAY_MAX: Duration = Duration::from_millis(400);
 /// Maximum number of paths to collect. Above this, comparing all files is faster.
 const PATHS_MAX: usize = 20_000;
 
 /// The paths that were reported since they were last taken.
 #[derive(Debug, Default)]
-struct Collected {
-    touched: Touched,
+struct PendingPaths {
+    touched: DirtyPaths,
     /// Time of the first and last report.
     times: Option<(Instant, Instant)>,
 }
@@ -31,19 +31,19 @@ struct Collected {
 /// Receives the notifications.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inbox {
-    collected: Arc<Mutex<Collected>>,
+    collected: Arc<Mutex<PendingPaths>>,
     news: Arc<Notify>,
 }
 
 impl Inbox {
-    fn lock(&self) -> MutexGuard<'_, Collected> {
+    fn lock(&self) -> MutexGuard<'_, PendingPaths> {
         self.collected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn receive(&self, event: notify::Result<Event>) {
         let (paths, all) = match event {
             Ok(event) if event.need_rescan() => (Vec::new(), true),
-            Ok(event) if changes_something(event.kind) => (event.paths, false),
+            Ok(event) if is_modification(event.kind) => (event.paths, false),
             Ok(_) => return,
             // Notifications were lost, so any file may have changed.
             Err(_) => (Vec::new(), true),
@@ -53,7 +53,7 @@ impl Inbox {
 
     fn add(&self, paths: Vec<PathBuf>, all: bool, now: Instant) {
         let mut collected = self.lock();
-        let Collected { touched, times } = &mut *collected;
+        let PendingPaths { touched, times } = &mut *collected;
         touched.paths.extend(paths);
         touched.all |= all || touched.paths.len() > PATHS_MAX;
         if touched.all {
@@ -65,14 +65,14 @@ impl Inbox {
     }
 
     /// Waits for changes, and returns them once they are complete. Cancel-safe.
-    pub(super) async fn next(&self) -> Touched {
+    pub(super) async fn next(&self) -> DirtyPaths {
         loop {
             let times = self.lock().times;
             let Some((first, last)) = times else {
                 self.news.notified().await;
                 continue;
             };
-            let due = (last + QUIET).min(first + LONGEST);
+            let due = (last + DEBOUNCE_DELAY).min(first + DEBOUNCE_DELAY_MAX);
             if due <= Instant::now() {
                 return std::mem::take(&mut *self.lock()).touched;
             }
@@ -82,7 +82,7 @@ impl Inbox {
 }
 
 /// Returns false for read access, because our own comparisons also cause it.
-fn changes_something(kind: EventKind) -> bool {
+fn is_modification(kind: EventKind) -> bool {
     match kind {
         EventKind::Access(AccessKind::Close(AccessMode::Write)) => true,
         EventKind::Access(_) => false,
@@ -114,11 +114,13 @@ impl Observer {
 
 impl Observe for Observer {
     fn observe(&mut self, folder: &Path) -> Result<(), CliError> {
-        self.0.watch(folder, RecursiveMode::NonRecursive).map_err(|error| failed(folder, &error))
+        self.0
+            .watch(folder, RecursiveMode::NonRecursive)
+            .map_err(|error| watch_error(folder, &error))
     }
 }
 
-fn failed(folder: &Path, error: &notify::Error) -> CliError {
+fn watch_error(folder: &Path, error: &notify::Error) -> CliError {
     let folder = folder.display();
     match &error.kind {
         ErrorKind::MaxFilesWatch => CliError::cluster(format!(
@@ -144,54 +146,54 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn changes_are_returned_once_they_are_complete() {
+    async fn changes_are_debounced() {
         let inbox = Inbox::default();
         let begun = Instant::now();
         let paths = |name: &str| vec![PathBuf::from(name)];
         inbox.add(paths("a"), false, begun);
         let add = async {
-            sleep_until(begun + QUIET / 2).await;
+            sleep_until(begun + DEBOUNCE_DELAY / 2).await;
             inbox.add(paths("b"), false, Instant::now());
         };
         let (touched, ()) = tokio::join!(inbox.next(), add);
         assert_eq!(touched.paths, ["a", "b"].map(PathBuf::from).into());
-        assert!(begun.elapsed() >= QUIET * 3 / 2);
+        assert!(begun.elapsed() >= DEBOUNCE_DELAY * 3 / 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn continuous_changes_are_not_awaited_forever() {
+    async fn debounce_is_bounded_under_continuous_changes() {
         let inbox = Inbox::default();
         let begun = Instant::now();
         let write = async {
             loop {
                 inbox.add(vec![PathBuf::from("log")], false, Instant::now());
-                tokio::time::sleep(QUIET / 4).await;
+                tokio::time::sleep(DEBOUNCE_DELAY / 4).await;
             }
         };
         tokio::select! {
             _ = inbox.next() => {}
             () = write => {}
         }
-        assert!(begun.elapsed() >= LONGEST && begun.elapsed() < 2 * LONGEST);
+        assert!(begun.elapsed() >= DEBOUNCE_DELAY_MAX && begun.elapsed() < 2 * DEBOUNCE_DELAY_MAX);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn lost_notifications_concern_everything() {
+    async fn lost_notifications_trigger_a_full_rescan() {
         let inbox = Inbox::default();
         inbox.receive(Ok(Event::new(EventKind::Other).set_flag(notify::event::Flag::Rescan)));
-        assert_eq!(inbox.next().await, Touched { all: true, ..Touched::default() });
+        assert_eq!(inbox.next().await, DirtyPaths { all: true, ..DirtyPaths::default() });
         let many = (0..=PATHS_MAX).map(|n| PathBuf::from(n.to_string())).collect();
         inbox.add(many, false, Instant::now());
-        assert_eq!(inbox.next().await, Touched { all: true, ..Touched::default() });
+        assert_eq!(inbox.next().await, DirtyPaths { all: true, ..DirtyPaths::default() });
         let read = EventKind::Access(AccessKind::Open(AccessMode::Any));
         inbox.receive(Ok(Event::new(read).add_path("a".into())));
         assert!(inbox.lock().times.is_none());
     }
 
     #[test]
-    fn a_full_system_is_explained() {
+    fn watch_limit_error_is_explained() {
         let error = notify::Error::new(ErrorKind::MaxFilesWatch);
-        let error = failed(Path::new("/shop"), &error);
+        let error = watch_error(Path::new("/shop"), &error);
         assert!(error.complaints[0].hint.as_ref().unwrap().contains("max_user_watches"));
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::show;
 use crate::model::{Phase, ServiceName};
 
 /// Number of copied paths in a message.
-const NAMED_MAX: usize = 3;
+const LISTED_MAX: usize = 3;
 
 /// An update of the app in progress. It may not finish until the user has fixed the code.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Update {
 
     /// Reports new problems or the end of the update. Returns true at the end. `asked` is when the state of the app was
     /// requested: a state from before the update says nothing about it.
-    pub(super) fn tell(&mut self, asked: Instant, detail: &AppDetail, printer: &Printer) -> bool {
+    pub(super) fn report(&mut self, asked: Instant, detail: &AppDetail, printer: &Printer) -> bool {
         if asked < self.begun {
             return false;
         }
@@ -40,9 +40,9 @@ impl Update {
             let has_failed = matches!(one.phase, Some(Phase::Failed | Phase::Backoff));
             let reason = one.reason.as_ref().filter(|_| has_failed || one.stuck);
             let Some(reason) = reason else { continue };
-            let words = format!("`{}/{}`: {reason}", one.replica.service, one.replica.index);
-            if self.told.insert(words.clone()) {
-                printer.warn(&words);
+            let message = format!("`{}/{}`: {reason}", one.replica.service, one.replica.index);
+            if self.told.insert(message.clone()) {
+                printer.warn(&message);
             }
         }
         false
@@ -50,16 +50,16 @@ impl Update {
 }
 
 /// Reports paths that were copied to all replicas of a service.
-pub(super) fn tell_copied(
+pub(super) fn report_copied(
     printer: &Printer,
     service: &ServiceName,
     paths: BTreeSet<String>,
     begun: Instant,
 ) {
     let n_paths = paths.len();
-    let mut named: Vec<String> = paths.into_iter().take(NAMED_MAX).collect();
-    if n_paths > NAMED_MAX {
-        named.push(format!("{} more", n_paths - NAMED_MAX));
+    let mut named: Vec<String> = paths.into_iter().take(LISTED_MAX).collect();
+    if n_paths > LISTED_MAX {
+        named.push(format!("{} more", n_paths - LISTED_MAX));
     }
     let time = show::elapsed(begun.elapsed());
     printer.say(&format!("synced to `{service}` in {time}: {}", named.join(", ")));

@@ -43,7 +43,7 @@ impl Action {
 /// A rule as in the Compose file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Given {
+struct RawRule {
     path: String,
     action: Option<Action>,
     target: String,
@@ -86,10 +86,10 @@ pub(super) struct BuildFolder {
 
 impl BuildFolder {
     fn ignores(&self, path: &str) -> bool {
-        self.inner(path).is_some_and(|inner| self.ignore.ignores(inner))
+        self.relative_path(path).is_some_and(|inner| self.ignore.ignores(inner))
     }
 
-    fn inner<'p>(&self, path: &'p str) -> Option<&'p str> {
+    fn relative_path<'p>(&self, path: &'p str) -> Option<&'p str> {
         relative_to(path, self.path.as_ref()?)
     }
 }
@@ -119,7 +119,7 @@ impl Rule {
     /// # Errors
     ///
     /// If a rule is invalid.
-    pub(super) fn all(
+    pub(super) fn read_all(
         service: &ServiceName,
         develop: &Value,
         build: Option<&BuildFolder>,
@@ -136,9 +136,9 @@ impl Rule {
         let invalid = |reason: &str| {
             CliError::user(format!("invalid rule in `services.{service}.develop.watch`: {reason}"))
         };
-        let given: Given =
+        let given: RawRule =
             serde_json::from_value(rule.clone()).map_err(|error| invalid(&error.to_string()))?;
-        let Given { path, action, target, exec, ignore, include, initial_sync } = given;
+        let RawRule { path, action, target, exec, ignore, include, initial_sync } = given;
         let action = action.ok_or_else(|| invalid("`action` is missing"))?;
         let hook = exec.and_then(ComposeHook::hook).filter(|_| action == Action::SyncExec);
         if action == Action::SyncExec && hook.is_none() {
@@ -170,7 +170,7 @@ impl Rule {
     }
 
     /// Returns true if the rule applies to this file or folder.
-    pub(super) fn concerns(&self, path: &str) -> bool {
+    pub(super) fn applies_to(&self, path: &str) -> bool {
         let Some(inner) = relative_to(path, &self.path) else { return false };
         // If the rule names a single file, patterns do not apply to it.
         let included = self.include.as_ref().is_none_or(|include| include.ignores(inner));
@@ -184,8 +184,8 @@ impl Rule {
             return !is_within(&self.path, folder);
         };
         // An exception (`!`) may include something in an ignored folder.
-        let build = self.build.as_ref().filter(|build| !build.ignore.takes_back());
-        let by_rule = !self.ignore.takes_back() && self.ignore.ignores(inner);
+        let build = self.build.as_ref().filter(|build| !build.ignore.has_exceptions());
+        let by_rule = !self.ignore.has_exceptions() && self.ignore.ignores(inner);
         let is_ignored = inner.split('/').any(is_temporary)
             || by_rule
             || build.is_some_and(|build| build.ignores(folder));
@@ -200,7 +200,7 @@ impl Rule {
 
     /// Returns true if a build of the image reads this path.
     pub(super) fn is_built(&self, path: &str) -> bool {
-        self.build.as_ref().is_some_and(|build| build.inner(path).is_some())
+        self.build.as_ref().is_some_and(|build| build.relative_path(path).is_some())
     }
 
     /// Returns the path in the containers for a path on this machine to which the rule applies.
@@ -226,7 +226,7 @@ fn is_temporary(name: &str) -> bool {
 
 /// Type of an entry. Links count as files, because they are not followed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum EntryKind {
     File,
     Folder,
 }
@@ -234,8 +234,8 @@ pub(super) enum Kind {
 /// A changed path: what was there, and what is there now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Change {
-    pub(super) before: Option<Kind>,
-    pub(super) now: Option<Kind>,
+    pub(super) before: Option<EntryKind>,
+    pub(super) now: Option<EntryKind>,
 }
 
 /// Changes by path on this machine.
@@ -243,7 +243,7 @@ pub(super) type Changes = BTreeMap<String, Change>;
 
 /// A change to copy into the containers of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Copy {
+pub(super) struct FileCopy {
     /// Path on this machine.
     pub(super) source: String,
     /// Path in the containers.
@@ -256,26 +256,26 @@ pub(super) struct Copy {
 /// The work to do for one service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Work {
-    pub(super) copies: Vec<Copy>,
+    pub(super) copies: Vec<FileCopy>,
     /// Whether to restart its containers, regardless of copies.
     pub(super) restart: bool,
     pub(super) rebuild: bool,
 }
 
 /// Returns the work that changes require, by service.
-pub(super) fn work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, Work> {
+pub(super) fn plan_work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, Work> {
     let mut all: BTreeMap<ServiceName, Work> = BTreeMap::new();
     for (source, change) in changes {
-        let is_file = [change.before, change.now].contains(&Some(Kind::File));
+        let is_file = [change.before, change.now].contains(&Some(EntryKind::File));
         // The watched folder itself is the target, which the image may contain already.
-        let concerns = |rule: &Rule| rule.concerns(source) && (is_file || rule.path != *source);
+        let concerns = |rule: &Rule| rule.applies_to(source) && (is_file || rule.path != *source);
         for (index, rule) in rules.iter().enumerate().filter(|(_, rule)| concerns(rule)) {
             let work = all.entry(rule.service.clone()).or_default();
             match rule.action {
                 Action::Rebuild => work.rebuild = true,
                 Action::Restart => work.restart = true,
                 Action::Sync | Action::SyncRestart | Action::SyncExec => {
-                    work.copies.push(Copy {
+                    work.copies.push(FileCopy {
                         source: source.clone(),
                         target: rule.target_of(source),
                         change: *change,
@@ -289,14 +289,14 @@ pub(super) fn work(rules: &[Rule], changes: &Changes) -> BTreeMap<ServiceName, W
 }
 
 /// Returns the copies of all `files` for the rules with `initial_sync`.
-pub(super) fn initial<'f>(
+pub(super) fn initial_sync<'f>(
     rules: &[Rule],
     files: impl Iterator<Item = &'f str>,
 ) -> BTreeMap<ServiceName, Work> {
     // The containers may have older versions.
-    let change = Change { before: Some(Kind::File), now: Some(Kind::File) };
+    let change = Change { before: Some(EntryKind::File), now: Some(EntryKind::File) };
     let changes = files.map(|file| (file.to_owned(), change)).collect();
-    let mut all = work(rules, &changes);
+    let mut all = plan_work(rules, &changes);
     for work in all.values_mut() {
         work.copies.retain(|copy| rules[copy.rule].initial_sync);
         (work.restart, work.rebuild) = (false, false);
@@ -322,7 +322,7 @@ mod tests {
     fn rules(watch: Value) -> Result<Vec<Rule>, String> {
         let ignore = Ignore::parse("secret\n*.log\n!keep.log").unwrap();
         let build = BuildFolder { path: Some("/shop/web".to_owned()), ignore };
-        let rules = Rule::all(&"web".into(), &json!({ "watch": watch }), Some(&build));
+        let rules = Rule::read_all(&"web".into(), &json!({ "watch": watch }), Some(&build));
         rules.map_err(|error| error.to_string())
     }
 
@@ -331,8 +331,8 @@ mod tests {
     fn check(watch: Value, expected: &[(&str, &str)]) {
         let rules = rules(watch).unwrap();
         for (path, expected) in expected {
-            let change = Change { before: None, now: Some(Kind::File) };
-            let work = work(&rules, &BTreeMap::from([((*path).to_owned(), change)]));
+            let change = Change { before: None, now: Some(EntryKind::File) };
+            let work = plan_work(&rules, &BTreeMap::from([((*path).to_owned(), change)]));
             let said = work.values().map(|work| {
                 let mut words: Vec<String> =
                     work.copies.iter().map(|copy| copy.target.clone()).collect();
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_goes_to_its_place_below_the_target() {
+    fn file_maps_to_its_path_under_the_target() {
         let rule = json!([{ "path": "/shop/web/src", "action": "sync", "target": "/app/src/" }]);
         check(
             rule,
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn every_rule_that_matches_counts() {
+    fn all_matching_rules_apply() {
         let watch = json!([
             { "path": "/shop/web", "action": "sync", "target": "/app" },
             { "path": "/shop/web/package.json", "action": "rebuild" },
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_build_ignores_is_ignored_and_so_are_temporary_files() {
+    fn dockerignored_and_temporary_files_are_ignored() {
         let watch = json!([{ "path": "/shop/web", "action": "sync", "target": "/app" }]);
         check(
             watch,
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_skipped_if_nothing_in_it_can_matter() {
+    fn folder_is_skipped_if_nothing_in_it_can_match() {
         let rule = |path: &str, ignore: &str| {
             let rule = json!({ "path": path, "action": "restart", "ignore": ignore });
             rules(json!([rule])).unwrap().remove(0)
@@ -432,38 +432,38 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_cannot_work_is_an_error() {
-        for (rule, words) in [
+    fn invalid_rule_is_an_error() {
+        for (rule, message) in [
             (json!({ "path": "/a", "action": "sync+exec", "target": "/a" }), "has no command"),
             (json!({ "path": "/a", "action": "sync" }), "has no target"),
             (json!({ "path": "/a", "action": "restart", "ignore": ["["] }), "invalid pattern"),
         ] {
             let error = rules(json!([rule])).unwrap_err();
             assert!(
-                error.contains("services.web.develop.watch") && error.contains(words),
+                error.contains("services.web.develop.watch") && error.contains(message),
                 "{error}"
             );
         }
         let rebuild = json!({ "watch": [{ "path": "/a", "action": "rebuild" }] });
-        let error = Rule::all(&"web".into(), &rebuild, None).unwrap_err();
+        let error = Rule::read_all(&"web".into(), &rebuild, None).unwrap_err();
         assert!(error.to_string().contains("no `build`"), "{error}");
     }
 
     #[test]
-    fn an_initial_sync_copies_only_for_rules_that_ask_for_it() {
+    fn initial_sync_is_opt_in_per_rule() {
         let rules = rules(json!([
             { "path": "/shop/web/a", "action": "sync", "target": "/a", "initial_sync": true },
             { "path": "/shop/web", "action": "sync", "target": "/all" },
             { "path": "/shop/web", "action": "rebuild" },
         ]));
-        let all = initial(&rules.unwrap(), ["/shop/web/a/x", "/shop/web/b"].into_iter());
+        let all = initial_sync(&rules.unwrap(), ["/shop/web/a/x", "/shop/web/b"].into_iter());
         let work = &all[&ServiceName::new("web")];
         let targets: Vec<&str> = work.copies.iter().map(|copy| copy.target.as_str()).collect();
         assert_eq!((targets.as_slice(), work.rebuild), (&["/a/x"][..], false));
     }
 
     #[test]
-    fn a_root_inside_another_is_no_root() {
+    fn nested_roots_are_dropped() {
         let rule = |path: &str| json!({ "path": path, "action": "restart" });
         let rules = rules(json!([rule("/a/b"), rule("/a"), rule("/ab"), rule("/a")])).unwrap();
         assert_eq!(roots(&rules), ["/a", "/ab"]);
@@ -471,7 +471,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_skipped_folder_contains_nothing_that_concerns_the_rule(
+        fn skipped_folder_contains_no_matching_path(
             ignore in proptest::collection::vec("(!)?(\\*\\*/)?[ab*](/[ab*])?", 0..4),
             inner in proptest::collection::vec("[abc]", 1..5),
             depth in 0_usize..5,
@@ -483,12 +483,12 @@ mod tests {
             let folder = format!("/p/{}", inner[..depth.min(inner.len())].join("/"));
             let path = format!("/p/{}", inner.join("/"));
             if rule.skips(&clean_path(&folder)) {
-                prop_assert!(!rule.concerns(&path), "{} in {}", path, folder);
+                prop_assert!(!rule.applies_to(&path), "{} in {}", path, folder);
             }
         }
 
         #[test]
-        fn targets_differ_if_the_sources_do(
+        fn distinct_sources_have_distinct_targets(
             one in "/p(/[ab.]{1,3}){0,3}",
             other in "/p(/[ab.]{1,3}){0,3}",
         ) {

@@ -12,13 +12,13 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 
-use super::Watching;
+use super::WatchConfig;
 use super::deliver::Replica;
-use super::deliveries::{Deliveries, Delivery, Place};
+use super::deliveries::{ContainerKey, Deliveries, Delivery};
 use super::observer::{Inbox, Observer};
-use super::report::{Update, tell_copied};
-use super::rules::{Action, Work, initial, work};
-use super::tree::{Compared, Touched, Tree};
+use super::report::{Update, report_copied};
+use super::rules::{Action, Work, initial_sync, plan_work};
+use super::tree::{DirtyPaths, Tree, TreeDiff};
 use crate::api::AppDetail;
 use crate::api::client::Client;
 use crate::cli::errors::{CliError, Kind};
@@ -27,16 +27,16 @@ use crate::cli::{Context, show, up};
 use crate::model::{Phase, ServiceName};
 
 /// Interval between checks for new containers.
-const LOOK: Duration = Duration::from_millis(700);
+const POLL_INTERVAL: Duration = Duration::from_millis(700);
 /// Maximum number of concurrent deliveries. Lower than the limit of sessions between hosts, so that other users can
 /// still open some.
 const DELIVERIES_MAX: usize = 8;
 /// Number of consecutive failures of a replica after which the error is reported.
-const FAILURES_TOLD: u32 = 3;
+const FAILURE_REPORT_THRESHOLD: u32 = 3;
 
 /// A finished job.
-enum Done {
-    Compared(Box<Tree<Observer>>, Compared),
+enum JobResult {
+    Compared(Box<Tree<Observer>>, TreeDiff),
     /// The state of the app, and when it was requested.
     Looked(Instant, Result<AppDetail, CliError>),
     Delivered(ServiceName, Delivery, Result<Vec<CliError>, CliError>),
@@ -70,12 +70,12 @@ struct Service {
 pub(super) struct Session<'c> {
     context: &'c Context,
     client: Client,
-    watching: Watching,
+    watching: WatchConfig,
     /// `None` during a comparison.
     tree: Option<Box<Tree<Observer>>>,
     inbox: Inbox,
     services: BTreeMap<ServiceName, Service>,
-    jobs: FuturesUnordered<LocalBoxFuture<'c, Done>>,
+    jobs: FuturesUnordered<LocalBoxFuture<'c, JobResult>>,
     n_deliveries: usize,
     is_looking: bool,
     /// Whether an image is being built or a change of the app is being submitted. Only one runs at a time.
@@ -91,11 +91,14 @@ impl<'c> Session<'c> {
     /// # Errors
     ///
     /// If not all folders can be watched.
-    pub(super) async fn begin(watching: Watching, context: &'c Context) -> Result<Self, CliError> {
+    pub(super) async fn begin(
+        watching: WatchConfig,
+        context: &'c Context,
+    ) -> Result<Self, CliError> {
         let inbox = Inbox::default();
         let tree = Tree::new(Arc::clone(&watching.rules), Observer::new(inbox.clone())?);
-        let all = Touched { all: true, ..Touched::default() };
-        let (tree, Compared { changes: _, errors }) = compare(Box::new(tree), all).await?;
+        let all = DirtyPaths { all: true, ..DirtyPaths::default() };
+        let (tree, TreeDiff { changes: _, errors }) = compare(Box::new(tree), all).await?;
         for error in errors {
             if error.kind == Kind::Cluster {
                 return Err(error);
@@ -131,7 +134,7 @@ impl<'c> Session<'c> {
         let files = show::count(n_files, "file");
         self.context.printer.say(&format!("watching {files} for {}", names.join(", ")));
         if let Some(tree) = &self.tree {
-            self.take(initial(&self.watching.rules, tree.files()));
+            self.enqueue(initial_sync(&self.watching.rules, tree.files()));
         }
         let mut look = Instant::now();
         loop {
@@ -143,16 +146,16 @@ impl<'c> Session<'c> {
             tokio::select! {
                 // All branches are cancel-safe.
                 Some(done) = self.jobs.next() => {
-                    if matches!(done, Done::Looked(..)) {
-                        look = Instant::now() + LOOK;
+                    if matches!(done, JobResult::Looked(..)) {
+                        look = Instant::now() + POLL_INTERVAL;
                     }
-                    self.end_job(done);
+                    self.finish_job(done);
                 }
                 touched = self.inbox.next(), if self.tree.is_some() => {
                     if let Some(tree) = self.tree.take() {
                         self.jobs.push(Box::pin(async move {
                             match compare(tree, touched).await {
-                                Ok((tree, compared)) => Done::Compared(tree, compared),
+                                Ok((tree, compared)) => JobResult::Compared(tree, compared),
                                 // The thread panicked, which ended the command.
                                 Err(_) => pending().await,
                             }
@@ -164,7 +167,7 @@ impl<'c> Session<'c> {
                     let (client, app) = (self.client.clone(), self.watching.app.clone());
                     self.jobs.push(Box::pin(async move {
                         let begun = Instant::now();
-                        Done::Looked(begun, client.app(&app).await.map_err(CliError::from))
+                        JobResult::Looked(begun, client.app(&app).await.map_err(CliError::from))
                     }));
                 }
                 () = wait_until(retry) => {}
@@ -186,7 +189,7 @@ impl<'c> Session<'c> {
                 let replica = Replica { client, app, service: name.clone(), index };
                 self.jobs.push(Box::pin(async move {
                     let result = replica.deliver(&delivery).await;
-                    Done::Delivered(replica.service, delivery, result)
+                    JobResult::Delivered(replica.service, delivery, result)
                 }));
             }
         }
@@ -212,7 +215,7 @@ impl<'c> Session<'c> {
             let names: Vec<String> = rebuild.keys().map(ToString::to_string).collect();
             self.jobs.push(Box::pin(async move {
                 let result = up::rebuild(project, names, scale, context).await;
-                Done::Applied(rebuild, result)
+                JobResult::Applied(rebuild, result)
             }));
             return;
         }
@@ -234,42 +237,42 @@ impl<'c> Session<'c> {
                     Change::of(&app, &names, context).await?.restart(context).await
                 };
                 let result = restarted.await;
-                Done::Applied(restart, result)
+                JobResult::Applied(restart, result)
             }));
         }
     }
 
-    fn end_job(&mut self, done: Done) {
+    fn finish_job(&mut self, done: JobResult) {
         match done {
-            Done::Compared(tree, Compared { changes, errors }) => {
+            JobResult::Compared(tree, TreeDiff { changes, errors }) => {
                 self.tree = Some(tree);
                 errors.iter().for_each(|error| self.context.printer.error(error));
-                self.take(work(&self.watching.rules, &changes));
+                self.enqueue(plan_work(&self.watching.rules, &changes));
             }
-            Done::Looked(begun, detail) => {
+            JobResult::Looked(begun, detail) => {
                 self.is_looking = false;
                 match detail {
                     Ok(detail) => {
                         self.set_running(&detail);
                         let printer = &self.context.printer;
-                        self.update.take_if(|update| update.tell(begun, &detail, printer));
+                        self.update.take_if(|update| update.report(begun, &detail, printer));
                     }
                     Err(error) => self.context.printer.detail(&format!("no response: {error}")),
                 }
             }
-            Done::Delivered(name, delivery, result) => {
+            JobResult::Delivered(name, delivery, result) => {
                 self.n_deliveries -= 1;
-                self.end_delivery(&name, &delivery, result);
+                self.finish_delivery(&name, &delivery, result);
             }
-            Done::Commanded(command) => {
+            JobResult::Commanded(command) => {
                 if self.commands.remove(&command) == Some(true) {
-                    self.command(command);
+                    self.run_command(command);
                 }
             }
-            Done::Applied(services, result) => {
+            JobResult::Applied(services, result) => {
                 self.is_applying = false;
                 // Changing an app sets a hint for interruptions, which no longer applies.
-                self.context.if_interrupted("");
+                self.context.set_interrupt_hint("");
                 let is_done = result.is_ok();
                 match result {
                     Ok(()) => self.await_update(),
@@ -290,7 +293,7 @@ impl<'c> Session<'c> {
     }
 
     /// Queues the work that changes require.
-    fn take(&mut self, all: BTreeMap<ServiceName, Work>) {
+    fn enqueue(&mut self, all: BTreeMap<ServiceName, Work>) {
         for (name, Work { copies, restart, rebuild }) in all {
             let Some(service) = self.services.get_mut(&name) else { continue };
             service.restart |= restart;
@@ -303,20 +306,20 @@ impl<'c> Session<'c> {
     fn set_running(&mut self, detail: &AppDetail) {
         for (name, service) in &mut self.services {
             let mine = detail.replicas.iter().filter(|one| one.replica.service == *name);
-            let mut places: BTreeMap<u32, Place> = BTreeMap::new();
+            let mut places: BTreeMap<u32, ContainerKey> = BTreeMap::new();
             for one in mine.filter(|one| one.phase == Some(Phase::Running)) {
                 let Some(container) = one.container.clone() else { continue };
                 let index = one.replica.index;
                 // During an update, the agent chooses the new container.
                 if one.current || !places.contains_key(&index) {
-                    places.insert(index, Place { index, host: one.host.clone(), container });
+                    places.insert(index, ContainerKey { index, host: one.host.clone(), container });
                 }
             }
             service.deliveries.set_running(places.into_values().collect());
         }
     }
 
-    fn end_delivery(
+    fn finish_delivery(
         &mut self,
         name: &ServiceName,
         delivery: &Delivery,
@@ -324,19 +327,19 @@ impl<'c> Session<'c> {
     ) {
         let Some(service) = self.services.get_mut(name) else { return };
         let is_done = result.is_ok();
-        let n_failures = service.deliveries.end(delivery, is_done, Instant::now());
+        let n_failures = service.deliveries.finish(delivery, is_done, Instant::now());
         let errors = match result {
             Ok(skipped) => skipped,
             // The container may just have been replaced.
-            Err(_) if n_failures < FAILURES_TOLD => Vec::new(),
+            Err(_) if n_failures < FAILURE_REPORT_THRESHOLD => Vec::new(),
             Err(error) => vec![error],
         };
         for error in errors {
             // The same error can occur for every replica and at every attempt.
-            let words = error.to_string();
-            if service.error.as_ref() != Some(&words) {
+            let message = error.to_string();
+            if service.error.as_ref() != Some(&message) {
                 self.context.printer.error(&error);
-                service.error = Some(words);
+                service.error = Some(message);
             }
         }
         if !is_done {
@@ -354,16 +357,16 @@ impl<'c> Session<'c> {
             && !service.untold.is_empty()
         {
             let paths = std::mem::take(&mut service.untold);
-            tell_copied(&self.context.printer, name, paths, begun);
+            report_copied(&self.context.printer, name, paths, begun);
             service.error = None;
         }
         for rule in commands {
-            self.command(Command { rule, index: delivery.place.index });
+            self.run_command(Command { rule, index: delivery.place.index });
         }
     }
 
     /// Runs the command of a rule, or lets it run again if it is still running.
-    fn command(&mut self, command: Command) {
+    fn run_command(&mut self, command: Command) {
         if let Some(again) = self.commands.get_mut(&command) {
             *again = true;
             return;
@@ -379,15 +382,15 @@ impl<'c> Session<'c> {
             let name = format!("{}/{index}", replica.service);
             let program = hook.command.first().cloned().unwrap_or_default();
             let ended = replica.run(hook, |line| printer.say(&format!("{name}: {line}"))).await;
-            let words = match ended {
+            let message = match ended {
                 Ok(0) => None,
                 Ok(code) => Some(format!("exited with code {code}")),
                 Err(error) => Some(format!("failed: {error}")),
             };
-            if let Some(words) = words {
-                printer.error(&CliError::user(format!("`{program}` in `{name}` {words}")));
+            if let Some(message) = message {
+                printer.error(&CliError::user(format!("`{program}` in `{name}` {message}")));
             }
-            Done::Commanded(command)
+            JobResult::Commanded(command)
         }));
     }
 }
@@ -402,8 +405,8 @@ async fn wait_until(time: Option<Instant>) {
 /// Compares the tree with the disk in another thread.
 async fn compare(
     mut tree: Box<Tree<Observer>>,
-    touched: Touched,
-) -> Result<(Box<Tree<Observer>>, Compared), CliError> {
+    touched: DirtyPaths,
+) -> Result<(Box<Tree<Observer>>, TreeDiff), CliError> {
     let work = move || {
         let compared = tree.compare(&touched);
         (tree, compared)

@@ -8,13 +8,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::rules::{Change, Changes, Kind, Rule, roots};
+use super::rules::{Change, Changes, EntryKind, Rule, roots};
 use crate::cli::errors::CliError;
 use crate::model::is_within;
 
 /// Paths that may have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Touched {
+pub(super) struct DirtyPaths {
     pub(super) paths: BTreeSet<PathBuf>,
     /// Whether notifications were lost, so that any path may have changed.
     pub(super) all: bool,
@@ -22,23 +22,23 @@ pub(super) struct Touched {
 
 /// Identifies the content of an entry without reading it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Print {
-    kind: Kind,
+struct Fingerprint {
+    kind: EntryKind,
     mode: u32,
     size: u64,
     modified: (i64, i64),
     inode: u64,
 }
 
-impl Print {
+impl Fingerprint {
     fn of(found: &Metadata) -> Self {
         let mode = found.permissions().mode();
         if found.is_dir() {
             // The content of a folder changes its size and time.
-            return Self { kind: Kind::Folder, mode: 0, size: 0, modified: (0, 0), inode: 0 };
+            return Self { kind: EntryKind::Folder, mode: 0, size: 0, modified: (0, 0), inode: 0 };
         }
         let modified = (found.mtime(), found.mtime_nsec());
-        Self { kind: Kind::File, mode, size: found.len(), modified, inode: found.ino() }
+        Self { kind: EntryKind::File, mode, size: found.len(), modified, inode: found.ino() }
     }
 }
 
@@ -59,12 +59,12 @@ pub(super) struct Tree<O> {
     observer: O,
     rules: Arc<Vec<Rule>>,
     roots: Vec<String>,
-    entries: BTreeMap<String, Print>,
+    entries: BTreeMap<String, Fingerprint>,
 }
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
-pub(super) struct Compared {
+pub(super) struct TreeDiff {
     pub(super) changes: Changes,
     /// Folders that cannot be read or watched.
     pub(super) errors: Vec<CliError>,
@@ -79,15 +79,15 @@ impl<O: Observe> Tree<O> {
 
     /// Returns the paths of all files.
     pub(super) fn files(&self) -> impl Iterator<Item = &str> {
-        let files = self.entries.iter().filter(|(_, print)| print.kind == Kind::File);
+        let files = self.entries.iter().filter(|(_, print)| print.kind == EntryKind::File);
         files.map(|(path, _)| path.as_str())
     }
 
     /// Returns what has changed since the last comparison.
-    pub(super) fn compare(&mut self, touched: &Touched) -> Compared {
-        let mut found = Compared::default();
+    pub(super) fn compare(&mut self, touched: &DirtyPaths) -> TreeDiff {
+        let mut found = TreeDiff::default();
         let mut last: Option<String> = None;
-        for top in self.tops(touched) {
+        for top in self.scan_roots(touched) {
             // A comparison includes everything inside a folder.
             if last.as_ref().is_none_or(|last| !is_within(&top, last)) {
                 self.compare_from(&top, &mut found);
@@ -99,7 +99,7 @@ impl<O: Observe> Tree<O> {
     }
 
     /// Returns where to compare, sorted by path.
-    fn tops(&self, touched: &Touched) -> Vec<String> {
+    fn scan_roots(&self, touched: &DirtyPaths) -> Vec<String> {
         if touched.all {
             return self.roots.clone();
         }
@@ -119,11 +119,11 @@ impl<O: Observe> Tree<O> {
         tops
     }
 
-    fn compare_from(&mut self, top: &str, found: &mut Compared) {
-        let mut missing: BTreeSet<String> = self.within(top);
+    fn compare_from(&mut self, top: &str, found: &mut TreeDiff) {
+        let mut missing: BTreeSet<String> = self.paths_under(top);
         let mut waiting = vec![top.to_owned()];
         if self.roots.iter().any(|root| root == top) {
-            self.observe_above(top, found);
+            self.observe_parent(top, found);
         }
         while let Some(path) = waiting.pop() {
             let metadata = match fs::symlink_metadata(&path) {
@@ -131,8 +131,8 @@ impl<O: Observe> Tree<O> {
                 // It was deleted, maybe together with its folder.
                 Err(_) => continue,
             };
-            let print = Print::of(&metadata);
-            if print.kind == Kind::Folder {
+            let print = Fingerprint::of(&metadata);
+            if print.kind == EntryKind::Folder {
                 if self.rules.iter().all(|rule| rule.skips(&path)) {
                     continue;
                 }
@@ -141,7 +141,7 @@ impl<O: Observe> Tree<O> {
                     Err(error) => found.errors.push(error),
                 }
             }
-            if !self.rules.iter().any(|rule| rule.concerns(&path)) {
+            if !self.rules.iter().any(|rule| rule.applies_to(&path)) {
                 continue;
             }
             missing.remove(&path);
@@ -158,7 +158,7 @@ impl<O: Observe> Tree<O> {
     }
 
     /// Returns the known paths at and inside a path.
-    fn within(&self, top: &str) -> BTreeSet<String> {
+    fn paths_under(&self, top: &str) -> BTreeSet<String> {
         let folder = format!("{}/", top.trim_end_matches('/'));
         let inner = self.entries.range(folder.clone()..);
         let inner = inner.take_while(|(path, _)| path.starts_with(&folder));
@@ -194,7 +194,7 @@ impl<O: Observe> Tree<O> {
 
     /// Watches the folder that contains a root, or the nearest one that exists. A file that is replaced, or a folder
     /// that appears later, is only noticed there.
-    fn observe_above(&mut self, root: &str, found: &mut Compared) {
+    fn observe_parent(&mut self, root: &str, found: &mut TreeDiff) {
         let above = Path::new(root).ancestors().skip(1).find(|folder| folder.is_dir());
         if let Some(folder) = above
             && let Err(error) = self.observer.observe(folder)
@@ -215,9 +215,9 @@ mod tests {
 
     /// Records the watched folders.
     #[derive(Debug, Default)]
-    struct Seen(BTreeSet<PathBuf>);
+    struct RecordingObserver(BTreeSet<PathBuf>);
 
-    impl Observe for Seen {
+    impl Observe for RecordingObserver {
         fn observe(&mut self, folder: &Path) -> Result<(), CliError> {
             self.0.insert(folder.to_owned());
             Ok(())
@@ -226,7 +226,7 @@ mod tests {
 
     struct Project {
         folder: tempfile::TempDir,
-        tree: Tree<Seen>,
+        tree: Tree<RecordingObserver>,
     }
 
     impl Project {
@@ -238,8 +238,8 @@ mod tests {
                 { "path": path("src"), "action": "sync", "target": "/app", "ignore": ["ignored"] },
                 { "path": path("conf"), "action": "restart" },
             ]});
-            let rules = Rule::all(&"web".into(), &develop, None).unwrap();
-            let tree = Tree::new(Arc::new(rules), Seen::default());
+            let rules = Rule::read_all(&"web".into(), &develop, None).unwrap();
+            let tree = Tree::new(Arc::new(rules), RecordingObserver::default());
             let mut project = Self { folder, tree };
             project.write("src/a/one", "1");
             project.write("src/ignored/x", "x");
@@ -258,13 +258,13 @@ mod tests {
             self.folder.path().join(path)
         }
 
-        fn compare(&mut self, touched: &Touched) -> Vec<String> {
+        fn compare(&mut self, touched: &DirtyPaths) -> Vec<String> {
             let compared = self.tree.compare(touched);
             assert_eq!(compared.errors, []);
             let shown = |kind| match kind {
                 None => "-",
-                Some(Kind::File) => "file",
-                Some(Kind::Folder) => "folder",
+                Some(EntryKind::File) => "file",
+                Some(EntryKind::Folder) => "folder",
             };
             let changes = compared.changes.into_iter().map(|(path, change)| {
                 let path =
@@ -275,17 +275,17 @@ mod tests {
         }
 
         fn all(&mut self) -> Vec<String> {
-            self.compare(&Touched { all: true, ..Touched::default() })
+            self.compare(&DirtyPaths { all: true, ..DirtyPaths::default() })
         }
 
         fn touch(&mut self, paths: &[&str]) -> Vec<String> {
             let paths = paths.iter().map(|path| self.path(path)).collect();
-            self.compare(&Touched { paths, all: false })
+            self.compare(&DirtyPaths { paths, all: false })
         }
     }
 
     #[test]
-    fn only_what_changed_is_found() {
+    fn only_changed_paths_are_reported() {
         let mut project = Project::new();
         assert_eq!(project.touch(&["src/a/one", "conf"]), [""; 0]);
         project.write("src/a/one", "longer");
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_replaced_by_renaming_has_changed() {
+    fn replacement_by_rename_is_a_change() {
         let mut project = Project::new();
         for name in ["src/a/one", "conf"] {
             project.write("new", "2");
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_come_and_go_with_their_content() {
+    fn added_and_removed_folders_include_their_contents() {
         let mut project = Project::new();
         project.write("src/b/c/two", "2");
         let new = ["src/b - folder", "src/b/c - folder", "src/b/c/two - file"];
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_not_followed_and_lost_notifications_do_not_matter() {
+    fn rescan_finds_missed_changes_without_following_symlinks() {
         let mut project = Project::new();
         symlink("..", project.path("src/up")).unwrap();
         project.write("src/a/two", "2");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_root_that_does_not_exist_yet_is_awaited_above() {
+    fn missing_root_is_watched_through_its_parent() {
         let mut project = Project::new();
         fs::remove_dir_all(project.path("src")).unwrap();
         project.all();

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::project::Project;
-use crate::read::Places;
+use crate::read::SpanIndex;
 use crate::source::Report;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ enum Mark {
 }
 
 /// Reports each cycle once, at the dependency that closes it.
-pub(super) fn check(project: &Project, places: &Places, report: &mut Report) {
+pub(super) fn check(project: &Project, places: &SpanIndex, report: &mut Report) {
     let mut marks: HashMap<&str, Mark> = HashMap::new();
     for start in project.services.keys() {
         if marks.contains_key(start.as_str()) {

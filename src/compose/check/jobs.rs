@@ -3,10 +3,10 @@
 use serde_json::Value as Json;
 
 use crate::project::Project;
-use crate::read::Places;
+use crate::read::SpanIndex;
 use crate::source::Report;
 
-pub(super) fn check(project: &Project, places: &Places, report: &mut Report) {
+pub(super) fn check(project: &Project, places: &SpanIndex, report: &mut Report) {
     for (name, job) in &project.jobs {
         let path = format!("jobs.{name}");
         if project.services.contains_key(name) {

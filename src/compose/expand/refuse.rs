@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use crate::source::Report;
 use crate::tree::{KeyPath, Kind, Node};
 
-pub(super) fn only_text(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
+pub(super) fn require_text(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     if node.as_text().is_some() {
         return Some(node);
     }
@@ -14,7 +14,7 @@ pub(super) fn only_text(node: Node, path: &KeyPath, report: &mut Report) -> Opti
     None
 }
 
-pub(super) fn not_text(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
+pub(super) fn reject_text(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     if node.as_text().is_none() {
         return Some(node);
     }
@@ -23,7 +23,7 @@ pub(super) fn not_text(node: Node, path: &KeyPath, report: &mut Report) -> Optio
     None
 }
 
-pub(super) fn no_fraction(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
+pub(super) fn reject_fraction(node: Node, path: &KeyPath, report: &mut Report) -> Option<Node> {
     match node.as_scalar().map(|scalar| scalar.kind) {
         Some(Kind::Float(value)) if value.fract() != 0.0 => {
             let message = format!("`{}` must be a whole number or text", path.as_str());

@@ -14,7 +14,7 @@ fn round_trip(service: Value) {
 }
 
 #[test]
-fn canonical_services_survive_unchanged() {
+fn canonical_services_round_trip() {
     round_trip(json!({"image": "x", "command": ["a", "b"], "entrypoint": []}));
     round_trip(json!({"environment": {"A": "1", "UNSET": null}}));
     round_trip(json!({"networks": {"default": null, "n": {"aliases": ["a"], "priority": 10}}}));
@@ -48,7 +48,7 @@ fn keys_without_a_field_are_kept() {
 }
 
 #[test]
-fn numbers_written_as_texts_are_read() {
+fn numeric_strings_are_parsed() {
     let text = json!({"cpus": "0.5", "mem_limit": "64m", "shm_size": 64,
         "configs": [{"source": "c", "mode": 288}]});
     let service: Service = serde_json::from_value(text).unwrap();
@@ -59,7 +59,7 @@ fn numbers_written_as_texts_are_read() {
 }
 
 #[test]
-fn durations_are_read_and_written_as_go_does() {
+fn durations_parse_and_format_like_go() {
     let cases = [
         ("1m30s", 90_000_000_000, "1m30s"),
         ("0", 0, "0s"),

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn unclosed_is_refused() {
+    fn unclosed_quote_or_bracket_is_rejected() {
         for line in ["\"a", "'a", "a\\", "`a", "$(a", "(a)", "a)"] {
             assert_eq!(split(line), None, "{line}");
         }

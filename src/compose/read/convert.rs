@@ -95,7 +95,7 @@ fn convert_object(
 }
 
 /// Keys for which zero, `false` or an empty text differs from a missing key.
-const ZERO_COUNTS: &[(&str, &[&str])] = &[
+const SIGNIFICANT_ZERO_KEYS: &[(&str, &[&str])] = &[
     ("bind", &["create_host_path"]),
     ("config", &["content", "environment", "file"]),
     ("deploy", &["replicas"]),
@@ -136,7 +136,10 @@ fn is_unset(value: &Json, shape: &'static Shape, what: &str, key: &str) -> bool 
         | Shape::Either(..)
         | Shape::Short(..) => false,
     };
-    nothing && !ZERO_COUNTS.iter().any(|(object, keys)| *object == what && keys.contains(&key))
+    nothing
+        && !SIGNIFICANT_ZERO_KEYS
+            .iter()
+            .any(|(object, keys)| *object == what && keys.contains(&key))
 }
 
 fn leaf(

@@ -9,30 +9,30 @@ use crate::tree::{KeyPath, Node, Value};
 
 /// Locations by key path, such as `services.web.ports[0]`.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct SpanIndex {
     spans: HashMap<String, Span>,
     /// Limits the memory for long and nested keys. Above it, a value has the location of its
     /// parent.
     bytes: Budget,
 }
 
-impl Places {
+impl SpanIndex {
     /// Records all keys and list items of a tree.
-    pub(crate) fn of(tree: &Node) -> Self {
+    pub(crate) fn from_tree(tree: &Node) -> Self {
         let mut places = Self { spans: HashMap::new(), bytes: Budget::new(PATH_BYTES_MAX) };
         places.spans.insert(String::new(), tree.at);
-        places.note(tree, &mut KeyPath::default());
+        places.record(tree, &mut KeyPath::default());
         places
     }
 
-    fn note(&mut self, node: &Node, path: &mut KeyPath) {
+    fn record(&mut self, node: &Node, path: &mut KeyPath) {
         match &node.value {
             Value::Scalar(_) => {}
             Value::List(items) => {
                 for (index, item) in items.iter().enumerate() {
                     path.item(index, |path| {
-                        if self.put(path, item.at) {
-                            self.note(item, path);
+                        if self.insert(path, item.at) {
+                            self.record(item, path);
                         }
                     });
                 }
@@ -40,8 +40,8 @@ impl Places {
             Value::Map(map) => {
                 for (key, entry) in map {
                     path.within(key, |path| {
-                        if self.put(path, entry.key) {
-                            self.note(&entry.value, path);
+                        if self.insert(path, entry.key) {
+                            self.record(&entry.value, path);
                         }
                     });
                 }
@@ -49,7 +49,7 @@ impl Places {
         }
     }
 
-    fn put(&mut self, path: &KeyPath, at: Span) -> bool {
+    fn insert(&mut self, path: &KeyPath, at: Span) -> bool {
         let fits = self.bytes.take(path.as_str().len());
         if fits {
             self.spans.insert(path.as_str().to_owned(), at);

@@ -4,9 +4,9 @@ use super::parts::{
     ATTACHMENT, BLKIO_CONFIG, CREDENTIAL_SPEC, DEVICE, DEVICE_REQUESTS, ENV_FILE, FILE_REFERENCES,
     LOGGING, MODEL_BINDING, ULIMIT_RANGE, VOLUME_MOUNT,
 };
-use super::shape::{Expand, Key, Merge, Shape, key, ruled};
+use super::shape::{Expand, Key, Merge, Shape, key, key_with_rule};
 use super::values::{
-    BY_KEY, BYTES, DISTINCT, EXTRA_HOSTS, INT, OPTIONS, PAIRS, TEXT_OR_LIST, TEXTS, VARIABLES,
+    BY_KEY, BYTES, EXTRA_HOSTS, INT, OPTIONS, PAIRS, STRING_OR_LIST, STRING_SET, STRINGS, VARIABLES,
 };
 use crate::unique::UniqueBy;
 
@@ -17,12 +17,12 @@ const ULIMITS: Shape = Shape::Map(&Shape::Either(&INT, &Shape::Object(&ULIMIT_RA
 pub(super) static CONTAINER: &[Key] = &[
     key("annotations", PAIRS),
     key("blkio_config", Shape::Object(&BLKIO_CONFIG)),
-    ruled("cap_add", TEXTS, BY_KEY),
-    ruled("cap_drop", TEXTS, BY_KEY),
+    key_with_rule("cap_add", STRINGS, BY_KEY),
+    key_with_rule("cap_drop", STRINGS, BY_KEY),
     key("cgroup", Shape::Choice(&["host", "private"])),
     key("cgroup_parent", Shape::Text),
-    ruled("command", Shape::Command, Merge::Replace),
-    ruled("configs", FILE_REFERENCES, Merge::Unique(UniqueBy::Mount(""))),
+    key_with_rule("command", Shape::Command, Merge::Replace),
+    key_with_rule("configs", FILE_REFERENCES, Merge::Unique(UniqueBy::Mount(""))),
     key("cpu_count", Shape::Int { min: 0, max: i64::MAX }),
     key("cpu_percent", Shape::Short(Expand::NoFraction, &Shape::Number)),
     key("cpu_period", INT),
@@ -33,18 +33,18 @@ pub(super) static CONTAINER: &[Key] = &[
     key("cpus", Shape::Number),
     key("cpuset", Shape::Text),
     key("credential_spec", Shape::Object(&CREDENTIAL_SPEC)),
-    key("device_cgroup_rules", DISTINCT),
-    ruled(
+    key("device_cgroup_rules", STRING_SET),
+    key_with_rule(
         "devices",
         Shape::List(&Shape::Short(Expand::Device, &Shape::Object(&DEVICE))),
         Merge::Unique(UniqueBy::Target),
     ),
-    ruled("dns", TEXT_OR_LIST, BY_KEY),
-    ruled("dns_opt", TEXTS, BY_KEY),
-    ruled("dns_search", TEXT_OR_LIST, BY_KEY),
+    key_with_rule("dns", STRING_OR_LIST, BY_KEY),
+    key_with_rule("dns_opt", STRINGS, BY_KEY),
+    key_with_rule("dns_search", STRING_OR_LIST, BY_KEY),
     key("domainname", Shape::Text),
-    ruled("entrypoint", Shape::Command, Merge::Replace),
-    ruled(
+    key_with_rule("entrypoint", Shape::Command, Merge::Replace),
+    key_with_rule(
         "env_file",
         Shape::Short(
             Expand::TextToList,
@@ -53,7 +53,7 @@ pub(super) static CONTAINER: &[Key] = &[
         Merge::Unique(UniqueBy::Path),
     ),
     key("environment", VARIABLES),
-    ruled("extra_hosts", EXTRA_HOSTS, Merge::Unique(UniqueBy::Whole)),
+    key_with_rule("extra_hosts", EXTRA_HOSTS, Merge::Unique(UniqueBy::Whole)),
     key("gpus", Shape::Short(Expand::Gpus, &DEVICE_REQUESTS)),
     key("group_add", Shape::Short(Expand::Distinct, &Shape::List(&Shape::TextOrNumber))),
     key("hostname", Shape::Text),
@@ -61,9 +61,9 @@ pub(super) static CONTAINER: &[Key] = &[
     key("init", Shape::Flag),
     key("ipc", Shape::Text),
     key("isolation", Shape::Text),
-    key("label_file", TEXT_OR_LIST),
+    key("label_file", STRING_OR_LIST),
     key("labels", PAIRS),
-    ruled("logging", Shape::Object(&LOGGING), Merge::Logging),
+    key_with_rule("logging", Shape::Object(&LOGGING), Merge::Logging),
     key("mac_address", Shape::Text),
     key("mem_limit", BYTES),
     key("mem_reservation", BYTES),
@@ -94,24 +94,24 @@ pub(super) static CONTAINER: &[Key] = &[
     key("pull_refresh_after", Shape::Text),
     key("read_only", Shape::Flag),
     key("runtime", Shape::Text),
-    ruled("secrets", FILE_REFERENCES, Merge::Unique(UniqueBy::Mount("/run/secrets"))),
-    key("security_opt", DISTINCT),
+    key_with_rule("secrets", FILE_REFERENCES, Merge::Unique(UniqueBy::Mount("/run/secrets"))),
+    key("security_opt", STRING_SET),
     key("shm_size", BYTES),
     key("stop_grace_period", Shape::Duration),
     key("stop_signal", Shape::Text),
     key("storage_opt", OPTIONS),
     key("sysctls", PAIRS),
-    ruled("tmpfs", TEXT_OR_LIST, BY_KEY),
+    key_with_rule("tmpfs", STRING_OR_LIST, BY_KEY),
     key("ulimits", ULIMITS),
     key("use_api_socket", Shape::Short(Expand::NotText, &Shape::Flag)),
     key("user", Shape::Text),
     key("userns_mode", Shape::Text),
     key("uts", Shape::Text),
-    ruled(
+    key_with_rule(
         "volumes",
         Shape::List(&Shape::Short(Expand::Volume, &Shape::Object(&VOLUME_MOUNT))),
         Merge::Unique(UniqueBy::Target),
     ),
-    key("volumes_from", DISTINCT),
+    key("volumes_from", STRING_SET),
     key("working_dir", Shape::Text),
 ];

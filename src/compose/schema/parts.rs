@@ -1,9 +1,11 @@
 //! The objects inside a container, a service and the top level.
 
-use super::shape::{Expand, Key, Merge, Object, Shape, closed, key, object, ruled, with_required};
+use super::shape::{
+    Expand, Key, Merge, Object, Shape, closed, key, key_with_rule, object, with_required,
+};
 use super::values::{
-    BY_KEY, BYTES, COUNT, DISTINCT, DISTINCT_OR_TEXT, INT, OPTIONS, PAIRS, TEXTS, VARIABLES,
-    WRITTEN_INT,
+    BY_KEY, BYTES, COUNT, INT, LITERAL_INT, OPTIONS, PAIRS, STRING_OR_SET, STRING_SET, STRINGS,
+    VARIABLES,
 };
 
 const WEIGHT: Shape = Shape::Short(Expand::NotText, &Shape::Int { min: 0, max: 65_535 });
@@ -70,9 +72,9 @@ pub(super) const DEVICE_REQUESTS: Shape = Shape::List(&Shape::Object(&DEVICE_REQ
 static DEVICE_REQUEST: Object = object(
     "device request",
     &[&[
-        key("capabilities", DISTINCT),
+        key("capabilities", STRING_SET),
         key("count", Shape::Short(Expand::AllToMinusOne, &INT)),
-        key("device_ids", DISTINCT),
+        key("device_ids", STRING_SET),
         key("driver", Shape::Text),
         key("options", Shape::Short(Expand::Distinct, &PAIRS)),
     ]],
@@ -95,23 +97,23 @@ pub(super) static MODEL_BINDING: Object =
 pub(super) static ATTACHMENT: Object = object(
     "network of a service",
     &[&[
-        ruled("aliases", TEXTS, BY_KEY),
+        key_with_rule("aliases", STRINGS, BY_KEY),
         key("driver_opts", OPTIONS),
-        key("gw_priority", WRITTEN_INT),
+        key("gw_priority", LITERAL_INT),
         key("interface_name", Shape::Text),
         key("ipv4_address", Shape::Text),
         key("ipv6_address", Shape::Text),
-        ruled("link_local_ips", TEXTS, BY_KEY),
+        key_with_rule("link_local_ips", STRINGS, BY_KEY),
         key("mac_address", Shape::Text),
-        key("priority", WRITTEN_INT),
+        key("priority", LITERAL_INT),
     ]],
 );
 
 pub(super) static ULIMIT_RANGE: Object =
     with_required(object("ulimit", &[&[key("hard", INT), key("soft", INT)]]), &["soft", "hard"]);
 
-pub(super) static WRITTEN_ULIMIT_RANGE: Object = with_required(
-    object("ulimit", &[&[key("hard", WRITTEN_INT), key("soft", WRITTEN_INT)]]),
+pub(super) static LITERAL_ULIMIT_RANGE: Object = with_required(
+    object("ulimit", &[&[key("hard", LITERAL_INT), key("soft", LITERAL_INT)]]),
     &["soft", "hard"],
 );
 
@@ -182,7 +184,7 @@ pub(super) static HEALTHCHECK: Object = object(
         key("retries", COUNT),
         key("start_interval", Shape::Duration),
         key("start_period", Shape::Duration),
-        ruled("test", Shape::Short(Expand::HealthTest, &TEXTS), Merge::Replace),
+        key_with_rule("test", Shape::Short(Expand::HealthTest, &STRINGS), Merge::Replace),
         key("timeout", Shape::Duration),
     ]],
 );
@@ -212,8 +214,8 @@ static WATCH: Object = with_required(
                 Shape::Choice(&["rebuild", "sync", "restart", "sync+restart", "sync+exec"]),
             ),
             key("exec", Shape::Object(&HOOK)),
-            key("ignore", DISTINCT_OR_TEXT),
-            key("include", DISTINCT_OR_TEXT),
+            key("ignore", STRING_OR_SET),
+            key("include", STRING_OR_SET),
             key("initial_sync", Shape::Short(Expand::NotText, &Shape::Flag)),
             key("path", Shape::Text),
             key("target", Shape::Text),
@@ -272,7 +274,7 @@ static DEPLOY_KEYS: &[Key] = &[
 static PLACEMENT: Object = object(
     "placement",
     &[&[
-        key("constraints", TEXTS),
+        key("constraints", STRINGS),
         key("max_replicas_per_node", COUNT),
         key("preferences", Shape::List(&Shape::Object(&PREFERENCE))),
     ]],

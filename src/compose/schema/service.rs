@@ -2,22 +2,22 @@
 
 use super::container::CONTAINER;
 use super::parts::{
-    DEPENDS_ON, DEPLOY, DEVELOP, EXTENDS, FILE_REFERENCES, HEALTHCHECK, HOOK, PORT, PROVIDER,
-    WRITTEN_ULIMIT_RANGE,
+    DEPENDS_ON, DEPLOY, DEVELOP, EXTENDS, FILE_REFERENCES, HEALTHCHECK, HOOK, LITERAL_ULIMIT_RANGE,
+    PORT, PROVIDER,
 };
-use super::shape::{Expand, Key, Merge, Object, Shape, key, object, ruled};
+use super::shape::{Expand, Key, Merge, Object, Shape, key, key_with_rule, object};
 use super::values::{
-    BY_KEY, BYTES, DISTINCT, DISTINCT_OR_TEXT, EXTRA_HOSTS, PAIRS, TEXTS, VARIABLES, WRITTEN_INT,
+    BY_KEY, BYTES, EXTRA_HOSTS, LITERAL_INT, PAIRS, STRING_OR_SET, STRING_SET, STRINGS, VARIABLES,
 };
 use crate::unique::UniqueBy;
 
 /// A service.
-pub(crate) static SERVICE: Object = object("service", &[CONTAINER, WORKLOAD, ONLY_SERVICE]);
+pub(crate) static SERVICE: Object = object("service", &[CONTAINER, WORKLOAD, SERVICE_ONLY]);
 
 /// A job.
 pub(super) static JOB: Object = Object {
     what: "job",
-    parts: &[CONTAINER, WORKLOAD, ONLY_JOB],
+    parts: &[CONTAINER, WORKLOAD, JOB_ONLY],
     required: &["triggers"],
     extensible: true,
 };
@@ -33,9 +33,9 @@ static WORKLOAD: &[Key] = &[
         "depends_on",
         Shape::Short(Expand::ListToObjects, &Shape::Named(&Shape::Object(&DEPENDS_ON))),
     ),
-    ruled("expose", Shape::List(&Shape::TextOrNumber), Merge::Unique(UniqueBy::Whole)),
+    key_with_rule("expose", Shape::List(&Shape::TextOrNumber), Merge::Unique(UniqueBy::Whole)),
     key("healthcheck", Shape::Object(&HEALTHCHECK)),
-    ruled(
+    key_with_rule(
         "ports",
         Shape::Short(Expand::Ports, &Shape::List(&Shape::Object(&PORT))),
         Merge::Unique(UniqueBy::Port),
@@ -44,25 +44,25 @@ static WORKLOAD: &[Key] = &[
     key("tty", Shape::Flag),
 ];
 
-static ONLY_SERVICE: &[Key] = &[
+static SERVICE_ONLY: &[Key] = &[
     key("attach", Shape::Flag),
     key("container_name", Shape::Text),
     key("deploy", Shape::Nullable(&Shape::Object(&DEPLOY))),
     key("develop", Shape::Nullable(&Shape::Object(&DEVELOP))),
     key("extends", Shape::Short(Expand::TextToService, &Shape::Object(&EXTENDS))),
-    key("external_links", DISTINCT),
-    ruled("links", TEXTS, BY_KEY),
+    key("external_links", STRING_SET),
+    key_with_rule("links", STRINGS, BY_KEY),
     key("post_start", Shape::List(&Shape::Object(&HOOK))),
     key("pre_start", Shape::List(&Shape::Object(&PRE_START))),
     key("pre_stop", Shape::List(&Shape::Object(&HOOK))),
-    ruled("profiles", TEXTS, BY_KEY),
+    key_with_rule("profiles", STRINGS, BY_KEY),
     key("provider", Shape::Object(&PROVIDER)),
     key("restart", Shape::Text),
     key("scale", Shape::Int { min: 0, max: u32::MAX as i64 }),
 ];
 
-static ONLY_JOB: &[Key] =
-    &[ruled("profiles", TEXTS, BY_KEY), key("triggers", Shape::Object(&TRIGGERS))];
+static JOB_ONLY: &[Key] =
+    &[key_with_rule("profiles", STRINGS, BY_KEY), key("triggers", Shape::Object(&TRIGGERS))];
 
 static TRIGGERS: Object = object(
     "triggers",
@@ -89,31 +89,31 @@ static BUILD: Object = object("build", &[BUILD_KEYS]);
 static BUILD_KEYS: &[Key] = &[
     key("additional_contexts", PAIRS),
     key("args", VARIABLES),
-    key("cache_from", TEXTS),
-    key("cache_to", TEXTS),
+    key("cache_from", STRINGS),
+    key("cache_to", STRINGS),
     key("context", Shape::Text),
     key("dockerfile", Shape::Text),
     key("dockerfile_inline", Shape::Text),
-    key("entitlements", TEXTS),
-    ruled("extra_hosts", EXTRA_HOSTS, Merge::Unique(UniqueBy::Whole)),
+    key("entitlements", STRINGS),
+    key_with_rule("extra_hosts", EXTRA_HOSTS, Merge::Unique(UniqueBy::Whole)),
     key("isolation", Shape::Text),
     key("labels", PAIRS),
     key("network", Shape::Text),
     key("no_cache", Shape::Flag),
-    key("no_cache_filter", DISTINCT_OR_TEXT),
-    key("platforms", TEXTS),
+    key("no_cache_filter", STRING_OR_SET),
+    key("platforms", STRINGS),
     key("privileged", Shape::Flag),
     key("provenance", Shape::Plain),
     key("pull", Shape::Flag),
     key("sbom", Shape::Plain),
     key("secrets", FILE_REFERENCES),
     key("shm_size", BYTES),
-    ruled("ssh", Shape::Short(Expand::Ssh, &TEXTS), Merge::Unique(UniqueBy::Key)),
-    ruled("tags", TEXTS, BY_KEY),
+    key_with_rule("ssh", Shape::Short(Expand::Ssh, &STRINGS), Merge::Unique(UniqueBy::Key)),
+    key_with_rule("tags", STRINGS, BY_KEY),
     key("target", Shape::Text),
-    key("ulimits", WRITTEN_ULIMITS),
+    key("ulimits", LITERAL_ULIMITS),
 ];
 
 /// Unlike the limits of a container, these cannot be texts.
-const WRITTEN_ULIMITS: Shape =
-    Shape::Map(&Shape::Either(&WRITTEN_INT, &Shape::Object(&WRITTEN_ULIMIT_RANGE)));
+const LITERAL_ULIMITS: Shape =
+    Shape::Map(&Shape::Either(&LITERAL_INT, &Shape::Object(&LITERAL_ULIMIT_RANGE)));

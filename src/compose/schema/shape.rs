@@ -101,7 +101,7 @@ pub(super) const fn key(name: &'static str, shape: Shape) -> Key {
 }
 
 /// A key with another merge rule.
-pub(super) const fn ruled(name: &'static str, shape: Shape, merge: Merge) -> Key {
+pub(super) const fn key_with_rule(name: &'static str, shape: Shape, merge: Merge) -> Key {
     Key { name, shape, merge }
 }
 

@@ -1,8 +1,8 @@
 //! Keys of the top level.
 
 use super::service::{JOB, SERVICE};
-use super::shape::{Expand, Merge, Object, Shape, key, object, ruled};
-use super::values::{OPTIONS, PAIRS, TEXT_OR_LIST, TEXTS, WRITTEN_INT};
+use super::shape::{Expand, Merge, Object, Shape, key, key_with_rule, object};
+use super::values::{LITERAL_INT, OPTIONS, PAIRS, STRING_OR_LIST, STRINGS};
 
 /// A whole file.
 pub(crate) static PROJECT: Shape = Shape::Object(&FILE);
@@ -44,8 +44,8 @@ static FILE: Object = object(
 static INCLUDE: Object = Object {
     what: "include",
     parts: &[&[
-        key("env_file", TEXT_OR_LIST),
-        key("path", TEXT_OR_LIST),
+        key("env_file", STRING_OR_LIST),
+        key("path", STRING_OR_LIST),
         key("project_directory", Shape::Text),
     ]],
     required: &["path"],
@@ -71,7 +71,7 @@ static NETWORK: Object = object(
 static IPAM: Object = object(
     "ipam",
     &[&[
-        ruled("config", Shape::List(&Shape::Object(&POOL)), Merge::Pools),
+        key_with_rule("config", Shape::List(&Shape::Object(&POOL)), Merge::Pools),
         key("driver", Shape::Text),
         key("options", OPTIONS),
     ]],
@@ -128,10 +128,10 @@ static CONFIG: Object = object(
 static MODEL: Object = Object {
     what: "model",
     parts: &[&[
-        key("context_size", WRITTEN_INT),
+        key("context_size", LITERAL_INT),
         key("model", Shape::Text),
         key("name", Shape::Text),
-        key("runtime_flags", TEXTS),
+        key("runtime_flags", STRINGS),
     ]],
     required: &["model"],
     extensible: true,

@@ -10,9 +10,9 @@ pub(super) const COUNT: Shape = Shape::Int { min: 0, max: u32::MAX as i64 };
 /// A size.
 pub(super) const BYTES: Shape = Shape::Bytes { negative: false };
 /// A list of strings.
-pub(super) const TEXTS: Shape = Shape::List(&Shape::Text);
+pub(super) const STRINGS: Shape = Shape::List(&Shape::Text);
 /// A string or a list of strings.
-pub(super) const TEXT_OR_LIST: Shape = Shape::Short(Expand::TextToList, &TEXTS);
+pub(super) const STRING_OR_LIST: Shape = Shape::Short(Expand::TextToList, &STRINGS);
 /// `KEY: value` or `KEY=value`; a key without a value has an empty one.
 pub(super) const PAIRS: Shape = Shape::Short(Expand::PairsToMap, &Shape::Map(&Shape::Plain));
 /// `KEY: value` or `KEY=value`; a key without a value is inherited.
@@ -21,12 +21,12 @@ pub(super) const VARIABLES: Shape =
 /// Options of a driver.
 pub(super) const OPTIONS: Shape = Shape::Map(&Shape::Plain);
 /// A list of strings without duplicates.
-pub(super) const DISTINCT: Shape = Shape::Short(Expand::Distinct, &TEXTS);
+pub(super) const STRING_SET: Shape = Shape::Short(Expand::Distinct, &STRINGS);
 /// A string or a list of strings without duplicates.
-pub(super) const DISTINCT_OR_TEXT: Shape = Shape::Short(Expand::Distinct, &TEXT_OR_LIST);
+pub(super) const STRING_OR_SET: Shape = Shape::Short(Expand::Distinct, &STRING_OR_LIST);
 /// Entries for /etc/hosts.
-pub(super) const EXTRA_HOSTS: Shape = Shape::Short(Expand::Hosts, &TEXTS);
+pub(super) const EXTRA_HOSTS: Shape = Shape::Short(Expand::Hosts, &STRINGS);
 /// Later items replace earlier ones with the same text before `=`.
 pub(super) const BY_KEY: Merge = Merge::Unique(UniqueBy::Key);
 /// An integer that cannot be text, not even from a variable.
-pub(super) const WRITTEN_INT: Shape = Shape::Short(Expand::NotText, &INT);
+pub(super) const LITERAL_INT: Shape = Shape::Short(Expand::NotText, &INT);

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_follow_each_other_and_stop_before_the_services() {
+    fn subnets_are_consecutive_and_exclude_the_service_range() {
         let pool = net("10.208.0.0/12");
         assert_eq!(nth_subnet(pool, 0), Some(net("10.208.0.0/20")));
         assert_eq!(nth_subnet(pool, 17), Some(net("10.209.16.0/20")));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_given_slice_or_block_is_not_given_again() {
+    fn allocated_subnet_or_block_is_not_reused() {
         let pool = net("10.208.0.0/12");
         let host = HostId::from("ab12");
         let first = subnet_for(pool, &host, &BTreeSet::new()).unwrap();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_know_each_other_never_give_the_same_slice() {
+    fn connected_members_never_allocate_the_same_subnet() {
         let pool = net("10.208.0.0/12");
         let members: Vec<HostId> = (0..5).map(|n| HostId::new(format!("m{n}"))).collect();
         let known: Vec<&HostId> = members.iter().collect();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn subnets_get_smaller_so_that_many_networks_fit() {
+    fn blocks_shrink_to_fit_many_networks() {
         let given = fill(2);
         let lengths = |n: usize| given[..n].iter().map(Ipv4Net::prefix_len).max();
         assert_eq!((lengths(31), lengths(63), given.len()), (Some(26), Some(27), 191));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_many_containers_gets_a_subnet_that_is_large_enough() {
+    fn block_size_fits_the_container_count() {
         for (containers, prefix) in [(0, 26), (30, 26), (31, 25), (62, 25), (63, 24), (10_000, 23)]
         {
             assert_eq!(fill(containers)[0].prefix_len(), prefix, "{containers}");
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_address_is_stable_and_yields_to_one_in_use() {
+    fn service_address_is_stable_and_skips_used_addresses() {
         let pool = net("10.208.0.0/12");
         let first = service_address(pool, &["shop", "default", "web"], &BTreeSet::new()).unwrap();
         assert!(service_range(pool).contains(&first));
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn bridge_names_fit_linux() {
+    fn bridge_names_fit_the_linux_limit() {
         assert!(bridge_name("a-very-long-application-name", "backend").len() <= 15);
         assert_ne!(bridge_name("ab", "c"), bridge_name("a", "bc"));
     }

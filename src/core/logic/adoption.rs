@@ -9,9 +9,9 @@ use crate::model::{
 };
 
 /// Number of consecutive failures after which a service is not expected to start.
-const FAILURES: u32 = 2;
+const FAILURES_MAX: u32 = 2;
 /// Seconds for which a service has to be ready. Most misconfigured programs exit sooner.
-const STEADY: u64 = 5;
+const STABLE_SECS: u64 = 5;
 
 /// The next step of an [`Adoption`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub fn next(adoption: &Adoption, runs: bool, statuses: &[ReplicaStatus], now: Wa
 }
 
 fn is_up(status: &ReplicaStatus, now: WallSeconds) -> bool {
-    let is_steady = now.0.saturating_sub(status.since.0) >= STEADY;
+    let is_steady = now.0.saturating_sub(status.since.0) >= STABLE_SECS;
     status.phase == Phase::Completed || status.ready && is_steady
 }
 
@@ -116,12 +116,13 @@ fn is_up(status: &ReplicaStatus, now: WallSeconds) -> bool {
 fn failure(status: &ReplicaStatus) -> Option<String> {
     let has_ended = status.phase == Phase::Failed && status.exit_code.is_some();
     let is_ill = status.health == Health::Unhealthy;
-    let fails = !status.ready && status.failures >= FAILURES && status.phase != Phase::Completed;
-    let words = if is_ill { "is not healthy" } else { "does not start" };
+    let fails =
+        !status.ready && status.failures >= FAILURES_MAX && status.phase != Phase::Completed;
+    let message = if is_ill { "is not healthy" } else { "does not start" };
     let code = status.exit_code.map(|code| format!("exited with code {code}"));
     let reason = status.reason.clone().or(code).map(|reason| format!(": {reason}"));
     let reason = reason.unwrap_or_default();
-    (has_ended || is_ill || fails).then(|| format!("{words}{reason}"))
+    (has_ended || is_ill || fails).then(|| format!("{message}{reason}"))
 }
 
 #[cfg(test)]
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn running_containers_become_replicas_and_the_others_leave_with_the_first() {
+    fn running_containers_map_to_replicas_and_others_to_the_first() {
         let containers = vec![
             container("web", 1, false),
             container("db", 1, true),
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_without_a_name_are_inherited_by_path() {
+    fn anonymous_volumes_are_inherited_by_path() {
         let mut adoption = adoption(false);
         let volume = |name: &str, target: &str| ComposeVolume {
             name: name.to_owned(),
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn old_containers_stay_stopped_once_all_services_have_been_ready_for_a_while() {
+    fn adoption_completes_once_all_services_are_stable() {
         let ready = |service| status(service, Phase::Running, 10);
         check(&[ready("db"), ready("web")], 14, &Next::Wait);
         check(&[ready("db"), ready("web")], 15, &Next::Keep);
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_does_not_start_brings_all_old_containers_back() {
+    fn failed_service_restores_all_old_containers() {
         let ready = status("db", Phase::Running, 10);
         let mut crashed = status("web", Phase::Backoff, 11);
         (crashed.failures, crashed.reason) = (1, Some("exited with code 1".to_owned()));
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_the_app_brings_them_back_and_nothing_is_left_of_what_never_began() {
+    fn app_removal_restores_containers_or_discards_unstarted_adoption() {
         let at = |adoption: &Adoption, runs, now| next(adoption, runs, &[], WallSeconds(now));
         let removed = Next::Return("the app was removed from the cluster".to_owned());
         assert_eq!(at(&adoption(true), false, 1), removed);

@@ -14,7 +14,7 @@ use super::core::Now;
 use crate::model::{Alert, Channel, HostFacts, HostId, Liveness, Moment, OpenAlert, WallSeconds};
 
 /// A problem that returns within this time counts as the same one, such as a replica that runs briefly between crashes.
-const QUIET: Duration = Duration::from_secs(30);
+const DEDUP_WINDOW: Duration = Duration::from_secs(30);
 
 /// Open alerts by id.
 pub type OpenAlerts = BTreeMap<String, OpenAlert>;
@@ -45,11 +45,11 @@ pub struct Notice {
 /// The problems that the sending host has seen recently.
 #[derive(Debug, Default)]
 pub struct Tracker {
-    seen: BTreeMap<String, Seen>,
+    seen: BTreeMap<String, TrackedAlert>,
 }
 
 #[derive(Debug)]
-struct Seen {
+struct TrackedAlert {
     alert: Alert,
     first: Now,
     /// When it disappeared; `None` while it persists.
@@ -59,11 +59,12 @@ struct Seen {
 impl Tracker {
     /// Processes the problems that exist now.
     pub fn observe(&mut self, now: Now, problems: Vec<Alert>, open: &OpenAlerts) {
-        let is_recent = |seen: &Seen| seen.absent.is_none_or(|at| now.moment.since(at) < QUIET);
+        let is_recent =
+            |seen: &TrackedAlert| seen.absent.is_none_or(|at| now.moment.since(at) < DEDUP_WINDOW);
         self.seen.retain(|id, seen| is_recent(seen) || open.contains_key(id));
         // Sent by another host. This one may not know about the problem yet.
         for (id, OpenAlert { alert, .. }) in open {
-            let new = || Seen { alert: alert.clone(), first: now, absent: None };
+            let new = || TrackedAlert { alert: alert.clone(), first: now, absent: None };
             self.seen.entry(id.clone()).or_insert_with(new);
         }
         for seen in self.seen.values_mut() {
@@ -72,7 +73,7 @@ impl Tracker {
         for alert in problems {
             let id = alert.id();
             let first = self.seen.get(&id).map_or(now, |seen| seen.first);
-            self.seen.insert(id, Seen { alert, first, absent: None });
+            self.seen.insert(id, TrackedAlert { alert, first, absent: None });
         }
     }
 
@@ -85,14 +86,14 @@ impl Tracker {
         open: &OpenAlerts,
     ) -> Vec<Notice> {
         let after = Duration::from_secs(channel.after_seconds);
-        let notice = |(id, seen): (&String, &Seen)| {
+        let notice = |(id, seen): (&String, &TrackedAlert)| {
             let known = open.get(id);
             let since = known.map_or(seen.first.wall, |known| known.since);
             match (known.filter(|known| known.channels.contains(name)), seen.absent) {
                 (None, None) if now.since(seen.first.moment) >= after => {
                     Some(Notice { alert: seen.alert.clone(), since, is_resolved: false })
                 }
-                (Some(sent), Some(at)) if now.since(at) >= after.min(QUIET) => {
+                (Some(sent), Some(at)) if now.since(at) >= after.min(DEDUP_WINDOW) => {
                     Some(Notice { alert: sent.alert.clone(), since, is_resolved: true })
                 }
                 (_, _) => None,

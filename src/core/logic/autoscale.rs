@@ -13,10 +13,11 @@ mod window;
 
 use std::time::Duration;
 
-pub use self::advice::{Reading, advise, aim, amount, target_words, words};
+pub use self::advice::{Reading, advise, aim, amount, describe_reading, describe_target};
 pub use self::readings::{Basis, is_awaited, peaks, readings, rounded, serving};
-pub(super) use self::readings::{of_service, peaks_of, told};
+pub(super) use self::readings::{live_reports, peaks_of, service_replicas};
 use self::window::Window;
+pub use crate::deprecated::autoscale::*;
 use crate::model::{
     Autoscale, Moment, Replicas, Revision, ScaleBehavior, ScaleDecision, ScaleRule, Scaling,
     Select, ServiceName, StepSize, TargetChange, WallSeconds,
@@ -68,8 +69,8 @@ impl Scaler {
         Self {
             target: *target,
             asked: *asked,
-            highest: Window::highest().with(highest, now),
-            lowest: Window::lowest().with(lowest, now),
+            highest: Window::highest().restore(highest, now),
+            lowest: Window::lowest().restore(lowest, now),
             changes: changes.iter().map(|one| (since(one.age_ms), one.by)).collect(),
             hold: hold.clone(),
             decisions: decisions.clone(),
@@ -99,8 +100,8 @@ impl Scaler {
         Scaling {
             target: self.target,
             asked: self.asked,
-            highest: self.highest.advised(now),
-            lowest: self.lowest.advised(now),
+            highest: self.highest.recommendations(now),
+            lowest: self.lowest.recommendations(now),
             changes: changes.map(|(at, by)| TargetChange { by: *by, age_ms: age(*at) }).collect(),
             hold: self.hold.clone(),
             decisions: self.decisions.clone(),
@@ -112,14 +113,14 @@ impl Scaler {
         if let Some(asked) = rules.asked.filter(|asked| asked.number > self.asked) {
             self.asked = asked.number;
             let to = rules.clamp(asked.replicas);
-            self.change(to, "set with `muster scale`".to_owned(), now);
+            self.set_target(to, "set with `muster scale`".to_owned(), now);
             self.highest.restart(now.0, to);
             self.lowest.restart(now.0, to);
         }
         let to = rules.clamp(self.target);
         if to != self.target {
             let (min, max) = (rules.min, rules.max);
-            self.change(to, format!("`min` is {min} and `max` is {max}"), now);
+            self.set_target(to, format!("`min` is {min} and `max` is {max}"), now);
         }
     }
 
@@ -127,7 +128,7 @@ impl Scaler {
     pub fn wake(&mut self, rules: &Autoscale, now: Now) {
         let to = rules.clamp(1);
         if self.target == 0 && to > 0 {
-            self.change(to, "a request is waiting".to_owned(), now);
+            self.set_target(to, "a request is waiting".to_owned(), now);
             self.highest.restart(now.0, to);
             self.lowest.restart(now.0, to);
         }
@@ -138,7 +139,7 @@ impl Scaler {
         self.heed(rules, now);
         self.next = now.0 + rules.interval();
         let current = self.target;
-        let (wanted, why) = match self.wanted(rules, readings) {
+        let (wanted, why) = match self.desired_replicas(rules, readings) {
             Ok((wanted, why)) => {
                 self.hold = None;
                 (rules.clamp(wanted), why)
@@ -151,7 +152,7 @@ impl Scaler {
         let least = self.lowest.push(now.0, wanted, rules.up.window());
         let most = self.highest.push(now.0, wanted, rules.down.window());
         let steady = current.max(least).min(most);
-        self.forget(rules, now.0);
+        self.prune_changes(rules, now.0);
         let to = match steady {
             up if up > current => up.min(self.limit_up(&rules.up, now.0)).max(current),
             down if down < current => down.max(self.limit_down(&rules.down, now.0)).min(current),
@@ -164,14 +165,18 @@ impl Scaler {
             } else {
                 format!(", limited to {to} by the step size")
             };
-            self.change(to, format!("{why}: {steady} replicas needed{limited}"), now);
+            self.set_target(to, format!("{why}: {steady} replicas needed{limited}"), now);
             self.changes.push((now.0, i64::from(to) - i64::from(current)));
         }
     }
 
     /// Returns the highest number that a rule requests, and why. If some rules cannot be evaluated, the others can only
     /// scale up.
-    fn wanted(&self, rules: &Autoscale, readings: &[Reading]) -> Result<(u32, String), String> {
+    fn desired_replicas(
+        &self,
+        rules: &Autoscale,
+        readings: &[Reading],
+    ) -> Result<(u32, String), String> {
         let mut most: Option<(u32, &ScaleRule, &Reading)> = None;
         let mut missing = None;
         // A service scaled to zero only has external metrics.
@@ -188,13 +193,13 @@ impl Scaler {
         }
         match (most, missing) {
             (Some((replicas, ..)), Some(reason)) if replicas < self.target => Err(reason),
-            (Some((replicas, rule, reading)), _) => Ok((replicas, words(rule, reading))),
+            (Some((replicas, rule, reading)), _) => Ok((replicas, describe_reading(rule, reading))),
             (None, Some(reason)) => Err(reason),
             (None, None) => Err("no metric is available".to_owned()),
         }
     }
 
-    fn change(&mut self, to: u32, reason: String, (_, at): Now) {
+    fn set_target(&mut self, to: u32, reason: String, (_, at): Now) {
         let from = std::mem::replace(&mut self.target, to);
         if from != to {
             self.decisions.push(ScaleDecision { at, from, to, reason });
@@ -204,14 +209,14 @@ impl Scaler {
     }
 
     /// Removes changes that are too old for any step limit.
-    fn forget(&mut self, rules: &Autoscale, now: Moment) {
+    fn prune_changes(&mut self, rules: &Autoscale, now: Moment) {
         let steps = rules.up.steps.iter().chain(&rules.down.steps);
         let longest = Duration::from_millis(steps.map(|step| step.per_ms).max().unwrap_or(0));
         self.changes.retain(|(at, _)| now.since(*at) < longest);
     }
 
     /// Returns the number of replicas `per_ms` ago.
-    fn before(&self, now: Moment, per_ms: u64) -> i64 {
+    fn replicas_before(&self, now: Moment, per_ms: u64) -> i64 {
         let changes = self.changes.iter();
         let within = changes.filter(|(at, _)| now.since(*at) < Duration::from_millis(per_ms));
         i64::from(self.target) - within.map(|(_, by)| by).sum::<i64>()
@@ -219,7 +224,7 @@ impl Scaler {
 
     fn limit_up(&self, behavior: &ScaleBehavior, now: Moment) -> u32 {
         let limits = behavior.steps.iter().map(|step| {
-            let before = self.before(now, step.per_ms).max(0);
+            let before = self.replicas_before(now, step.per_ms).max(0);
             match step.size {
                 StepSize::Replicas(n) => before + i64::from(n),
                 // Doubling zero would never start a replica.
@@ -239,7 +244,7 @@ impl Scaler {
 
     fn limit_down(&self, behavior: &ScaleBehavior, now: Moment) -> u32 {
         let limits = behavior.steps.iter().map(|step| {
-            let before = self.before(now, step.per_ms).max(0);
+            let before = self.replicas_before(now, step.per_ms).max(0);
             match step.size {
                 StepSize::Replicas(n) => before - i64::from(n),
                 StepSize::Percent(p) => before.saturating_mul(100 - i64::from(p.min(100))) / 100,

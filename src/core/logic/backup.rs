@@ -13,6 +13,7 @@ use ipnet::Ipv4Net;
 use super::Delta;
 use super::plan::replica_data::data_of_all;
 use super::state::State;
+pub use crate::deprecated::backup::*;
 use crate::model::{
     AppName, Backup, Fact, HostFacts, HostId, HostWanted, Intent, Record, RecordBody, RecordKey,
     Replicas, SealedRevision, Version,
@@ -49,7 +50,7 @@ pub struct Contents {
 
 /// A volume or path that an app needs. It is stored on a host and not in the backup.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Left {
+pub struct ExcludedData {
     /// The app.
     pub app: AppName,
     /// The volume's name in Docker, or the path.
@@ -72,7 +73,7 @@ pub struct UnknownHost {
 
 /// Initial state of the first host of a restored cluster.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Founding {
+pub struct BootstrapState {
     /// All records.
     pub records: Vec<Record>,
     /// Hosts in the backup and their addresses, including removed ones, which have to be notified.
@@ -120,7 +121,7 @@ impl Contents {
     }
 
     /// Returns the data of apps that is stored on hosts.
-    pub fn left(&self) -> BTreeSet<Left> {
+    pub fn left(&self) -> BTreeSet<ExcludedData> {
         let names: BTreeMap<&HostId, &str> =
             self.hosts().into_iter().map(|(id, facts)| (id, facts.name.as_str())).collect();
         let mut left = BTreeSet::new();
@@ -133,7 +134,7 @@ impl Contents {
             let services = services.filter(|one| one.replicas != Replicas::Global);
             for (data, host) in services.flat_map(|one| data_of_all(revision, pins, one)) {
                 let name = names.get(&host).copied().unwrap_or(host.as_str()).to_owned();
-                left.insert(Left { app: app.clone(), data, host: name, id: host });
+                left.insert(ExcludedData { app: app.clone(), data, host: name, id: host });
             }
         }
         left
@@ -160,7 +161,7 @@ impl Contents {
     /// # Errors
     ///
     /// If one of them is not in the backup.
-    pub fn found(&self, me: &HostId, without: &[String]) -> Result<Founding, UnknownHost> {
+    pub fn found(&self, me: &HostId, without: &[String]) -> Result<BootstrapState, UnknownHost> {
         let mut hosts = self.hosts();
         let mut gone = BTreeSet::new();
         for name in without {
@@ -187,7 +188,7 @@ impl Contents {
             version: Version { epoch: 1, counter },
             body: RecordBody::of(&true),
         });
-        Ok(Founding {
+        Ok(BootstrapState {
             records: records.cloned().chain(removals).collect(),
             members,
             subnets: hosts.iter().map(|(_, facts)| facts.subnet).collect(),

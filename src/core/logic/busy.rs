@@ -1,32 +1,34 @@
 //! Load of a host, smoothed and in coarse steps, so that it rarely changes. Does not measure.
 
+pub use crate::deprecated::busy::*;
+
 /// Weight of a new measurement in the moving average. With a measurement every 5 s, it adapts within about a minute.
-const WEIGHT: f64 = 0.1;
+const SAMPLE_WEIGHT: f64 = 0.1;
 /// Hysteresis: the average must exceed the boundary of a quarter by this much before the reported quarter changes.
-const MARGIN: f64 = 0.05;
+const HYSTERESIS: f64 = 0.05;
 /// Number of quarters from which a host counts as strained.
-const STRAINED: u8 = 3;
+const HIGH_LOAD_QUARTERS: u8 = 3;
 
 /// The moving average.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Busy {
+pub struct LoadAverage {
     average: Option<f64>,
     quarter: u8,
 }
 
-impl Busy {
+impl LoadAverage {
     /// Adds a measurement of the used fraction of CPU or memory, whichever is higher. Returns the load in quarters,
     /// from 0 to 4. Ignores NaN.
     pub fn measured(&mut self, part: f64) -> u8 {
         let part = part.clamp(0.0, 1.0);
         let before = self.average.unwrap_or(part);
-        let average = before + (part - before) * WEIGHT;
+        let average = before + (part - before) * SAMPLE_WEIGHT;
         if !average.is_finite() {
             return self.quarter;
         }
         self.average = Some(average);
         let border = f64::from(self.quarter) / 4.0;
-        if average > border + 0.25 + MARGIN || average < border - MARGIN {
+        if average > border + 0.25 + HYSTERESIS || average < border - HYSTERESIS {
             self.quarter = ((average * 4.0).floor() as u8).min(4);
         }
         self.quarter
@@ -35,7 +37,7 @@ impl Busy {
 
 /// Returns true if new replicas should preferably be placed on other hosts.
 pub fn is_strained(quarters: u8) -> bool {
-    quarters >= STRAINED
+    quarters >= HIGH_LOAD_QUARTERS
 }
 
 #[cfg(test)]
@@ -43,8 +45,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peak_changes_nothing_and_a_long_load_does() {
-        let mut busy = Busy::default();
+    fn level_ignores_spikes_and_follows_sustained_load() {
+        let mut busy = LoadAverage::default();
         assert_eq!(busy.measured(0.1), 0);
         for _ in 0..2 {
             assert_eq!(busy.measured(0.9), 0);
@@ -57,16 +59,16 @@ mod tests {
     }
 
     #[test]
-    fn at_the_border_of_two_quarters_it_stays_what_it_was() {
-        let mut busy = Busy::default();
+    fn level_does_not_flap_at_a_boundary() {
+        let mut busy = LoadAverage::default();
         let seen: std::collections::BTreeSet<u8> =
             (0..500).map(|n| busy.measured(if n % 2 == 0 { 0.23 } else { 0.28 })).collect();
         assert_eq!(seen.len(), 1, "{seen:?}");
     }
 
     #[test]
-    fn what_is_no_measurement_is_passed_over() {
-        let mut busy = Busy::default();
+    fn invalid_measurements_are_ignored() {
+        let mut busy = LoadAverage::default();
         assert_eq!(busy.measured(f64::NAN), 0);
         for _ in 0..100 {
             busy.measured(1e18);

@@ -18,10 +18,10 @@ use crate::model::{
 };
 
 /// Name by which the host that orders certificates is chosen, like the coordinator of an app.
-const NAME: &str = "muster.certificates";
+const RENDEZVOUS_KEY: &str = "muster.certificates";
 
 /// Names and suffixes that the public DNS does not know.
-const PRIVATE: [&str; 11] = [
+const PRIVATE_DOMAINS: [&str; 11] = [
     "localhost",
     "localdomain",
     "local",
@@ -36,7 +36,7 @@ const PRIVATE: [&str; 11] = [
 ];
 
 /// Users are warned this long before a certificate expires that they have to replace.
-const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// What the cluster stores about certificates, by host name.
 pub type Entries = BTreeMap<String, CertificateEntry>;
@@ -82,13 +82,13 @@ pub fn needed_with(sites: &Sites, account: Option<&AcmeAccount>) -> BTreeMap<Str
 /// Returns true if the public DNS may know a name.
 fn is_public(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
-    is_dns_name(name) && !PRIVATE.into_iter().any(|domain| is_below(name, domain))
+    is_dns_name(name) && !PRIVATE_DOMAINS.into_iter().any(|domain| is_in_domain(name, domain))
 }
 
 /// Returns true for a qualified name that means the same on every machine.
 fn is_dns_name(name: &str) -> bool {
     let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    name.contains('.') && !is_address && !is_below(name, "localhost")
+    name.contains('.') && !is_address && !is_in_domain(name, "localhost")
 }
 
 /// Returns true for a server with a CA of its own, or without a public name.
@@ -98,7 +98,7 @@ fn is_private_server(account: &AcmeAccount) -> bool {
 }
 
 /// Returns true if a name is a domain, or ends with it.
-fn is_below(name: &str, domain: &str) -> bool {
+fn is_in_domain(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
@@ -144,7 +144,7 @@ pub fn orderer<'v>(view: &ClusterView<'v>) -> Option<&'v HostId> {
         .iter()
         .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.ingress)
         .map(|(id, _)| *id);
-    coordinator(&AppName::from(NAME), able)
+    coordinator(&AppName::from(RENDEZVOUS_KEY), able)
 }
 
 /// Why a name has no certificate that everybody trusts, or will soon have none.
@@ -193,8 +193,8 @@ pub fn problem(
     }
     let account = account.filter(|_| visibility == Visibility::Public);
     if let Some(account) = account {
-        let name = orders::ordered_as(account, needed, host);
-        if orders::lacks_program(account, name) {
+        let name = orders::certificate_name(account, needed, host);
+        if orders::needs_dns_hook(account, name) {
             return Some(Problem::NeedsProgram);
         }
         if let Some(failure) = entries.get(name).and_then(|entry| entry.failure.clone()) {
@@ -209,7 +209,7 @@ pub fn problem(
 
 /// Returns true if users should be warned that a certificate they added expires soon.
 pub fn expires_soon(ends: WallSeconds, now: WallSeconds) -> bool {
-    ends.0.saturating_sub(now.0) < SOON.as_secs()
+    ends.0.saturating_sub(now.0) < EXPIRY_WARNING_PERIOD.as_secs()
 }
 
 /// Returns the names of entries that can be deleted: ordered certificates that have expired, and failed orders, of names

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::deprecated::chunks::*;
 use crate::model::{AppName, Moment, RevisionId, SealedRevision, sha256_hex};
 
 /// Minimum size of a string in bytes to get its own chunk, since other revisions often contain the same string.
-const SHARED_MIN: usize = 4 * 1024;
+const SHARED_STRING_MIN: usize = 4 * 1024;
 /// Maximum bytes of a chunk.
 pub const CHUNK_MAX: usize = 128 * 1024;
 /// Idle time after which a split revision is dropped from memory.
-const KEPT: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 /// Maximum size of all cached revisions in bytes, unless a single one is larger. A host that was offline fetches several
 /// of them in turn, and splitting a revision again for each page would take longer than sending the page.
 const CACHE_MAX: usize = 64 * 1024 * 1024;
@@ -52,17 +53,17 @@ pub struct ChunkId {
 
 /// A Revision split into chunks, with its text.
 #[derive(Debug, Clone)]
-pub struct Cut {
+pub struct ChunkedRevision {
     text: String,
     ranges: Vec<Range<usize>>,
     outline: Outline,
 }
 
-impl Cut {
+impl ChunkedRevision {
     /// Splits a revision.
     pub fn new(revision: &SealedRevision) -> Self {
         let text = revision.text();
-        let ranges = cut(&text);
+        let ranges = chunk_ranges(&text);
         let info = |range: &Range<usize>| {
             let chunk = &text[range.clone()];
             ChunkInfo { hash: sha256_hex(chunk.as_bytes()), size: chunk.len() }
@@ -90,22 +91,22 @@ impl Cut {
 
 /// Caches split revisions, with the time of their last use, while other hosts fetch their chunks.
 #[derive(Debug, Clone, Default)]
-pub struct Cutter(BTreeMap<RevisionId, (Moment, Cut)>);
+pub struct ChunkCache(BTreeMap<RevisionId, (Moment, ChunkedRevision)>);
 
-impl Cutter {
+impl ChunkCache {
     /// Returns a revision in chunks.
-    pub fn cut(&mut self, now: Moment, revision: &SealedRevision) -> &Cut {
+    pub fn cut(&mut self, now: Moment, revision: &SealedRevision) -> &ChunkedRevision {
         if !self.0.contains_key(revision.id()) {
-            self.make_room(revision.size());
+            self.evict_for(revision.size());
         }
-        let new = || (now, Cut::new(revision));
+        let new = || (now, ChunkedRevision::new(revision));
         let (used, cut) = self.0.entry(revision.id().clone()).or_insert_with(new);
         *used = now;
         cut
     }
 
     /// Drops the least recently used revisions until another one fits.
-    fn make_room(&mut self, size: usize) {
+    fn evict_for(&mut self, size: usize) {
         while self.0.values().map(|(_, cut)| cut.text.len()).sum::<usize>() + size > CACHE_MAX {
             let oldest = self.0.iter().min_by_key(|(_, (used, _))| *used);
             let Some(oldest) = oldest.map(|(id, _)| id.clone()) else { break };
@@ -115,7 +116,7 @@ impl Cutter {
 
     /// Drops revisions that were not used recently.
     pub fn tidy(&mut self, now: Moment) {
-        self.0.retain(|_, (used, _)| now.since(*used) <= KEPT);
+        self.0.retain(|_, (used, _)| now.since(*used) <= CACHE_TTL);
     }
 }
 
@@ -128,7 +129,7 @@ pub struct Partial {
 
 impl Partial {
     /// Creates it with the chunks that are also in `similar`, a revision of this host.
-    pub fn new(outline: Outline, similar: Option<&Cut>) -> Self {
+    pub fn new(outline: Outline, similar: Option<&ChunkedRevision>) -> Self {
         let known = |chunk: &ChunkInfo| similar?.find(&chunk.hash).map(str::to_owned);
         let texts = outline.chunks.iter().map(known).collect();
         Self { chunks: outline.chunks, texts }
@@ -161,12 +162,12 @@ impl Partial {
 
 /// Returns the ranges of the chunks in a JSON text. Long strings get their own chunks; other text is split at the
 /// maximum size.
-fn cut(text: &str) -> Vec<Range<usize>> {
+fn chunk_ranges(text: &str) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let (mut begin, mut at) = (0, 0);
     while let Some(open) = find(text, at, b'"') {
         let close = end_of_string(text, open + 1);
-        if close - open > SHARED_MIN {
+        if close - open > SHARED_STRING_MIN {
             split(text, begin..open + 1, &mut ranges);
             split(text, open + 1..close, &mut ranges);
             begin = close;
@@ -232,45 +233,48 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, sizes: &[usize]) {
-        let ranges = cut(text);
+        let ranges = chunk_ranges(text);
         assert_eq!(ranges.iter().map(|range| &text[range.clone()]).collect::<String>(), text);
         assert_eq!(ranges.iter().map(Range::len).collect::<Vec<_>>(), sizes);
     }
 
     #[test]
-    fn long_strings_are_cut_out_and_nothing_is_lost() {
-        let long = "x".repeat(SHARED_MIN);
+    fn long_strings_get_separate_chunks_without_loss() {
+        let long = "x".repeat(SHARED_STRING_MIN);
         check("", &[]);
         check(r#"{"a":"b"}"#, &[9]);
-        check(&format!(r#"{{"a":"{long}"}}"#), &[6, SHARED_MIN, 2]);
-        check(&format!(r#"["{long}","\"{long}\\","c"]"#), &[2, SHARED_MIN, 3, SHARED_MIN + 4, 6]);
+        check(&format!(r#"{{"a":"{long}"}}"#), &[6, SHARED_STRING_MIN, 2]);
+        check(
+            &format!(r#"["{long}","\"{long}\\","c"]"#),
+            &[2, SHARED_STRING_MIN, 3, SHARED_STRING_MIN + 4, 6],
+        );
         // Not in the middle of a character.
         let wide = "é".repeat(CHUNK_MAX / 2);
         check(&format!(r#"["{wide}é"]"#), &[2, CHUNK_MAX, 2, 2]);
         check(&format!(r#"["x{wide}"]"#), &[2, CHUNK_MAX - 1, 2, 2]);
-        check(&format!("\"{long}"), &[1, SHARED_MIN]);
+        check(&format!("\"{long}"), &[1, SHARED_STRING_MIN]);
     }
 
     #[test]
-    fn split_revisions_are_kept_while_they_are_used_and_fit() {
+    fn cache_evicts_by_idle_time_and_size() {
         let large = |letter| with_configs(1, &[(letter, CACHE_MAX / 3)]);
         let [a, b, c] = ['a', 'b', 'c'].map(large);
-        let mut cutter = Cutter::default();
-        let kept = |cutter: &Cutter| [&a, &b, &c].map(|one| cutter.0.contains_key(one.id()));
+        let mut cutter = ChunkCache::default();
+        let kept = |cutter: &ChunkCache| [&a, &b, &c].map(|one| cutter.0.contains_key(one.id()));
         for (at, revision) in [(1, &a), (2, &b), (3, &a), (4, &c)] {
             cutter.cut(Moment(at), revision);
         }
         assert_eq!(kept(&cutter), [true, false, true]);
         cutter.cut(Moment(9_000), &c);
-        cutter.tidy(Moment(3) + KEPT + Duration::from_millis(1));
+        cutter.tidy(Moment(3) + CACHE_TTL + Duration::from_millis(1));
         assert_eq!(kept(&cutter), [false, false, true]);
     }
 
     #[test]
-    fn a_revision_is_put_together_from_what_is_here_and_what_comes() {
+    fn revision_is_assembled_from_local_and_received_chunks() {
         let before = with_configs(1, &[('a', 20_000), ('b', 20_000)]);
         let after = with_configs(2, &[('a', 20_000), ('c', 500_000)]);
-        let (old, new) = (Cut::new(&before), Cut::new(&after));
+        let (old, new) = (ChunkedRevision::new(&before), ChunkedRevision::new(&after));
         let mut partial = Partial::new(new.outline().clone(), Some(&old));
         let missing: Vec<_> = partial.missing().collect();
         let bytes: usize = missing.iter().map(|(_, size)| size).sum();

@@ -10,12 +10,12 @@ use super::room::Space;
 use crate::model::{LocalImage, WallSeconds};
 
 /// Free disk space in percent below which unneeded images are removed without waiting for [`Policy::keep`].
-const FREE_PERCENT: u64 = 15;
+const FREE_PERCENT_MIN: u64 = 15;
 /// Minimum age in seconds: the revision that needs a new image may not have reached this host yet.
-const ARRIVAL: u64 = 600;
+const AGE_SECS_MIN: u64 = 600;
 /// Seconds after which to drop the record of an image that is not on the host. Before that, it may still be pulled or
 /// built.
-const FORGET: u64 = 24 * 3600;
+const RECORD_TTL_SECS: u64 = 24 * 3600;
 
 /// How long to keep images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +28,9 @@ pub struct Policy {
 
 impl Policy {
     fn seconds(&self) -> u64 {
-        let is_tight = |space: Space| space.free < space.size / 100 * FREE_PERCENT;
+        let is_tight = |space: Space| space.free < space.size / 100 * FREE_PERCENT_MIN;
         match self.space {
-            Some(space) if is_tight(space) => self.keep.as_secs().min(ARRIVAL),
+            Some(space) if is_tight(space) => self.keep.as_secs().min(AGE_SECS_MIN),
             Some(_) | None => self.keep.as_secs(),
         }
     }
@@ -63,7 +63,7 @@ impl Cleanup {
             *last = (*last).min(now);
             let age = now.0 - last.0;
             let Some(image) = images.iter().find(|image| image.is_called(name)) else {
-                return age < FORGET;
+                return age < RECORD_TTL_SECS;
             };
             if image.containers > 0 || image.references.iter().any(|name| needed.contains(name)) {
                 *last = now;
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nothing_needs_stays_for_a_while() {
+    fn unused_image_is_kept_for_the_retention_period() {
         let mut cleanup = Cleanup::default();
         let images = [image("web:1", 0), image("web:2", 1), image("web:3", 0), image("mine:1", 0)];
         for name in ["web:1", "web:2", "web:3"] {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_needed_until_now_stays_from_now_on() {
+    fn retention_starts_at_last_use() {
         let mut cleanup = Cleanup::default();
         let images = [image("web:1", 0)];
         cleanup.note("web:1", WallSeconds(0));
@@ -125,26 +125,29 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_fills_up_keeps_only_what_is_needed() {
+    fn disk_pressure_removes_all_unused_images() {
         let mut cleanup = Cleanup::default();
         let images = [image("web:1", 0), image("web:2", 1)];
         for name in ["web:1", "web:2"] {
             cleanup.note(name, WallSeconds(0));
         }
         let none = BTreeSet::new();
-        assert_eq!(cleanup.due(WallSeconds(ARRIVAL), &images, &none, &policy(150)), [""; 0]);
-        assert_eq!(cleanup.due(WallSeconds(ARRIVAL - 1), &images, &none, &policy(149)), [""; 0]);
-        assert_eq!(cleanup.due(WallSeconds(ARRIVAL), &images, &none, &policy(149)), ["web:1"]);
+        assert_eq!(cleanup.due(WallSeconds(AGE_SECS_MIN), &images, &none, &policy(150)), [""; 0]);
+        assert_eq!(
+            cleanup.due(WallSeconds(AGE_SECS_MIN - 1), &images, &none, &policy(149)),
+            [""; 0]
+        );
+        assert_eq!(cleanup.due(WallSeconds(AGE_SECS_MIN), &images, &none, &policy(149)), ["web:1"]);
     }
 
     #[test]
-    fn an_image_that_the_user_removed_is_forgotten() {
+    fn manually_removed_image_is_no_longer_tracked() {
         let mut cleanup = Cleanup::default();
         cleanup.note("web:1", WallSeconds(0));
         let none = BTreeSet::new();
-        cleanup.due(WallSeconds(FORGET - 1), &[], &none, &policy(900));
+        cleanup.due(WallSeconds(RECORD_TTL_SECS - 1), &[], &none, &policy(900));
         assert_ne!(cleanup, Cleanup::default(), "it may still be built");
-        cleanup.due(WallSeconds(FORGET), &[], &none, &policy(900));
+        cleanup.due(WallSeconds(RECORD_TTL_SECS), &[], &none, &policy(900));
         assert_eq!(cleanup, Cleanup::default());
     }
 }

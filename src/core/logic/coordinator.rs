@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_death_moves_only_the_apps_of_the_dead() {
+    fn host_failure_reassigns_only_its_apps() {
         let hosts: Vec<HostId> = (0..10).map(|n| HostId::new(format!("h{n}"))).collect();
         let dead = &hosts[3];
         for n in 0..200 {

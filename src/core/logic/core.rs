@@ -47,13 +47,13 @@ pub use self::event::{Effect, Event};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
 use self::scale::Scalers;
-pub use self::standby::StandbyNews;
+pub use self::standby::StandbyEvent;
 pub use self::start::Start;
 use super::addresses::resolver_address;
-use super::chunks::Cutter;
-use super::health::Answer;
+use super::chunks::ChunkCache;
+use super::health::ProbeResult;
 use super::host::HostMachine;
-use super::host_autoscaler::Keeper;
+use super::host_autoscaler::HostAutoscaler;
 use super::membership::Membership;
 use super::state::State;
 use super::transfers::Transfers;
@@ -66,16 +66,16 @@ use crate::model::{
 };
 
 /// Interval of anti-entropy: exchanging digests with a random member repairs any lost messages.
-const SYNC_EVERY: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// After a start or a reconnect, nothing is planned or started until digests were exchanged, or for this long.
-const SETTLE: Duration = Duration::from_secs(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A gap between two events that indicates that this agent was paused, as timers alone fire several times per second.
 /// It then synchronizes before it makes decisions.
-const LATE: Duration = Duration::from_secs(3);
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// In a large cluster, a host processes and forwards news in batches. The interval is this duration times the number of
 /// hosts. While a thousand hosts start containers, there is always some news, and each batch takes milliseconds of CPU
 /// time.
-const BATCH_PER_HOST: Duration = Duration::from_millis(1);
+const BATCH_INTERVAL_PER_HOST: Duration = Duration::from_millis(1);
 
 /// The current time on both clocks.
 #[derive(Debug, Clone, Copy, Default)]
@@ -88,7 +88,7 @@ pub struct Now {
 
 /// Changes whenever the input of decisions changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stamp {
+struct InputVersion {
     state: u64,
     membership: u64,
     settled: bool,
@@ -96,7 +96,7 @@ struct Stamp {
 }
 
 /// The input for choosing coordinators: versions of membership and apps, and hosts that step aside.
-type Electorate = (u64, usize, BTreeSet<HostId>);
+type ElectionInput = (u64, usize, BTreeSet<HostId>);
 
 /// The state of one host.
 #[derive(Debug, Clone)]
@@ -118,7 +118,7 @@ pub struct Core {
     /// Data that this host is fetching from others.
     transfers: Transfers,
     /// The large revision that others are fetching from this host.
-    cutter: Cutter,
+    cutter: ChunkCache,
     /// End of the initial synchronization.
     settle_until: Moment,
     observed: bool,
@@ -126,7 +126,7 @@ pub struct Core {
     /// Version of the membership from which `alive_before` was taken.
     noticed: Option<u64>,
     /// Apps for which this host is the coordinator, with the input from which this was determined.
-    coordinators: Option<(Electorate, Vec<AppName>)>,
+    coordinators: Option<(ElectionInput, Vec<AppName>)>,
     /// Data to send at the end of an event, with the host that already has it.
     outbox: Vec<(Option<HostId>, Want)>,
     watched: Watched,
@@ -136,7 +136,7 @@ pub struct Core {
     /// Time at which a plan may change without any other event.
     plan_again: Option<Moment>,
     /// Input of the last derived plans, operations and names.
-    derived_from: Option<Stamp>,
+    derived_from: Option<InputVersion>,
     /// [`Core::published`] when network configuration and names were last derived.
     published_from: Option<u64>,
     /// Whether they may be outdated.
@@ -158,7 +158,7 @@ pub struct Core {
     steps_aside: bool,
     acknowledgements: Acknowledgements,
     scalers: Scalers,
-    keeper: Keeper,
+    keeper: HostAutoscaler,
     /// The provider's program, if it is installed here.
     provides: Option<String>,
     /// Volumes that services may not use at the moment.
@@ -206,12 +206,12 @@ impl Core {
             membership.introduce(now.moment, host, address);
         }
         let mut machine = HostMachine::new(Rng::new(rng.next_u64()));
-        machine.recall(state.facts_of(&me).filter_map(|(_, fact)| fact.as_replicas()));
+        machine.restore_status(state.facts_of(&me).filter_map(|(_, fact)| fact.as_replicas()));
         // The rules of the previous agent are still applied, so other hosts need not change theirs.
         let own_facts = state.facts_of(&me).find_map(|(_, fact)| fact.as_host());
         let own_addresses = own_facts.and_then(|facts| facts.own_addresses.clone());
         let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
-        let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE };
+        let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE_TIMEOUT };
         Self {
             state,
             machine,
@@ -224,7 +224,7 @@ impl Core {
             last: now.moment,
             unsettled: BTreeMap::new(),
             transfers: Transfers::default(),
-            cutter: Cutter::default(),
+            cutter: ChunkCache::default(),
             derived_from: None,
             published_from: None,
             publish_waits: false,
@@ -248,7 +248,7 @@ impl Core {
             steps_aside: false,
             acknowledgements: Acknowledgements::default(),
             scalers: Scalers::default(),
-            keeper: Keeper::default(),
+            keeper: HostAutoscaler::default(),
             provides: None,
             frozen: BTreeMap::new(),
             paused: BTreeSet::new(),
@@ -281,22 +281,22 @@ impl Core {
 
     /// Processes an event, and appends the resulting effects to `out` in order.
     pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        let paused = now.moment.since(self.last) >= LATE;
+        let paused = now.moment.since(self.last) >= STALL_THRESHOLD;
         self.last = now.moment;
         if paused {
             self.catch_up(now, out);
         }
-        let local = self.is_news(&event);
-        self.take_in(now, event, out);
-        self.notice_members(now, out);
+        let local = self.changes_state(&event);
+        self.dispatch(now, event, out);
+        self.sync_new_members(now, out);
         let due = [self.machine.next_deadline(), self.plan_again, self.fence.next_deadline()];
         if local || due.into_iter().flatten().any(|deadline| deadline <= now.moment) {
             self.derived_from = None;
         }
-        let is_new = self.derived_from != Some(self.stamp(now)) || !self.outbox.is_empty();
+        let is_new = self.derived_from != Some(self.input_version(now)) || !self.outbox.is_empty();
         self.batch_waits = is_new && self.derived_from.is_some() && now.moment < self.next_batch;
         let n = if self.is_large() { self.membership.members().len() as u32 } else { 0 };
-        let next = now.moment + BATCH_PER_HOST * n;
+        let next = now.moment + BATCH_INTERVAL_PER_HOST * n;
         if is_new && !self.batch_waits {
             self.next_batch = next;
             self.derive_all(now, out);
@@ -305,31 +305,31 @@ impl Core {
         if self.publish_waits && now.moment >= self.next_publish {
             self.next_publish = next;
             self.publish_waits = false;
-            self.publish(out);
+            self.update_network(out);
         }
         let is_published = !self.batch_waits && !self.publish_waits;
         // The network configuration that was applied is only known now.
-        if is_published && self.note_own() {
+        if is_published && self.record_local_ack() {
             self.derive(now, out);
-            self.derived_from = Some(self.stamp(now));
+            self.derived_from = Some(self.input_version(now));
         }
         let probes = self.machine.probes(now.moment);
         out.extend(probes.into_iter().map(Effect::Probe));
         self.fetch(now, out);
-        self.ask_applied(now, out);
+        self.request_acks(now, out);
         // Otherwise, the kernel may not have applied the latest plan yet.
         if is_published {
-            self.answer_applied(out);
+            self.send_acks(out);
         }
         for write in self.state.take_forgotten() {
             out.push(Effect::Persist { write, durable: false });
         }
         if !self.batch_waits {
-            self.tell_all(now, out);
+            self.flush_gossip(now, out);
         }
     }
 
-    fn take_in(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+    fn dispatch(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
         match event {
             Event::Timer => self.handle_timer(now, out),
             Event::Received { from, address, message } => {
@@ -338,7 +338,7 @@ impl Core {
             Event::Knocked { host, answered } => {
                 self.membership.handle_knock(now.moment, &host, answered);
             }
-            Event::Facts(facts) => self.facts = self.located(*facts),
+            Event::Facts(facts) => self.facts = self.with_location(*facts),
             Event::Located(address, location) => {
                 (self.facts.address, self.facts.location) = (address, *location);
                 self.membership.set_address(address);
@@ -355,8 +355,8 @@ impl Core {
             }
             Event::Answered(probe, answer) => {
                 // A paused service cannot answer.
-                let is_certain = self.paused.is_empty() || answer == Answer::Good;
-                let answer = if is_certain { answer } else { Answer::Unknown };
+                let is_certain = self.paused.is_empty() || answer == ProbeResult::Good;
+                let answer = if is_certain { answer } else { ProbeResult::Unknown };
                 if self.machine.handle_answer(now.moment, probe, answer) {
                     self.derived_from = None;
                 }
@@ -367,23 +367,23 @@ impl Core {
                 out.push(Effect::Persist { write, durable: true });
             }
             Event::Removed(ref host) => {
-                self.take_in_change(&event, out);
+                self.apply_change(&event, out);
                 self.take_over_stored(host, out);
-                self.forget(host, out);
+                self.purge_host(host, out);
             }
             Event::Stored(change) => self.store(&change, out),
             Event::Wanted(..) | Event::Asked(..) | Event::LetIn(..) | Event::Provider(_) => {
-                self.take_in_change(&event, out);
+                self.apply_change(&event, out);
             }
             Event::Submitted(revision) => {
                 let merged = self.state.add_revision(*revision);
-                self.tell(merged, None, out);
+                self.persist_and_gossip(merged, None, out);
             }
             Event::Learned(delta) => {
                 let merged = self.state.merge(*delta);
-                self.tell(merged, None, out);
+                self.persist_and_gossip(merged, None, out);
             }
-            Event::Measured(measured) => self.measured(measured, out),
+            Event::Measured(measured) => self.report_usage(measured, out),
             Event::InPlace(intent) => self.in_place = Some(*intent),
             Event::Provides(program) => self.provides = program,
             Event::OwnAddresses(addresses) => self.own_addresses = addresses,
@@ -392,14 +392,16 @@ impl Core {
             Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),
             Event::Frozen(volumes) => self.frozen = volumes,
             Event::Paused(volumes) => self.paused = volumes,
-            Event::Standby(news) => self.note_standby(*news, out),
+            Event::Standby(news) => self.handle_standby(*news, out),
             Event::Promoted(volume, host) => self.promote(volume, host),
-            Event::BackedUp(report) => self.say(RecordKey::Backups, &Fact::Backups(report), out),
+            Event::BackedUp(report) => {
+                self.publish_record(RecordKey::Backups, &Fact::Backups(report), out)
+            }
         }
     }
 
-    fn stamp(&self, now: Now) -> Stamp {
-        Stamp {
+    fn input_version(&self, now: Now) -> InputVersion {
+        InputVersion {
             state: self.state.changes(),
             membership: self.membership.changes(),
             settled: self.is_settled(now),

@@ -8,11 +8,12 @@ use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, Zoned};
 
+pub use crate::deprecated::cron::*;
 use crate::model::{Fired, Schedule, WallSeconds};
 
 /// Delay after which a scheduled time counts as missed, because no host was running or the clock was wrong. Shorter
 /// delays occur when another coordinator takes over or is busy.
-pub const LATE: u64 = 60;
+pub const MISFIRE_THRESHOLD: u64 = 60;
 /// Tolerated clock difference between hosts, so that no scheduled time is processed twice. A clock that was further
 /// ahead was wrong: without this limit, a clock that was once set to 2036 would block a job for years.
 pub const SKEW: u64 = 3_600;
@@ -71,9 +72,9 @@ impl Times {
     pub fn of(schedule: &Schedule) -> Result<Self, CronProblem> {
         let parser =
             CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
-        let cron = parser
-            .parse(&schedule.cron)
-            .map_err(|error| CronProblem::Unreadable { why: sentence(&error.to_string()) })?;
+        let cron = parser.parse(&schedule.cron).map_err(|error| CronProblem::Unreadable {
+            why: normalize_message(&error.to_string()),
+        })?;
         let zone = match schedule.timezone.as_deref().filter(|zone| !zone.is_empty()) {
             None => TimeZone::UTC,
             Some(name) => TimeZoneDatabase::bundled()
@@ -122,7 +123,7 @@ fn wall(at: &Zoned) -> Option<WallSeconds> {
 }
 
 /// Removes the full stop, and starts in lower case.
-fn sentence(text: &str) -> String {
+fn normalize_message(text: &str) -> String {
     let text = text.trim_end_matches('.');
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_lowercase().to_string()).unwrap_or_default();
@@ -154,7 +155,7 @@ pub fn due(schedule: &Schedule, known: Option<Fired>, now: WallSeconds) -> (Fire
     let Some(at) = times.until(now).filter(|at| *at > known.until) else {
         return (Fired { next: times.after(now), ..known }, None);
     };
-    let missed = now.0.saturating_sub(at.0) > LATE;
+    let missed = now.0.saturating_sub(at.0) > MISFIRE_THRESHOLD;
     (Fired { until: at, next: times.after(at) }, Some(Due { at, missed }))
 }
 

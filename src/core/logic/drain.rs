@@ -6,11 +6,12 @@ use super::plan::replica_data::data_of_replica;
 use super::schedule::{self, Request};
 use super::targets::targets_of;
 use super::view::ClusterView;
+pub use crate::deprecated::drain::*;
 use crate::model::{HostId, ReplicaId, Replicas, Waiting};
 
 /// What happens to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
+pub enum DrainOutcome {
     /// It starts on that host, and stops here once the new one is healthy.
     Moves(HostId),
     /// It runs once on each suitable host, and this one is no longer suitable.
@@ -26,7 +27,7 @@ pub enum Fate {
     NoHostFits(Waiting),
 }
 
-impl Fate {
+impl DrainOutcome {
     /// Returns true if the replica will leave the host.
     pub fn leaves(&self) -> bool {
         match self {
@@ -37,7 +38,7 @@ impl Fate {
 }
 
 /// Returns what happens to each replica that `host` should no longer have, sorted by name.
-pub fn leavers(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Fate)> {
+pub fn drain_outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, DrainOutcome)> {
     let Some(host_view) = view.hosts.get(host) else { return Vec::new() };
     let mut load = load_of_others(view, None);
     let mut leavers = Vec::new();
@@ -53,7 +54,7 @@ pub fn leavers(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Fate)> 
                 continue;
             }
             if deployment.replicas == Replicas::Global {
-                leavers.push((replica.clone(), Fate::Ends));
+                leavers.push((replica.clone(), DrainOutcome::Ends));
                 continue;
             }
             load.remove(host, replica, deployment, &assignment.devices);
@@ -68,9 +69,11 @@ pub fn leavers(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Fate)> 
             let devices = view.hosts.get(to).and_then(|view| load.grant(to, deployment, view));
             load.add(to, replica, deployment, &devices.unwrap_or_default());
             let fate = match (data, placed) {
-                (Some((data, _)), placed) => Fate::HasData { data, fits: placed.ok().cloned() },
-                (None, Ok(to)) => Fate::Moves(to.clone()),
-                (None, Err(rejections)) => Fate::NoHostFits(rejections.into()),
+                (Some((data, _)), placed) => {
+                    DrainOutcome::HasData { data, fits: placed.ok().cloned() }
+                }
+                (None, Ok(to)) => DrainOutcome::Moves(to.clone()),
+                (None, Err(rejections)) => DrainOutcome::NoHostFits(rejections.into()),
             };
             leavers.push((replica.clone(), fate));
         }

@@ -33,17 +33,17 @@ pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent 
         planned.map(|(app, plan)| (*app, *plan, deployments_of(view.state, plan))).collect();
     let networks = Networks::of(view);
     let containers = containers(view);
-    let by_client = by_client(&apps);
+    let by_client = sticky_addresses(&apps);
     NetworkIntent {
         pool: view.pool,
         subnet,
         routes: routes.collect(),
         services: services(view, &by_client),
-        fixed: fixed(&apps, &networks, subnet, &containers),
+        fixed: static_addresses(&apps, &networks, subnet, &containers),
         by_client,
         published: published(view, &apps),
         networks: networks.blocks.into_values().collect(),
-        ways_out: ways_out(view, &containers),
+        ways_out: egress_addresses(view, &containers),
         containers,
         former_resolvers: BTreeSet::new(),
         ipv6: ipv6_addresses(view),
@@ -79,8 +79,8 @@ fn containers(view: &ClusterView<'_>) -> BTreeSet<BTreeSet<Ipv4Addr>> {
     addresses.filter(|addresses: &BTreeSet<_>| !addresses.is_empty()).collect()
 }
 
-/// See [`NetworkIntent::ways_out`].
-fn ways_out(
+/// See [`NetworkIntent::egress_addresses`].
+fn egress_addresses(
     view: &ClusterView<'_>,
     containers: &BTreeSet<BTreeSet<Ipv4Addr>>,
 ) -> BTreeSet<Ipv4Net> {
@@ -112,13 +112,13 @@ pub(super) type App<'v> = (&'v AppName, &'v Plan, BTreeMap<&'v ServiceName, &'v 
 /// The networks of all apps.
 struct Networks<'v> {
     /// The cluster-wide name of each network that several apps share.
-    common: BTreeMap<Place<'v>, &'v str>,
+    common: BTreeMap<AppNetwork<'v>, &'v str>,
     /// The address blocks of each network on all hosts.
-    blocks: BTreeMap<Part<'v>, BTreeSet<Ipv4Net>>,
+    blocks: BTreeMap<NetworkId<'v>, BTreeSet<Ipv4Net>>,
 }
 
 /// Identifies a network by its cluster-wide name, or else by app and key.
-type Part<'v> = (Option<&'v str>, Option<Place<'v>>);
+type NetworkId<'v> = (Option<&'v str>, Option<AppNetwork<'v>>);
 
 impl<'v> Networks<'v> {
     fn of(view: &ClusterView<'v>) -> Self {
@@ -128,13 +128,13 @@ impl<'v> Networks<'v> {
             .collect();
         let mut networks = Self { common, blocks: BTreeMap::new() };
         for block in view.hosts.values().flat_map(|host| &host.facts.blocks) {
-            let part = networks.part((&block.app, &block.network));
+            let part = networks.network_id((&block.app, &block.network));
             networks.blocks.entry(part).or_default().insert(block.subnet);
         }
         networks
     }
 
-    fn part<'p>(&self, place: Place<'p>) -> Part<'p>
+    fn network_id<'p>(&self, place: AppNetwork<'p>) -> NetworkId<'p>
     where
         'v: 'p,
     {
@@ -144,7 +144,7 @@ impl<'v> Networks<'v> {
 
 /// Returns the static addresses that containers of this host may use. A container on several networks may send from its
 /// address on any of them.
-fn fixed(
+fn static_addresses(
     apps: &[App<'_>],
     networks: &Networks<'_>,
     subnet: Ipv4Net,
@@ -156,7 +156,7 @@ fn fixed(
             let attached =
                 deployments.get(&item.service).and_then(|d| d.networks.get(&item.network));
             let Some(fixed) = attached.and_then(|attachment| attachment.fixed) else { continue };
-            let of_it = networks.blocks.get(&networks.part((app, &item.network)));
+            let of_it = networks.blocks.get(&networks.network_id((app, &item.network)));
             for block in of_it.into_iter().flatten().filter(|block| subnet.contains(*block)) {
                 // Submits reject a static address that another app already uses. If there are two anyway, the first one
                 // keeps it.
@@ -173,12 +173,12 @@ fn fixed(
 }
 
 /// A network of an app.
-pub(super) type Place<'v> = (&'v AppName, &'v NetworkName);
+pub(super) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);
 
 /// Returns the networks that several apps may join, by name. They are declared as external by at least one of them.
 pub(super) fn common_networks<'v>(
     view: &ClusterView<'v>,
-) -> BTreeMap<&'v str, BTreeSet<Place<'v>>> {
+) -> BTreeMap<&'v str, BTreeSet<AppNetwork<'v>>> {
     let revisions = view.plans.iter().filter_map(|(app, plan)| {
         view.state.revision(app, &plan.revision).map(|revision| (*app, revision))
     });
@@ -186,7 +186,7 @@ pub(super) fn common_networks<'v>(
         .flat_map(|(app, revision)| revision.networks.iter().map(move |one| (app, one)))
         .collect();
     let asked = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
-    let mut common: BTreeMap<&str, BTreeSet<Place<'_>>> =
+    let mut common: BTreeMap<&str, BTreeSet<AppNetwork<'_>>> =
         asked.map(|name| (name, BTreeSet::new())).collect();
     for (app, (network, spec)) in all {
         if let Some(places) = common.get_mut(spec.common_name()) {
@@ -204,7 +204,7 @@ pub fn ready<'v>(
     network: &'v NetworkName,
 ) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
     let mine = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
-    let mine = mine.filter(move |a| view.takes_connections(a));
+    let mine = mine.filter(move |a| view.accepts_connections(a));
     mine.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
 }
 
@@ -221,7 +221,7 @@ pub(super) fn endpoints<'v>(
     affinity: Affinity,
 ) -> Vec<(&'v Assignment, Ipv4Addr)> {
     let ready = ready(view, app, service, network).filter(|(a, _)| view.reaches(&a.host));
-    let ready = shutdown::avoid(view, ready.collect());
+    let ready = shutdown::filter_endpoints(view, ready.collect());
     if !ready.is_empty() {
         return match affinity {
             Affinity::None => prefer_nearby(view, ready, |(assignment, _)| &assignment.host),
@@ -250,7 +250,7 @@ fn services(
     services
 }
 
-fn by_client(apps: &[App<'_>]) -> BTreeSet<Ipv4Addr> {
+fn sticky_addresses(apps: &[App<'_>]) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for (_, plan, deployments) in apps {
         let stays = plan.addresses.iter().filter(|item| {

@@ -23,7 +23,7 @@ pub(super) fn groups<'a>(
         .filter(|(_, data)| !data.is_empty())
         .map(|(name, data)| (*name, data))
         .collect();
-    let mut sets = Sets((0..services.len()).collect());
+    let mut sets = DisjointSets((0..services.len()).collect());
     // The first service that mounts each volume or path.
     let mut first: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, (_, data)) in services.iter().enumerate() {
@@ -53,9 +53,9 @@ pub(super) fn groups<'a>(
 }
 
 /// Disjoint sets of numbers, each identified by its lowest member.
-struct Sets(Vec<usize>);
+struct DisjointSets(Vec<usize>);
 
-impl Sets {
+impl DisjointSets {
     fn find(&mut self, mut one: usize) -> usize {
         while self.0[one] != one {
             self.0[one] = self.0[self.0[one]];
@@ -73,7 +73,7 @@ impl Sets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Begins;
+    use crate::model::DataOrigin;
 
     /// Parses lines such as `web: static /srv/site`. Returns the groups as `app web`.
     #[track_caller]
@@ -83,7 +83,7 @@ mod tests {
             let one = |name: &&str| LocalData {
                 name: (*name).to_owned(),
                 path: name.starts_with('/').then(|| (*name).to_owned()),
-                begins: Begins::Anywhere,
+                begins: DataOrigin::Anywhere,
             };
             data.iter().map(one).collect()
         });
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_grouped_over_any_number_of_shared_volumes_and_paths() {
+    fn services_are_grouped_transitively_by_shared_data() {
         check(&[("a", &[]), ("b", &["x"])], &["b"]);
         check(&[("a", &["x"]), ("b", &["y"]), ("c", &["x"])], &["a c", "b"]);
         check(&[("a", &["x"]), ("b", &["y"]), ("c", &["x", "y"])], &["a b c"]);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_inside_one_another_are_shared_and_the_whole_disk_is_not() {
+    fn nested_paths_are_shared_except_for_the_root() {
         check(&[("a", &["/srv/a/b"]), ("b", &["/srv/a"]), ("c", &["/srv/ab"])], &["a b", "c"]);
         check(&[("a", &["/srv/a/b"]), ("b", &["/srv/a/c"])], &["a", "b"]);
         check(&[("a", &["/"]), ("b", &["/srv/a"]), ("c", &["/"])], &["a c", "b"]);

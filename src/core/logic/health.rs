@@ -9,14 +9,17 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::Rng;
-use crate::model::{Ask, Check, Checks, Deployment, Moment, Protocol, SealedRevision, ServiceName};
+pub use crate::deprecated::health::*;
+use crate::model::{
+    Check, Checks, Deployment, Moment, ProbeAction, Protocol, SealedRevision, ServiceName,
+};
 
 /// Maximum number of ports of a replica to wait for. Most ports of a range are only opened on demand.
-const AWAITED_MAX: usize = 8;
+const AWAITED_PORTS_MAX: usize = 8;
 /// Maximum wait for a program that has not opened any of its ports, as it may never open one.
-const FIRST_PORT_MAX: Duration = Duration::from_secs(60);
+const FIRST_PORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum wait for the other ports once one is open. Compose files often list ports that a program does not use.
-const OTHER_PORTS_MAX: Duration = Duration::from_secs(5);
+const OTHER_PORTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shortest interval between probes of a closed port. Most programs listen within a second, so the interval starts here
 /// and grows with the time that has passed.
@@ -36,14 +39,14 @@ pub struct Probe {
     /// Address of the container, which is the loopback with the host's network; `None` if it has no network.
     pub address: Option<Ipv4Addr>,
     /// The check to run.
-    pub ask: Ask,
+    pub ask: ProbeAction,
     /// Timeout of the probe.
     pub timeout: Duration,
 }
 
 /// Result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum ProbeResult {
     /// Success.
     Good,
     /// Failure or timeout, with the reason.
@@ -54,7 +57,7 @@ pub enum Answer {
 
 /// A container with its checks.
 #[derive(Debug, Clone)]
-pub struct Followed<'a> {
+pub struct ProbeTarget<'a> {
     /// The container's id in the engine.
     pub container: String,
     /// Counts its starts.
@@ -89,7 +92,7 @@ enum Kind {
 }
 
 #[derive(Debug, Clone)]
-struct Watch {
+struct CheckState {
     check: Check,
     start: u32,
     address: Option<Ipv4Addr>,
@@ -107,9 +110,9 @@ struct Watch {
     passing_since: Option<Moment>,
 }
 
-impl Watch {
+impl CheckState {
     /// Returns true if further probes are necessary.
-    fn goes_on(&self, kind: Kind) -> bool {
+    fn needs_probe(&self, kind: Kind) -> bool {
         match kind {
             Kind::Ready | Kind::Live => true,
             Kind::Port(_) => self.verdict != Verdict::Passing,
@@ -120,7 +123,7 @@ impl Watch {
 /// The health checks of this host's containers.
 #[derive(Debug, Clone)]
 pub struct HealthMachine {
-    watches: BTreeMap<(String, Kind), Watch>,
+    watches: BTreeMap<(String, Kind), CheckState>,
     last: u64,
     rng: Rng,
 }
@@ -132,20 +135,20 @@ impl HealthMachine {
     }
 
     /// Replaces the containers to check.
-    pub fn follow(&mut self, now: Moment, all: &[Followed<'_>]) {
+    pub fn follow(&mut self, now: Moment, all: &[ProbeTarget<'_>]) {
         let mut before = std::mem::take(&mut self.watches);
         for one in all {
             let Checks { ready, live } = one.checks;
             let asked = [(Kind::Ready, ready), (Kind::Live, live)].into_iter();
             let asked = asked.filter_map(|(kind, check)| Some((kind, check.as_ref()?)));
             let ports: Vec<(Kind, Check)> =
-                one.ports.iter().map(|port| (Kind::Port(*port), is_open(*port))).collect();
+                one.ports.iter().map(|port| (Kind::Port(*port), port_check(*port))).collect();
             for (kind, check) in asked.chain(ports.iter().map(|(kind, check)| (*kind, check))) {
                 let key = (one.container.clone(), kind);
                 let same = before.remove(&key);
                 let same = same.filter(|w| w.start == one.start && w.check == *check);
                 let was_ready = kind != Kind::Live && one.was_ready;
-                let mut watch = same.unwrap_or_else(|| Watch {
+                let mut watch = same.unwrap_or_else(|| CheckState {
                     check: check.clone(),
                     start: one.start,
                     address: one.address,
@@ -167,7 +170,7 @@ impl HealthMachine {
     pub fn due(&mut self, now: Moment) -> Vec<Probe> {
         let mut probes = Vec::new();
         for ((container, kind), watch) in &mut self.watches {
-            if watch.asked.is_some() || watch.next > now || !watch.goes_on(*kind) {
+            if watch.asked.is_some() || watch.next > now || !watch.needs_probe(*kind) {
                 continue;
             }
             self.last += 1;
@@ -189,25 +192,25 @@ impl HealthMachine {
         let waiting = self
             .watches
             .iter()
-            .filter(|((_, kind), watch)| watch.asked.is_none() && watch.goes_on(*kind));
+            .filter(|((_, kind), watch)| watch.asked.is_none() && watch.needs_probe(*kind));
         waiting.map(|(_, watch)| watch.next).min()
     }
 
     /// Processes a result. Returns whether it has any effect.
-    pub fn handle_answer(&mut self, now: Moment, id: ProbeId, answer: Answer) -> bool {
+    pub fn handle_answer(&mut self, now: Moment, id: ProbeId, answer: ProbeResult) -> bool {
         let found = self.watches.iter().find(|(_, watch)| watch.asked == Some(id));
         let Some(key) = found.map(|(key, _)| key.clone()) else { return false };
-        let is_not_awaited = self.is_not_awaited(now, &key);
+        let is_not_awaited = self.is_port_waived(now, &key);
         let Some(watch) = self.watches.get_mut(&key) else { return false };
         watch.asked = None;
         let (before, said_before) = (watch.verdict, watch.reason.clone());
         match answer {
-            Answer::Unknown => {}
-            Answer::Good => {
+            ProbeResult::Unknown => {}
+            ProbeResult::Good => {
                 (watch.failures, watch.reason) = (0, None);
                 watch.verdict = Verdict::Passing;
             }
-            Answer::Bad(reason) => {
+            ProbeResult::Bad(reason) => {
                 watch.reason = Some(reason);
                 let starts =
                     now.since(watch.since).as_millis() < u128::from(watch.check.start_period_ms);
@@ -243,16 +246,16 @@ impl HealthMachine {
     }
 
     /// Returns true if a closed port no longer prevents traffic to its replica.
-    fn is_not_awaited(&self, now: Moment, (container, kind): &(String, Kind)) -> bool {
+    fn is_port_waived(&self, now: Moment, (container, kind): &(String, Kind)) -> bool {
         let Kind::Port(_) = kind else { return false };
         let for_long = |since: Moment, limit| now.since(since) >= limit;
         self.ports(container).any(|watch| {
-            for_long(watch.since, FIRST_PORT_MAX)
-                || watch.passing_since.is_some_and(|since| for_long(since, OTHER_PORTS_MAX))
+            for_long(watch.since, FIRST_PORT_TIMEOUT)
+                || watch.passing_since.is_some_and(|since| for_long(since, OTHER_PORTS_TIMEOUT))
         })
     }
 
-    fn ports(&self, container: &str) -> impl Iterator<Item = &Watch> {
+    fn ports(&self, container: &str) -> impl Iterator<Item = &CheckState> {
         let first = (container.to_owned(), Kind::Port(0));
         let from = self.watches.range(first..);
         from.take_while(move |((of, _), _)| of == container).map(|(_, watch)| watch)
@@ -281,17 +284,19 @@ impl HealthMachine {
 
     /// Returns why the checks of a container fail.
     pub fn reason(&self, container: &str) -> Option<String> {
-        let words = |kind, words: &str| {
+        let message = |kind, message: &str| {
             let watch = self.watches.get(&(container.to_owned(), kind))?;
             let reason = watch.reason.as_ref().filter(|_| watch.verdict != Verdict::Passing)?;
             (kind == Kind::Ready || watch.verdict == Verdict::Failing)
-                .then(|| format!("{words}: {reason}"))
+                .then(|| format!("{message}: {reason}"))
         };
         let closed = || {
             let mut closed = self.ports(container).filter(|w| w.verdict != Verdict::Passing);
             closed.find_map(|watch| Some(format!("not ready: {}", watch.reason.as_ref()?)))
         };
-        words(Kind::Live, "not alive").or_else(|| words(Kind::Ready, "not ready")).or_else(closed)
+        message(Kind::Live, "not alive")
+            .or_else(|| message(Kind::Ready, "not ready"))
+            .or_else(closed)
     }
 }
 
@@ -311,13 +316,13 @@ pub(super) fn awaited_ports(
     let published = deployment.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
     let exposed = deployment.container.expose.iter().filter_map(|port| port.strip_suffix("/tcp"));
     let exposed = exposed.filter_map(|port| port.parse::<u16>().ok());
-    published.map(|port| port.target).chain(exposed).take(AWAITED_MAX).collect()
+    published.map(|port| port.target).chain(exposed).take(AWAITED_PORTS_MAX).collect()
 }
 
 /// Returns a check that a port is open.
-fn is_open(port: u16) -> Check {
+fn port_check(port: u16) -> Check {
     Check {
-        ask: Ask::Tcp { port },
+        ask: ProbeAction::Tcp { port },
         interval_ms: 200,
         timeout_ms: 1_000,
         retries: u32::MAX,
@@ -331,7 +336,7 @@ mod tests {
     use super::*;
 
     const READY: Check = Check {
-        ask: Ask::Tcp { port: 80 },
+        ask: ProbeAction::Tcp { port: 80 },
         interval_ms: 1_000,
         timeout_ms: 500,
         retries: 3,
@@ -339,7 +344,7 @@ mod tests {
         start_interval_ms: 100,
     };
 
-    struct Bench {
+    struct Harness {
         machine: HealthMachine,
         checks: Checks,
         ports: BTreeSet<u16>,
@@ -348,7 +353,7 @@ mod tests {
         was_ready: bool,
     }
 
-    impl Bench {
+    impl Harness {
         fn new(ready: Option<Check>, live: Option<Check>) -> Self {
             let machine = HealthMachine::new(Rng::new(1));
             let checks = Checks { ready, live };
@@ -357,7 +362,7 @@ mod tests {
         }
 
         fn follow(&mut self) {
-            let followed = Followed {
+            let followed = ProbeTarget {
                 container: "c".to_owned(),
                 start: self.start,
                 checks: &self.checks,
@@ -373,14 +378,15 @@ mod tests {
             self.now = self.machine.next_deadline().expect("something is asked").max(self.now);
             let probes = self.machine.due(self.now);
             let [probe] = probes.as_slice() else { panic!("one question: {probes:?}") };
-            let answer = answer.map_or_else(|why| Answer::Bad(why.to_owned()), |()| Answer::Good);
+            let answer =
+                answer.map_or_else(|why| ProbeResult::Bad(why.to_owned()), |()| ProbeResult::Good);
             self.machine.handle_answer(self.now, probe.id, answer)
         }
     }
 
     #[test]
-    fn it_is_ready_with_the_first_good_answer_and_not_ready_after_the_threshold() {
-        let mut bench = Bench::new(Some(READY), None);
+    fn ready_on_first_success_and_unready_at_failure_threshold() {
+        let mut bench = Harness::new(Some(READY), None);
         bench.follow();
         assert_eq!(bench.machine.ready("c"), Some(Verdict::Open));
         assert!(bench.answer(Err("refused")), "why it is not ready is news");
@@ -400,8 +406,8 @@ mod tests {
     }
 
     #[test]
-    fn row_31_one_that_never_passes_fails_after_its_start_period_and_threshold() {
-        let mut bench = Bench::new(Some(Check { start_period_ms: 2_000, ..READY }), None);
+    fn row_31_check_fails_after_start_period_and_threshold() {
+        let mut bench = Harness::new(Some(Check { start_period_ms: 2_000, ..READY }), None);
         bench.follow();
         while bench.machine.ready("c") == Some(Verdict::Open) {
             bench.answer(Err("refused"));
@@ -412,8 +418,8 @@ mod tests {
     }
 
     #[test]
-    fn row_31_one_that_flaps_below_its_threshold_changes_nothing() {
-        let mut bench = Bench::new(Some(READY), Some(READY));
+    fn row_31_flapping_below_the_threshold_is_ignored() {
+        let mut bench = Harness::new(Some(READY), Some(READY));
         bench.checks.ready = None;
         bench.follow();
         bench.answer(Ok(()));
@@ -426,39 +432,43 @@ mod tests {
     }
 
     #[test]
-    fn row_31_one_that_hangs_is_asked_once_at_a_time() {
-        let mut bench = Bench::new(Some(READY), None);
+    fn row_31_hanging_check_has_one_probe_in_flight() {
+        let mut bench = Harness::new(Some(READY), None);
         bench.follow();
         let first = bench.machine.due(bench.now);
         assert_eq!(first.len(), 1);
         bench.now = Moment(60_000);
         assert_eq!(bench.machine.due(bench.now), []);
         assert_eq!(bench.machine.next_deadline(), None);
-        bench.machine.handle_answer(bench.now, first[0].id, Answer::Bad("no answer".to_owned()));
+        bench.machine.handle_answer(
+            bench.now,
+            first[0].id,
+            ProbeResult::Bad("no answer".to_owned()),
+        );
         assert!(bench.machine.next_deadline().is_some());
     }
 
     #[test]
-    fn what_cannot_be_asked_is_not_called_ill() {
-        let mut bench = Bench::new(Some(READY), None);
+    fn probe_that_cannot_run_is_not_a_failure() {
+        let mut bench = Harness::new(Some(READY), None);
         bench.follow();
         bench.answer(Ok(()));
         for _ in 0..9 {
             bench.now = bench.machine.next_deadline().unwrap();
             let probe = bench.machine.due(bench.now).remove(0);
-            assert!(!bench.machine.handle_answer(bench.now, probe.id, Answer::Unknown));
+            assert!(!bench.machine.handle_answer(bench.now, probe.id, ProbeResult::Unknown));
         }
         assert_eq!(bench.machine.ready("c"), Some(Verdict::Passing));
     }
 
     #[test]
-    fn each_start_begins_anew_and_late_answers_count_for_nothing() {
-        let mut bench = Bench::new(Some(READY), None);
+    fn restart_resets_checks_and_ignores_stale_results() {
+        let mut bench = Harness::new(Some(READY), None);
         bench.follow();
         let old = bench.machine.due(bench.now)[0].id;
         bench.start = 1;
         bench.follow();
-        assert!(!bench.machine.handle_answer(bench.now, old, Answer::Good));
+        assert!(!bench.machine.handle_answer(bench.now, old, ProbeResult::Good));
         assert_eq!(bench.machine.ready("c"), Some(Verdict::Open));
         bench.answer(Ok(()));
         bench.follow();
@@ -469,8 +479,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_ready_before_the_agent_was_started_stays_so_until_it_fails() {
-        let mut bench = Bench::new(Some(READY), Some(READY));
+    fn readiness_survives_agent_restart_until_a_check_fails() {
+        let mut bench = Harness::new(Some(READY), Some(READY));
         bench.checks.live = None;
         bench.was_ready = true;
         bench.follow();
@@ -482,20 +492,24 @@ mod tests {
     }
 
     /// Ports with the delay in seconds until a program opens them; `None` means never.
-    type Opens<'a> = &'a [(u16, Option<u64>)];
+    type PortDelays<'a> = &'a [(u16, Option<u64>)];
 
     /// Returns for how many seconds to wait for a program.
-    fn wait_for_ports(opens: Opens<'_>) -> u64 {
-        let mut bench = Bench::new(None, None);
+    fn wait_for_ports(opens: PortDelays<'_>) -> u64 {
+        let mut bench = Harness::new(None, None);
         bench.ports = opens.iter().map(|(port, _)| *port).collect();
         bench.follow();
         while bench.machine.listens("c") == Some(false) {
             bench.now = bench.machine.next_deadline().expect("it is asked until it listens");
             for probe in bench.machine.due(bench.now) {
-                let Ask::Tcp { port } = probe.ask else { panic!("{probe:?}") };
+                let ProbeAction::Tcp { port } = probe.ask else { panic!("{probe:?}") };
                 let opens = opens.iter().find(|(one, _)| *one == port).and_then(|(_, at)| *at);
                 let is_open = opens.is_some_and(|at| bench.now >= Moment(at * 1_000));
-                let answer = if is_open { Answer::Good } else { Answer::Bad("refused".to_owned()) };
+                let answer = if is_open {
+                    ProbeResult::Good
+                } else {
+                    ProbeResult::Bad("refused".to_owned())
+                };
                 bench.machine.handle_answer(bench.now, probe.id, answer);
             }
         }
@@ -504,8 +518,8 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_waited_for_as_far_as_the_program_opens_them() {
-        let cases: [(Opens<'_>, u64); 5] = [
+    fn port_wait_ends_when_ports_open_or_time_out() {
+        let cases: [(PortDelays<'_>, u64); 5] = [
             (&[(80, Some(0))], 0),
             (&[(80, Some(8))], 8),
             (&[(80, Some(8)), (443, Some(10))], 10),
@@ -518,8 +532,8 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_asked_anew_after_each_start_but_not_after_one_of_the_agent() {
-        let mut bench = Bench::new(None, None);
+    fn ports_are_reprobed_on_container_restart_but_not_agent_restart() {
+        let mut bench = Harness::new(None, None);
         bench.ports = BTreeSet::from([80]);
         bench.follow();
         bench.answer(Err("port 80: connection refused"));

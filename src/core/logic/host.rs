@@ -19,17 +19,18 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::exit_reasons::Streak;
-use self::hooks::{GREETING_FAILED, Next, owes_greeting};
+use self::exit_reasons::ExitStreak;
+use self::hooks::{InitAction, POST_START_EXIT_CODE, needs_post_start};
 pub use self::names::usual_name;
-use self::reload::NotReloaded;
-use self::size::NotResized;
+use self::reload::ReloadFailure;
+use self::size::ResizeFailure;
 use self::volumes::VolumeRemovals;
 use super::Rng;
-use super::health::{Answer, Followed, HealthMachine, Probe, ProbeId, Verdict};
+use super::health::{HealthMachine, Probe, ProbeId, ProbeResult, ProbeTarget, Verdict};
 use super::operation::{Failure, Observation, Operation, OperationId, RunReplica};
-use super::restart::{STEADY, pause};
+use super::restart::{STABLE_PERIOD, backoff};
 use super::volumes::removal::Order;
+pub use crate::deprecated::host::*;
 use crate::model::{
     AppName, Assignment, Capacity, Container, ContainerRequest, ContainerState, Deployment,
     Generation, Health, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
@@ -39,17 +40,17 @@ use crate::model::{
 /// Maximum number of concurrent starts. More than four do not increase the throughput of `docker run`.
 const STARTS_MAX: usize = 4;
 /// Maximum number of other concurrent operations.
-const OTHERS_MAX: usize = 16;
+const OTHER_OPERATIONS_MAX: usize = 16;
 /// How long a container keeps running after its endpoint was removed on all hosts, so that packets on their way still
 /// arrive.
-const GRACE: Duration = Duration::from_millis(700);
+const GRACE_PERIOD: Duration = Duration::from_millis(700);
 /// Maximum time to wait until all live hosts confirm that they have removed its endpoint. A hanging or older host must
 /// not block an update.
-const GONE_MAX: Duration = Duration::from_secs(5);
+const ENDPOINT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between attempts of a start that waits, for example for a file server.
-const WAIT_AGAIN: Duration = Duration::from_secs(5);
+const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between repeated requests for confirmation, as hosts may have restarted.
-pub(super) const ASK_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const ACK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A replica that should run on this host.
 #[derive(Debug, Clone)]
@@ -100,7 +101,7 @@ pub struct Due<'a> {
 
 /// Data of an app for containers that are no longer wanted.
 #[derive(Debug, Clone, Default)]
-pub struct Known {
+pub struct KnownApp {
     /// Whether the app should run or be removed.
     pub intent: Intent,
     /// The highest generation of each replica in the plan.
@@ -117,7 +118,7 @@ pub struct Known {
 
 /// A container to stop.
 #[derive(Debug, Clone)]
-struct Leaving {
+struct PendingStop {
     since: Moment,
     app: AppName,
     /// The first plan that does not contain it.
@@ -131,7 +132,7 @@ pub type Prepare<'p> =
     dyn FnMut(&Desired<'_>, Option<(u32, &Step)>) -> Result<RunReplica, Failure> + 'p;
 
 /// All replicas with their generations that should run on this host.
-type Wanted<'a> = BTreeMap<(ReplicaId, Generation), &'a Assignment>;
+type DesiredSet<'a> = BTreeMap<(ReplicaId, Generation), &'a Assignment>;
 
 #[derive(Debug, Clone, Default)]
 struct Instance {
@@ -156,7 +157,7 @@ struct Instance {
     /// Whether they failed, so the container was stopped.
     greeting_failed: bool,
     /// Its exits since it was last stable.
-    streak: Option<Streak>,
+    streak: Option<ExitStreak>,
     /// Time of the next attempt, on both clocks.
     again: Option<(Moment, WallSeconds)>,
     /// It was ready before this agent started, and has not been changed since.
@@ -193,7 +194,7 @@ enum Target {
 }
 
 #[derive(Debug, Clone)]
-struct Busy {
+struct PendingOperation {
     target: Target,
     starts: bool,
     /// It runs the `post_start` hooks.
@@ -209,10 +210,10 @@ struct Busy {
 pub struct HostMachine {
     seen: Observation,
     instances: BTreeMap<(ReplicaId, Generation), Instance>,
-    busy: BTreeMap<OperationId, Busy>,
+    busy: BTreeMap<OperationId, PendingOperation>,
     next_operation: u64,
     /// Containers to stop.
-    leaving: BTreeMap<String, Leaving>,
+    leaving: BTreeMap<String, PendingStop>,
     /// Containers with a higher generation than the plan's.
     ahead: BTreeSet<String>,
     /// Containers that muster has stopped or is stopping, with the start time of their process.
@@ -224,9 +225,9 @@ pub struct HostMachine {
     /// Progress of `down -v`.
     volume_removals: VolumeRemovals,
     /// Containers whose limits could not be changed.
-    not_resized: BTreeMap<String, NotResized>,
+    not_resized: BTreeMap<String, ResizeFailure>,
     /// Containers that do not have the files of their spec yet.
-    not_reloaded: BTreeMap<String, NotReloaded>,
+    not_reloaded: BTreeMap<String, ReloadFailure>,
     phases: BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
     /// The last reported status of replicas before this agent started, until they are observed.
     recalled: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
@@ -267,7 +268,7 @@ impl HostMachine {
     }
 
     /// Restores the status reported before this agent started.
-    pub fn recall<'s>(&mut self, said: impl Iterator<Item = &'s [ReplicaStatus]>) {
+    pub fn restore_status<'s>(&mut self, said: impl Iterator<Item = &'s [ReplicaStatus]>) {
         let said = said.flatten();
         self.recalled =
             said.map(|one| ((one.replica.clone(), one.generation), one.clone())).collect();
@@ -284,7 +285,7 @@ impl HostMachine {
     }
 
     /// Processes the result of a probe. Returns whether it has any effect.
-    pub fn handle_answer(&mut self, now: Moment, probe: ProbeId, answer: Answer) -> bool {
+    pub fn handle_answer(&mut self, now: Moment, probe: ProbeId, answer: ProbeResult) -> bool {
         self.health.handle_answer(now, probe, answer)
     }
 
@@ -357,11 +358,11 @@ impl HostMachine {
         let (replica, generation) = match busy.target {
             Target::Replica(replica, generation) => (replica, generation),
             Target::Limits(container) => {
-                self.note_resized(&container, result);
+                self.handle_resized(&container, result);
                 return;
             }
             Target::Files(container) => {
-                self.note_reloaded(&container, result);
+                self.handle_reloaded(&container, result);
                 return;
             }
             Target::Volume(name) => {
@@ -373,7 +374,7 @@ impl HostMachine {
             target @ (Target::Container(_) | Target::Object(_) | Target::Name(_)) => {
                 if result.is_err() {
                     let failures = self.refused.get(&target).map_or(0, |(failures, _)| *failures);
-                    let next_try = now + pause(failures + 1, &mut self.rng);
+                    let next_try = now + backoff(failures + 1, &mut self.rng);
                     self.refused.insert(target, (failures + 1, next_try));
                 } else {
                     self.refused.remove(&target);
@@ -393,16 +394,16 @@ impl HostMachine {
                 instance.failures += u32::from(!failure.waits);
                 instance.next_try = now
                     + if failure.waits {
-                        WAIT_AGAIN
+                        START_RETRY_INTERVAL
                     } else {
-                        pause(instance.failures, &mut self.rng)
+                        backoff(instance.failures, &mut self.rng)
                     };
                 // Stopping it is intentional, so its exit does not count as another failure.
                 instance.end_counted |= busy.greets || busy.restarts;
                 // It never started, which does not use up an attempt of its restart policy.
                 instance.restarts = instance.restarts.saturating_sub(u32::from(busy.restarts));
                 if busy.greets {
-                    instance.note_end(now, instance.reason.clone().unwrap_or_default());
+                    instance.record_exit(now, instance.reason.clone().unwrap_or_default());
                 }
                 instance.greeting_failed = busy.greets;
             }
@@ -415,28 +416,28 @@ impl HostMachine {
         &mut self,
         now: Moment,
         desired: &[Desired<'_>],
-        known: &BTreeMap<AppName, Known>,
+        known: &BTreeMap<AppName, KnownApp>,
         prepare: &mut Prepare<'_>,
     ) -> Vec<(OperationId, Operation)> {
         self.deadline = None;
         self.now = now;
         let mut operations = Vec::new();
-        let wanted: Wanted<'_> =
+        let wanted: DesiredSet<'_> =
             desired.iter().map(|d| (key(d.assignment), d.assignment)).collect();
         self.instances.retain(|place, _| wanted.contains_key(place));
         self.recalled.retain(|place, _| wanted.contains_key(place));
         // A plan that removes an app prevents its old generations from returning.
         let runs = |app: &AppName| known.get(app).is_none_or(|known| known.intent == Intent::Run);
         self.newest.retain(|replica, _| runs(&replica.app));
-        self.take_over(desired);
-        self.remove_leftovers(now, &wanted, known, &mut operations);
+        self.adopt_existing(desired);
+        self.remove_orphans(now, &wanted, known, &mut operations);
         // Keep objects that will be removed together with their app once other containers are gone.
         let decided = desired.iter().filter(|item| !item.undecided);
         for item in decided.filter(|item| runs(&item.assignment.replica.app)) {
             self.advance(now, item, &wanted, prepare, &mut operations);
         }
-        self.follow(now, desired);
-        self.remove_own_volumes(now, desired, known, &mut operations);
+        self.sync_checks(now, desired);
+        self.remove_anonymous_volumes(now, desired, known, &mut operations);
         self.remove_app_volumes(known, &mut operations);
         self.remove_networks(now, known, &mut operations);
         operations
@@ -447,13 +448,13 @@ impl HostMachine {
         &mut self,
         now: Moment,
         desired: &Desired<'_>,
-        wanted: &Wanted<'_>,
+        wanted: &DesiredSet<'_>,
         prepare: &mut Prepare<'_>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         let place = key(desired.assignment);
         if self.is_busy(&Target::Replica(place.0.clone(), place.1)) {
-            self.hurry(desired, out);
+            self.escalate_to_kill(desired, out);
             return;
         }
         let container = self.container(desired.assignment).cloned();
@@ -463,16 +464,16 @@ impl HostMachine {
         if self.hold(now, desired, container.as_ref(), out) {
             return;
         }
-        let has_network = self.network_is_there(desired);
+        let has_network = self.network_exists(desired);
         let is_cut_off = container.as_ref().is_some_and(|own| self.has_lost_network(desired, own));
-        let is_recreated = self.is_recreated(desired);
+        let is_recreated = self.must_recreate(desired);
         let instance = self.instances.entry(place.clone()).or_default();
         instance.ran |= container.is_some();
         let Some(container) = container else {
             // The container was removed on request, not because it had exited.
             instance.ran &= instance.held.is_none() && !is_recreated;
             let over = desired.assignment.is_over();
-            if over || !may_run_again(desired.deployment.restart, instance) {
+            if over || !may_rerun(desired.deployment.restart, instance) {
                 return;
             }
             if has_network {
@@ -485,12 +486,12 @@ impl HostMachine {
         }
         self.resize(now, desired, &container, out);
         if self.release(now, desired, &container, out)
-            || self.carry_out(now, desired, &container, out)
-            || self.was_stopped_by_hand(desired, &container)
+            || self.execute_request(now, desired, &container, out)
+            || self.was_stopped_manually(desired, &container)
         {
             return;
         }
-        if has_network && self.joins_former(desired, &container) {
+        if has_network && self.has_stale_network(desired, &container) {
             self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
             return;
         }
@@ -500,42 +501,42 @@ impl HostMachine {
                 let operation = restart(&container);
                 self.begin(Target::Replica(place.0, place.1), true, operation, out);
             }
-            ContainerState::Running if owes_greeting(desired, instance) => {
-                self.greet(now, desired, &container, out);
+            ContainerState::Running if needs_post_start(desired, instance) => {
+                self.run_post_start(now, desired, &container, out);
             }
             ContainerState::Running => {
                 let since = *instance.running_since.get_or_insert(now);
                 // A replica that is unhealthy or was never healthy does not count as stable, however long it runs.
                 let is_well = matches!(container.health, Health::None | Health::Healthy)
                     && matches!(self.health.live(&container.id), None | Some(Verdict::Passing));
-                if now.since(since) < STEADY {
-                    self.wake(since + STEADY);
+                if now.since(since) < STABLE_PERIOD {
+                    self.wake_at(since + STABLE_PERIOD);
                 } else {
                     // An earlier operation would have stopped it by now.
                     self.stopped_by_us.remove(&container.id);
                     if is_well {
-                        instance.note_steady();
+                        instance.record_stable();
                     }
                 }
                 self.restart_unhealthy(now, desired, &container, out);
             }
             ContainerState::Exited { code, .. } => {
-                let code = if instance.greeting_failed { GREETING_FAILED } else { *code };
+                let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { *code };
                 let restarts = instance.restarts;
                 instance.last_exit = Some(code);
                 if !instance.end_counted {
                     instance.end_counted = true;
                     instance.running_since = None;
                     instance.failures += 1;
-                    instance.next_try = now + pause(instance.failures, &mut self.rng);
+                    instance.next_try = now + backoff(instance.failures, &mut self.rng);
                     let limit = desired.deployment.container.resources.memory_limit;
-                    let why = exit_reasons::why(&container.state, limit);
+                    let why = exit_reasons::exit_reason(&container.state, limit);
                     let why = instance.reason.clone().or(why).unwrap_or_default();
-                    instance.note_end(now, why);
+                    instance.record_exit(now, why);
                 }
                 if !desired.assignment.is_over()
                     && has_network
-                    && starts_again(desired.deployment.restart, code, restarts)
+                    && should_restart(desired.deployment.restart, code, restarts)
                 {
                     self.start(now, desired, &container, 1, out);
                 }
@@ -546,7 +547,7 @@ impl HostMachine {
             ContainerState::Dead => {
                 let next_try = instance.next_try;
                 if next_try > now {
-                    self.wake(next_try);
+                    self.wake_at(next_try);
                     return;
                 }
                 self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
@@ -562,7 +563,7 @@ impl HostMachine {
         &mut self,
         now: Moment,
         desired: &Desired<'_>,
-        wanted: &Wanted<'_>,
+        wanted: &DesiredSet<'_>,
         prepare: &mut Prepare<'_>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
@@ -575,21 +576,21 @@ impl HostMachine {
         let is_coming = desired.deployment.mounts().next().is_some()
             && self.starting(&place.0).any(|old| !wanted.contains_key(&(place.0.clone(), old)));
         let predecessor =
-            is_coming || containers.any(|c| c.replica == place.0 && !is_wanted(wanted, c));
+            is_coming || containers.any(|c| c.replica == place.0 && !is_desired(wanted, c));
         if predecessor || self.newer_than(&place).is_some() || self.lacks_devices(desired) {
             return;
         }
         let step = match self.next_step(now, desired, out) {
-            Next::Wait => return,
-            Next::Step(number, step) => Some((number, step)),
-            Next::Container => None,
+            InitAction::Wait => return,
+            InitAction::Step(number, step) => Some((number, step)),
+            InitAction::Container => None,
         };
         let next_try = self.instances.get(&place).map(|instance| instance.next_try);
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
-        if self.starts_under_way() >= STARTS_MAX {
+        if self.starts_in_flight() >= STARTS_MAX {
             return;
         }
         let free_name = self.free_name(desired).filter(|_| step.is_none());
@@ -610,9 +611,9 @@ impl HostMachine {
                 let instance = self.instances.entry(place).or_default();
                 instance.failures += 1;
                 instance.reason = Some(failure.reason);
-                instance.next_try = now + pause(instance.failures, &mut self.rng);
+                instance.next_try = now + backoff(instance.failures, &mut self.rng);
                 let next_try = instance.next_try;
-                self.wake(next_try);
+                self.wake_at(next_try);
             }
         }
     }
@@ -646,10 +647,10 @@ impl HostMachine {
         let instance = self.instances.entry(place.clone()).or_default();
         if instance.next_try > now {
             let next_try = instance.next_try;
-            self.wake(next_try);
+            self.wake_at(next_try);
             return false;
         }
-        if self.starts_under_way() >= STARTS_MAX {
+        if self.starts_in_flight() >= STARTS_MAX {
             return false;
         }
         let instance = self.instances.entry(place.clone()).or_default();
@@ -678,29 +679,29 @@ impl HostMachine {
         let instance = self.instances.entry(place.clone()).or_default();
         if instance.next_try > now {
             let next_try = instance.next_try;
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
         instance.restarts += 1;
         instance.failures += 1;
         instance.running_since = None;
-        instance.next_try = now + pause(instance.failures, &mut self.rng);
+        instance.next_try = now + backoff(instance.failures, &mut self.rng);
         let operation = restart(container);
         self.begin(Target::Replica(place.0, place.1), true, operation, out);
     }
 
     /// Removes containers of known apps that no plan assigns to this host.
-    fn remove_leftovers(
+    fn remove_orphans(
         &mut self,
         now: Moment,
-        wanted: &Wanted<'_>,
-        known: &BTreeMap<AppName, Known>,
+        wanted: &DesiredSet<'_>,
+        known: &BTreeMap<AppName, KnownApp>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         self.ahead.clear();
         for container in self.seen.containers.clone() {
             let place = (container.replica.clone(), container.generation);
-            if is_wanted(wanted, &container) {
+            if is_desired(wanted, &container) {
                 self.leaving.remove(&container.id);
                 continue;
             }
@@ -714,13 +715,14 @@ impl HostMachine {
             }
             let target = Target::Container(container.id.clone());
             let own = Target::Replica(place.0.clone(), place.1);
-            if self.is_busy(&target) || self.is_busy(&own) || self.is_refused(now, &target) {
+            if self.is_busy(&target) || self.is_busy(&own) || self.in_removal_backoff(now, &target)
+            {
                 continue;
             }
             if !self.may_stop(now, &container, app) {
                 continue;
             }
-            if self.busy.len() >= OTHERS_MAX {
+            if self.busy.len() >= OTHER_OPERATIONS_MAX {
                 continue;
             }
             self.begin(target, false, remove(&container), out);
@@ -729,31 +731,31 @@ impl HostMachine {
     }
 
     /// Returns true if a container can be stopped because no host sends traffic to it any more.
-    fn may_stop(&mut self, now: Moment, container: &Container, app: &Known) -> bool {
+    fn may_stop(&mut self, now: Moment, container: &Container, app: &KnownApp) -> bool {
         let serves = container.state == ContainerState::Running && app.intent == Intent::Run;
-        let leaving = self.leaving.entry(container.id.clone()).or_insert_with(|| Leaving {
+        let leaving = self.leaving.entry(container.id.clone()).or_insert_with(|| PendingStop {
             since: now,
             app: container.replica.app.clone(),
             plan: app.plan,
             gone: None,
         });
-        let limit = leaving.since + GONE_MAX;
+        let limit = leaving.since + ENDPOINT_REMOVAL_TIMEOUT;
         if leaving.gone.is_none() && (!serves || app.applied >= leaving.plan || now >= limit) {
             leaving.gone = Some(now);
         }
         let spec = (container.replica.service.clone(), container.spec_hash.clone());
-        let grace = app.drains.get(&spec).copied().unwrap_or_default().max(GRACE);
+        let grace = app.drains.get(&spec).copied().unwrap_or_default().max(GRACE_PERIOD);
         let until = leaving.gone.map(|gone| gone + grace);
         if !serves || until.is_some_and(|until| until <= now) {
             return true;
         }
         // Repeat the request to hosts that have not responded.
-        self.wake(until.unwrap_or(limit.min(now + ASK_AGAIN)));
+        self.wake_at(until.unwrap_or(limit.min(now + ACK_RETRY_INTERVAL)));
         false
     }
 
     /// Sets up the health checks of running containers.
-    fn follow(&mut self, now: Moment, desired: &[Desired<'_>]) {
+    fn sync_checks(&mut self, now: Moment, desired: &[Desired<'_>]) {
         let mut all = Vec::new();
         let is_asked =
             |item: &&Desired<'_>| !item.deployment.checks.is_empty() || !item.ports.is_empty();
@@ -764,9 +766,9 @@ impl HostMachine {
             let ports = if container.health == Health::None { &item.ports } else { &none };
             let instance = self.instances.get(&place).cloned().unwrap_or_default();
             let runs =
-                container.state == ContainerState::Running && !owes_greeting(item, &instance);
+                container.state == ContainerState::Running && !needs_post_start(item, &instance);
             if runs && !self.is_busy(&Target::Replica(place.0, place.1)) {
-                all.push(Followed {
+                all.push(ProbeTarget {
                     container: container.id.clone(),
                     start: instance.restarts,
                     checks: &item.deployment.checks,
@@ -792,16 +794,16 @@ impl HostMachine {
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         let target = Target::Object(target);
-        if !self.is_busy(&target) && !self.is_refused(now, &target) {
+        if !self.is_busy(&target) && !self.in_removal_backoff(now, &target) {
             self.begin(target, false, operation, out);
         }
     }
 
     /// Returns true if the engine recently failed to remove it; the removal is retried later.
-    fn is_refused(&mut self, now: Moment, target: &Target) -> bool {
+    fn in_removal_backoff(&mut self, now: Moment, target: &Target) -> bool {
         let next_try = self.refused.get(target).map(|(_, next_try)| *next_try);
         let Some(next_try) = next_try.filter(|next_try| *next_try > now) else { return false };
-        self.wake(next_try);
+        self.wake_at(next_try);
         true
     }
 
@@ -809,7 +811,7 @@ impl HostMachine {
         self.seen.containers.iter().find(|container| {
             container.replica == assignment.replica
                 && container.generation == assignment.generation
-                && is_made_for(assignment, container)
+                && matches_spec(assignment, container)
         })
     }
 
@@ -817,7 +819,7 @@ impl HostMachine {
         self.busy.values().any(|busy| busy.target == *target)
     }
 
-    fn starts_under_way(&self) -> usize {
+    fn starts_in_flight(&self) -> usize {
         self.busy.values().filter(|busy| busy.starts).count()
     }
 
@@ -849,18 +851,19 @@ impl HostMachine {
                 instance.step_counted = None;
             }
         }
-        self.note_own_stop(&target, &operation);
+        self.record_agent_stop(&target, &operation);
         let greets = matches!(operation, Operation::Greet { .. });
         let ended = |id: &String| {
             let mut all = self.seen.containers.iter();
             all.any(|one| one.id == *id && matches!(one.state, ContainerState::Exited { .. }))
         };
         let restarts = matches!(&operation, Operation::Start { container, .. } if ended(container));
-        self.busy.insert(id, Busy { target, starts, greets, restarts, releases: false });
+        self.busy
+            .insert(id, PendingOperation { target, starts, greets, restarts, releases: false });
         out.push((id, operation));
     }
 
-    fn wake(&mut self, at: Moment) {
+    fn wake_at(&mut self, at: Moment) {
         self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
     }
 }
@@ -880,13 +883,13 @@ fn remove(container: &Container) -> Operation {
     Operation::Remove { container: container.id.clone(), farewell }
 }
 
-fn is_wanted(wanted: &Wanted<'_>, container: &Container) -> bool {
+fn is_desired(wanted: &DesiredSet<'_>, container: &Container) -> bool {
     let place = (container.replica.clone(), container.generation);
-    wanted.get(&place).is_some_and(|assignment| is_made_for(assignment, container))
+    wanted.get(&place).is_some_and(|assignment| matches_spec(assignment, container))
 }
 
 /// Returns true if a container has the spec of an assignment, except for its files.
-fn is_made_for(assignment: &Assignment, container: &Container) -> bool {
+fn matches_spec(assignment: &Assignment, container: &Container) -> bool {
     let made_from = assignment.reload.as_ref().map(|reload| &reload.made_from);
     container.files_of() == assignment.spec_hash || made_from == Some(&container.spec_hash)
 }
@@ -896,11 +899,11 @@ fn key(assignment: &Assignment) -> (ReplicaId, Generation) {
 }
 
 /// A one-shot replica whose container was removed manually after it ran is not run again.
-fn may_run_again(policy: RestartPolicy, instance: &Instance) -> bool {
+fn may_rerun(policy: RestartPolicy, instance: &Instance) -> bool {
     policy != RestartPolicy::Never || !instance.ran
 }
 
-fn starts_again(policy: RestartPolicy, code: i64, restarts: u32) -> bool {
+fn should_restart(policy: RestartPolicy, code: i64, restarts: u32) -> bool {
     match policy {
         RestartPolicy::Always => true,
         RestartPolicy::OnFailure { max_attempts } => {

@@ -11,28 +11,29 @@ mod step;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub use self::ask::{Ask, Follow, Reply, Verb};
-use self::sight::{Sight, machine};
-use self::step::place;
+pub use self::ask::{FleetAction, ProviderRequest, Reply, Verb};
+use self::sight::{ClusterSnapshot, machine};
+use self::step::need_key;
 use super::coordinator::weight;
 use super::view::{ClusterView, HostView};
+pub use crate::deprecated::host_autoscaler::*;
 use crate::model::{
     Availability, FLEET_DECISIONS, Fleet, FleetDecision, FleetStage, FleetStep, HostId, HostNeed,
     Liveness, Moment, Provider, WallSeconds,
 };
 
 /// Initial pause after a failure; doubles with each further one.
-const PAUSE_FIRST: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(30);
 /// Maximum pause, including those requested by the provider.
-const PAUSE_MOST: Duration = Duration::from_secs(1800);
+const BACKOFF_MAX: Duration = Duration::from_secs(1800);
 /// Maximum number of machines that may exist without having joined. No more are requested above it.
-const OPEN_MOST: usize = 3;
+const PENDING_MACHINES_MAX: usize = 3;
 /// Time limit for draining a host. Afterwards, it stays.
-const DRAIN_LIMIT: Duration = Duration::from_secs(600);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time after which the provider is asked whether a dead host still exists.
-const DEAD: Duration = Duration::from_secs(300);
+const DEAD_HOST_GRACE_PERIOD: Duration = Duration::from_secs(300);
 /// Interval between such requests.
-const LIST_EVERY: Duration = Duration::from_secs(600);
+const LIST_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Result of a decision.
 #[derive(Debug, Default)]
@@ -40,7 +41,7 @@ pub struct Outcome {
     /// The new state to store, if it has changed.
     pub fleet: Option<Fleet>,
     /// Actions to execute after storing it, in order.
-    pub follow: Vec<Follow>,
+    pub follow: Vec<FleetAction>,
     /// Time at which the decision may change without any other event.
     pub again: Option<Moment>,
 }
@@ -79,7 +80,7 @@ pub fn awaited(
     let fleet = fleet.cloned().unwrap_or_default();
     match provider {
         Some(provider) if fleet.problem.is_none() && fleet.failures == 0 => {
-            Sight::new(view, provider, &fleet).pending.into_keys().collect()
+            ClusterSnapshot::new(view, provider, &fleet).pending.into_keys().collect()
         }
         _ => BTreeSet::new(),
     }
@@ -87,7 +88,7 @@ pub fn awaited(
 
 /// State of the deciding host between decisions. Losing it only causes delays.
 #[derive(Debug, Clone, Default)]
-pub struct Keeper {
+pub struct HostAutoscaler {
     /// Since when each replica is unschedulable, by app and name.
     pending: BTreeMap<String, Moment>,
     /// Since when each host is empty.
@@ -105,13 +106,13 @@ pub struct Keeper {
     /// Earliest time to request the list of machines.
     list_at: Moment,
     /// The request that is running on this host.
-    asked: Option<Ask>,
+    asked: Option<ProviderRequest>,
     answer: Option<Reply>,
 }
 
-impl Keeper {
+impl HostAutoscaler {
     /// Processes a response of the program on this host.
-    pub fn answered(&mut self, ask: &Ask, reply: Reply) {
+    pub fn answered(&mut self, ask: &ProviderRequest, reply: Reply) {
         // Ignore responses to requests that another host has taken over.
         if self.asked.as_ref() == Some(ask) {
             self.answer = Some(reply);
@@ -131,10 +132,10 @@ impl Keeper {
             return Outcome::default();
         }
         let before = fleet.cloned().unwrap_or_default();
-        self.go_on_from(&before, now.0);
-        let sight = Sight::new(view, provider, &before);
-        self.watch(&sight, now.0);
-        let mut deciding = Deciding {
+        self.resume_from(&before, now.0);
+        let sight = ClusterSnapshot::new(view, provider, &before);
+        self.track_conditions(&sight, now.0);
+        let mut deciding = DecisionContext {
             keeper: self,
             sight: &sight,
             provider,
@@ -145,7 +146,7 @@ impl Keeper {
             again: None,
         };
         deciding.decide();
-        let Deciding { mut fleet, follow, again, .. } = deciding;
+        let DecisionContext { mut fleet, follow, again, .. } = deciding;
         if fleet == before {
             return Outcome { fleet: None, follow, again };
         }
@@ -157,26 +158,30 @@ impl Keeper {
     }
 
     /// Another host made decisions in the meantime, so continue from its state.
-    fn go_on_from(&mut self, fleet: &Fleet, now: Moment) {
+    fn resume_from(&mut self, fleet: &Fleet, now: Moment) {
         let what = Some((fleet.number, fleet.by.clone()));
         if self.follows == what {
             return;
         }
         self.follows = what;
         (self.asked, self.answer, self.step_since) = (None, None, now);
-        self.pause_until = now + Duration::from_millis(fleet.pause_ms).min(PAUSE_MOST);
+        self.pause_until = now + Duration::from_millis(fleet.pause_ms).min(BACKOFF_MAX);
     }
 
     /// Records since when each condition applies.
-    fn watch(&mut self, sight: &Sight<'_>, now: Moment) {
-        keep(&mut self.pending, sight.pending.keys().cloned(), now);
-        keep(&mut self.empty, sight.empty.iter().map(|host| (*host).clone()), now);
-        keep(&mut self.dead, sight.dead.values().map(|host| (*host).clone()), now);
+    fn track_conditions(&mut self, sight: &ClusterSnapshot<'_>, now: Moment) {
+        track_since(&mut self.pending, sight.pending.keys().cloned(), now);
+        track_since(&mut self.empty, sight.empty.iter().map(|host| (*host).clone()), now);
+        track_since(&mut self.dead, sight.dead.values().map(|host| (*host).clone()), now);
         self.few = sight.too_few.then(|| self.few.unwrap_or(now));
     }
 }
 
-fn keep<K: Ord>(since: &mut BTreeMap<K, Moment>, now_there: impl Iterator<Item = K>, now: Moment) {
+fn track_since<K: Ord>(
+    since: &mut BTreeMap<K, Moment>,
+    now_there: impl Iterator<Item = K>,
+    now: Moment,
+) {
     let mut before = std::mem::take(since);
     since.extend(now_there.map(|key| {
         let began = before.remove(&key).unwrap_or(now);
@@ -189,18 +194,18 @@ fn millis(time: Duration) -> u64 {
 }
 
 /// Data of one decision.
-struct Deciding<'k, 'v> {
-    keeper: &'k mut Keeper,
-    sight: &'k Sight<'v>,
+struct DecisionContext<'k, 'v> {
+    keeper: &'k mut HostAutoscaler,
+    sight: &'k ClusterSnapshot<'v>,
     provider: &'k Provider,
     now: Moment,
     wall: WallSeconds,
     fleet: Fleet,
-    follow: Vec<Follow>,
+    follow: Vec<FleetAction>,
     again: Option<Moment>,
 }
 
-impl Deciding<'_, '_> {
+impl DecisionContext<'_, '_> {
     fn decide(&mut self) {
         if self.fleet.setting != self.provider.number {
             // After a change of the settings, try again immediately.
@@ -219,10 +224,10 @@ impl Deciding<'_, '_> {
         self.fleet.futile.retain(|place, tried| sight.revision_of(place) == Some(&*tried));
         if let Some(reply) = self.keeper.answer.take() {
             self.keeper.asked = None;
-            self.take_answer(reply);
+            self.handle_reply(reply);
         }
         if self.fleet.step.is_some() {
-            self.go_on();
+            self.advance();
         }
         if self.fleet.step.is_none() {
             self.begin();
@@ -231,12 +236,12 @@ impl Deciding<'_, '_> {
 
     /// Decides whether to start an operation.
     fn begin(&mut self) {
-        if self.must_wait() {
+        if self.cooldown_until() {
             return;
         }
         // A machine that cannot be removed must not block a new one, and must not be forgotten either.
         let goes_first = !std::mem::take(&mut self.keeper.kept);
-        let add = self.why_add();
+        let add = self.scale_up_reason();
         if let Some(machine) = self.fleet.open.first().copied()
             && self.sight.all_alive
             && (goes_first || !matches!(add, Some(Ok(_))))
@@ -247,8 +252,8 @@ impl Deciding<'_, '_> {
         match add {
             Some(Ok((need, _))) if !self.sight.too_few && self.has_unused() => {
                 // A replica that does not fit onto an empty machine would not fit onto another one either.
-                let services = need.services.iter().map(place).collect();
-                self.in_vain(services, "it does not even fit onto an empty machine");
+                let services = need.services.iter().map(need_key).collect();
+                self.mark_unsatisfiable(services, "it does not even fit onto an empty machine");
             }
             Some(Ok((need, reason))) => {
                 let machine = self.fleet.machines.max(self.sight.highest).saturating_add(1);
@@ -257,7 +262,7 @@ impl Deciding<'_, '_> {
                 if let Some(step) = &mut self.fleet.step {
                     step.need = Some(need);
                 }
-                return self.go_on();
+                return self.advance();
             }
             Some(Err(problem)) => self.fleet.problem = Some(problem),
             None if self.fleet.failures == 0 => self.fleet.problem = None,
@@ -268,10 +273,10 @@ impl Deciding<'_, '_> {
             let empty = Duration::from_millis(self.provider.empty_ms).as_secs();
             let reason = format!("`{name}` has been empty for {empty} s");
             let machine = self.sight.machine_of(&host);
-            self.follow.push(Follow::Want(host.clone(), Availability::Drain));
+            self.follow.push(FleetAction::Want(host.clone(), Availability::Drain));
             return self.start(FleetStage::Drain, machine, Some(host), reason);
         }
-        self.ask_after_the_dead();
+        self.check_dead_hosts();
     }
 
     /// Returns true if a machine of the provider has not run any replica since it joined.
@@ -283,16 +288,16 @@ impl Deciding<'_, '_> {
     }
 
     /// Returns until when to wait, if it is too early for another operation.
-    fn must_wait(&mut self) -> bool {
+    fn cooldown_until(&mut self) -> bool {
         let until = self.keeper.pause_until;
         if self.now < until {
-            self.look_again(until);
+            self.wake_at(until);
         }
         self.now < until
     }
 
     /// Returns why a host should be added, or why it is not possible although it is necessary.
-    fn why_add(&mut self) -> Option<Result<(HostNeed, String), String>> {
+    fn scale_up_reason(&mut self) -> Option<Result<(HostNeed, String), String>> {
         let (provider, sight) = (self.provider, self.sight);
         let wait = Duration::from_millis(provider.pending_ms);
         let due: Vec<Moment> = self.keeper.pending.values().map(|since| *since + wait).collect();
@@ -321,16 +326,16 @@ impl Deciding<'_, '_> {
                 "{reason}; but there are already {there} hosts, and the maximum is {most}"
             )));
         }
-        if self.fleet.open.len() >= OPEN_MOST {
+        if self.fleet.open.len() >= PENDING_MACHINES_MAX {
             let open = self.fleet.open.len();
             return Some(Err(format!("{reason}; but {open} machines have not joined yet")));
         }
         if sight.dead_or_silent * 2 >= sight.known && sight.dead_or_silent > 0 {
             let (dead, known) = (sight.dead_or_silent, sight.known);
-            let words = format!(
+            let message = format!(
                 "{dead} of {known} hosts do not respond, possibly because of a network failure"
             );
-            return Some(Err(format!("{reason}; but {words}")));
+            return Some(Err(format!("{reason}; but {message}")));
         }
         Some(Ok((sight.need.clone(), reason)))
     }
@@ -347,19 +352,19 @@ impl Deciding<'_, '_> {
             self.keeper.empty.iter().map(|(host, since)| (*since + wait, host.clone())).collect();
         let (first, host) = due.into_iter().min()?;
         if first > self.now {
-            self.look_again(first);
+            self.wake_at(first);
         }
         (first <= self.now).then_some(host)
     }
 
     /// Asks whether the provider still has the hosts that are dead.
-    fn ask_after_the_dead(&mut self) {
+    fn check_dead_hosts(&mut self) {
         let Some(since) = self.keeper.dead.values().min().copied() else { return };
-        let due = (since + DEAD).max(self.keeper.list_at);
+        let due = (since + DEAD_HOST_GRACE_PERIOD).max(self.keeper.list_at);
         if due > self.now {
-            return self.look_again(due);
+            return self.wake_at(due);
         }
-        self.keeper.list_at = self.now + LIST_EVERY;
+        self.keeper.list_at = self.now + LIST_INTERVAL;
         let reason = "a host of the provider is dead".to_owned();
         self.start(FleetStage::List, None, None, reason);
     }
@@ -377,23 +382,23 @@ impl Deciding<'_, '_> {
                 (None, Some(machine)) => machine.to_string(),
                 (None, None) => String::new(),
             };
-            self.note(format!("{stage} {subject}: {reason}"));
+            self.log_decision(format!("{stage} {subject}: {reason}"));
         }
         self.keeper.step_since = self.now;
         self.fleet.step = Some(FleetStep { stage, machine, host, need: None, reason });
         if stage != FleetStage::Add {
-            self.go_on();
+            self.advance();
         }
     }
 
-    fn note(&mut self, what: String) {
+    fn log_decision(&mut self, what: String) {
         let decisions = &mut self.fleet.decisions;
         decisions.push(FleetDecision { at: self.wall, what });
         let surplus = decisions.len().saturating_sub(FLEET_DECISIONS);
         decisions.drain(..surplus);
     }
 
-    fn look_again(&mut self, at: Moment) {
+    fn wake_at(&mut self, at: Moment) {
         self.again = Some(self.again.map_or(at, |again| again.min(at)));
     }
 }

@@ -31,21 +31,22 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::finder::Finder;
-pub use self::reasons::{Note, Unplaced};
+pub use self::reasons::{LocateError, Note};
 pub use self::replicas::{OwnData, own_data_of};
 pub use self::sharing::{Sharing, sharing};
 use super::groups::groups;
 use super::view::ClusterView;
 use super::volumes::handover::{has_or_awaits, moved_to};
-use super::volumes::{mounted, moves, of_other_apps};
+use super::volumes::{mounted, moves, used_by_other_apps};
+pub use crate::deprecated::locate::*;
 use crate::model::{
-    AppName, Begins, DataCopies, Deployment, HostId, Intent, LocalData, MountSource, ReplicaData,
-    Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
+    AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource,
+    ReplicaData, Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
 };
 
 /// The input for locating the data of a revision.
 #[derive(Debug, Clone, Copy)]
-pub struct Question<'a> {
+pub struct LocateInput<'a> {
     /// The state of the cluster.
     pub view: &'a ClusterView<'a>,
     /// The revision.
@@ -74,7 +75,7 @@ pub struct Located {
     /// Notes for users.
     pub notes: Vec<Note>,
     /// Decisions that users have to make first.
-    pub unplaced: Vec<Unplaced>,
+    pub unplaced: Vec<LocateError>,
 }
 
 /// Returns the volumes and paths to look for on all hosts.
@@ -91,9 +92,9 @@ pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<Stri
 }
 
 /// Locates everything that services mount.
-pub fn locate(question: Question<'_>) -> Located {
+pub fn locate(question: LocateInput<'_>) -> Located {
     let mut units = units(question.revision);
-    let arriving = arriving(&question, &units);
+    let arriving = pending_moves(&question, &units);
     let n_services = units.len();
     units.extend(replicas::units(question.revision));
     let from = |(service, (from, _)): (&&ServiceName, &(HostId, HostId))| {
@@ -105,7 +106,7 @@ pub fn locate(question: Question<'_>) -> Located {
         question,
         arriving: arriving.into_iter().map(|(service, (_, to))| (service.clone(), to)).collect(),
         units,
-        last: last_places(question.view, question.revision),
+        last: last_locations(question.view, question.revision),
     };
     located.shared = finder.shared().collect();
     // A share of only one host draws the other data of its services there, like a local path.
@@ -117,14 +118,14 @@ pub fn locate(question: Question<'_>) -> Located {
     for group in groups(&data) {
         match finder.place(&group.services, &group.data) {
             Ok(Some((host, reason))) => {
-                located.notes.extend(reason.iter().filter(|_| finder.is_away(&host)).map(|name| {
+                located.notes.extend(reason.iter().filter(|_| finder.is_down(&host)).map(|name| {
                     let services = group.services.iter().map(|service| (*service).clone());
                     let (services, name) = (services.collect(), name.clone());
                     Note::Waits { services, name, host: finder.name_of(&host) }
                 }));
                 let moves = group.services.iter().any(|one| located.arriving.contains_key(*one));
                 let left = group.data.iter().filter(|_| !moves);
-                located.notes.extend(left.filter_map(|data| finder.left_copy(data, &host)));
+                located.notes.extend(left.filter_map(|data| finder.stale_copy_note(data, &host)));
                 let data = group.data.iter().map(|data| (data.clone(), host.clone()));
                 located.data.extend(data);
                 let users = group.services.iter().flat_map(|service| {
@@ -150,7 +151,7 @@ pub fn locate(question: Question<'_>) -> Located {
         fresh.extend(new.map(|data| key(data).to_owned()));
     }
     fresh.extend(replicas::locate(&finder, single, &mut located));
-    let silent = finder.silent();
+    let silent = finder.unreachable_hosts();
     if !question.found.is_empty() && !fresh.is_empty() && !silent.is_empty() {
         located.notes.push(Note::MayBeElsewhere { names: fresh, hosts: silent });
     }
@@ -161,11 +162,11 @@ pub fn locate(question: Question<'_>) -> Located {
 impl Located {
     /// Returns the revision with the locations of its data. Omits locations that follow from the plan or from where
     /// most files are, so that older versions can plan it.
-    pub fn settle(&self, question: Question<'_>, mut revision: Revision) -> Revision {
-        let Question { view, here, found, .. } = question;
+    pub fn settle(&self, question: LocateInput<'_>, mut revision: Revision) -> Revision {
+        let LocateInput { view, here, found, .. } = question;
         let winner = view.state.winner(&revision.app);
         let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
-        let files = self.data.iter().filter(|(data, _)| data.begins == Begins::Before);
+        let files = self.data.iter().filter(|(data, _)| data.begins == DataOrigin::Before);
         let hosts: Vec<&HostId> = files.map(|(_, host)| host).collect();
         let count = |host: &HostId| hosts.iter().filter(|one| **one == host).count();
         let is_shared = hosts.is_empty() && !self.shared.is_empty();
@@ -182,12 +183,12 @@ impl Located {
         let is_implied = |data: &LocalData, host: &HostId| {
             let pinned = pins.and_then(|pins| pins.get(&data.name));
             match data.begins {
-                Begins::Before => pinned.unwrap_or(&origin) == host,
-                Begins::Anywhere => match pinned.or(view.volume_host(&data.name)) {
+                DataOrigin::Before => pinned.unwrap_or(&origin) == host,
+                DataOrigin::Anywhere => match pinned.or(view.volume_host(&data.name)) {
                     Some(known) => known == host,
                     None => !has(host, data),
                 },
-                Begins::InMemory => true,
+                DataOrigin::InMemory => true,
             }
         };
         for unit in units(question.revision) {
@@ -211,7 +212,7 @@ impl Located {
                 }
             }
         }
-        replicas::settle(self, question, &mut revision);
+        replicas::apply_locations(self, question, &mut revision);
         revision
     }
 }
@@ -223,7 +224,7 @@ fn key(data: &LocalData) -> &str {
 
 /// A job, or a service with those that share its network, and the data that ties it to a host.
 #[derive(Debug, Clone)]
-struct Unit<'a> {
+struct PlacementUnit<'a> {
     name: &'a ServiceName,
     deployment: Cow<'a, Deployment>,
     /// The number of a replica with data of its own; `None` for the data of all replicas.
@@ -231,7 +232,7 @@ struct Unit<'a> {
     data: BTreeSet<LocalData>,
 }
 
-impl Unit<'_> {
+impl PlacementUnit<'_> {
     /// Returns true if it may write to a path.
     fn writes(&self, path: &str) -> bool {
         self.deployment.mounts().any(|mount| match &mount.source {
@@ -244,7 +245,7 @@ impl Unit<'_> {
 }
 
 /// Returns everything in a revision that data ties to a host. Global services have separate data on each host.
-fn units(revision: &SealedRevision) -> Vec<Unit<'_>> {
+fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     let mut units = all_units(revision);
     units.retain(|unit| unit.deployment.replicas != Replicas::Global);
     units
@@ -257,24 +258,24 @@ fn pods(revision: &SealedRevision) -> impl Iterator<Item = (&ServiceName, Cow<'_
 }
 
 /// Returns everything in a revision that has data on a host.
-fn all_units(revision: &SealedRevision) -> Vec<Unit<'_>> {
+fn all_units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     let services = pods(revision);
     let jobs = revision.jobs.iter().map(|(name, job)| (name, Cow::Borrowed(&job.deployment)));
     let units = services.chain(jobs).map(|(name, deployment)| {
         let mut data = revision.local_data(&deployment);
-        data.retain(|one| one.begins != Begins::InMemory);
-        Unit { name, deployment, index: None, data }
+        data.retain(|one| one.begins != DataOrigin::InMemory);
+        PlacementUnit { name, deployment, index: None, data }
     });
     units.filter(|unit| !unit.data.is_empty()).collect()
 }
 
 /// Returns the services whose volumes move to another host, with both hosts: as requested by this revision, or by an
 /// earlier one whose move is not complete.
-fn arriving<'a>(
-    question: &Question<'_>,
-    units: &[Unit<'a>],
+fn pending_moves<'a>(
+    question: &LocateInput<'_>,
+    units: &[PlacementUnit<'a>],
 ) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
-    let Question { view, revision, .. } = question;
+    let LocateInput { view, revision, .. } = question;
     let winner = view.state.winner(&revision.app);
     let hosts = |deployment: &Deployment| {
         let placement = &deployment.placement;
@@ -284,20 +285,20 @@ fn arriving<'a>(
         if let Some(hosts) = hosts(&unit.deployment) {
             return Some((unit.name, hosts));
         }
-        let winner = winner.filter(|winner| !has_continued(view, winner, &unit.data));
+        let winner = winner.filter(|winner| !has_failed_over(view, winner, &unit.data));
         let before = winner.and_then(|winner| winner.deployment(unit.name));
         // If the revision names a host itself, the move is over.
         let before = before.filter(|_| unit.deployment.placement.data_host.is_none())?;
         let (from, to) = hosts(before)?;
         // A volume that this revision adds was never part of the move.
         let moved = &winner?.local_data(before) & &unit.data;
-        is_under_way(question, &moved, &to).then_some((unit.name, (from, to)))
+        is_in_flight(question, &moved, &to).then_some((unit.name, (from, to)))
     });
     moving.collect()
 }
 
 /// Returns true if data that was sent to a host may not be complete there.
-fn is_under_way(question: &Question<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
+fn is_in_flight(question: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
     let facts = question.view.hosts.get(to).map(|host| host.facts);
     let has = |name: &str| match question.found.get(to) {
         Some(all) => all.contains_key(name),
@@ -308,7 +309,7 @@ fn is_under_way(question: &Question<'_>, data: &BTreeSet<LocalData>, to: &HostId
 }
 
 /// Returns true if data has continued from a standby copy since a revision was accepted.
-fn has_continued(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<LocalData>) -> bool {
+fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<LocalData>) -> bool {
     let takeovers = view.plans.get(&winner.app).map(|plan| &plan.takeovers);
     let mut found = data.iter().filter_map(|one| takeovers?.get(&one.name));
     found.any(|takeover| winner.sequence <= takeover.sequence)
@@ -316,13 +317,13 @@ fn has_continued(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<Loca
 
 /// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to the
 /// app, another app may know.
-fn last_places(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
-    let mut last = places_of(view, &revision.app);
+fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
+    let mut last = locations_of(view, &revision.app);
     let mut new = mounted(view, revision);
     new.retain(|name| !last.contains_key(name));
-    let others = if new.is_empty() { Vec::new() } else { of_other_apps(view, &revision.app) };
+    let others = if new.is_empty() { Vec::new() } else { used_by_other_apps(view, &revision.app) };
     for (other, theirs) in others.iter().filter(|(_, theirs)| !theirs.is_disjoint(&new)) {
-        let places = places_of(view, &other.app).into_iter();
+        let places = locations_of(view, &other.app).into_iter();
         for (name, host) in places.filter(|(name, _)| new.contains(name) && theirs.contains(name)) {
             last.entry(name).or_insert(host);
         }
@@ -331,7 +332,7 @@ fn last_places(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<St
 }
 
 /// Returns the host on which an app last used each volume and path.
-fn places_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
+fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
     let (state, plan) = (view.state, view.plans.get(app).copied());
     let mut before: Vec<&SealedRevision> = state.revisions(app).map(|(_, one)| one).collect();
     before.sort_by_key(|one| (one.sequence, one.id()));
@@ -339,7 +340,7 @@ fn places_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> 
     for one in before.iter().filter(|one| one.intent == Intent::Run) {
         for unit in units(one) {
             let host = unit.deployment.placement.data_host.as_ref().unwrap_or(&one.origin.host);
-            let files = unit.data.iter().filter(|data| data.begins == Begins::Before);
+            let files = unit.data.iter().filter(|data| data.begins == DataOrigin::Before);
             last.extend(files.map(|data| (data.name.clone(), host.clone())));
         }
     }

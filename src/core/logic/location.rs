@@ -8,7 +8,7 @@ use crate::model::{HostId, NEARBY};
 
 /// Maximum number of announced addresses of a router. A symmetric NAT has one per destination, and other hosts cannot
 /// use them.
-const OUTSIDE_MAX: usize = 2;
+const EXTERNAL_MAX: usize = 2;
 /// Maximum number of announced addresses of the host's own devices.
 const LOCAL_MAX: usize = 12;
 
@@ -63,7 +63,7 @@ impl Addresses {
 
     /// Returns all addresses that other members should try.
     pub fn all(&self) -> Vec<SocketAddr> {
-        let outside = || self.outside().take(OUTSIDE_MAX);
+        let outside = || self.outside().take(EXTERNAL_MAX);
         // A user may have forwarded the agent's port by hand.
         let ports = [Some(self.original.port()), self.mapped].into_iter().flatten();
         let forwarded = ports.flat_map(|port| outside().map(move |at| (at.ip(), port).into()));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_main_address_follows_the_host() {
+    fn main_address_follows_the_host() {
         for (original, local, seen, expected) in [
             ("192.168.1.5", "10.8.0.2 192.168.1.5", "198.51.100.1", "192.168.1.5"),
             // A new lease, with and without members that have seen it.
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_behind_a_router_announces_both_sides_of_it() {
+    fn host_behind_nat_announces_local_and_external_addresses() {
         let seen = "198.51.100.1:1 198.51.100.1:2 198.51.100.1:3";
         let behind = addresses("198.51.100.1", "192.168.1.5", seen);
         assert!(behind.has_varying_ports());
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_anchor_is_the_lowest_nearby_host() {
+    fn anchor_is_the_lowest_nearby_host() {
         for (current, millis, expected) in [
             (None, [Some(1), Some(1)], Some("a")),
             (None, [Some(40), Some(1)], Some("b")),

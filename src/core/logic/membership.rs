@@ -14,8 +14,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use self::silence::Silence;
-use self::spread::Spread;
-use super::{MemberNews, Probe, ProbeKind, Rng};
+use self::spread::GossipQueue;
+use super::{MemberUpdate, Probe, ProbeKind, Rng};
 use crate::model::{HostId, Liveness, Moment, stable_hash};
 
 /// Timing. With the defaults, a small cluster detects a dead host in about 3 s.
@@ -61,23 +61,23 @@ impl Default for Timing {
 
 /// Number of members probed per round. With two, one in five is probed by another member within a second, and one in
 /// fifty nearly always is.
-const PROBES: usize = 2;
+const PROBES_PER_ROUND: usize = 2;
 /// Number of members asked to probe on our behalf: first one, as a packet was probably lost, then more, as our path may
 /// be broken. Asking all at once would double the traffic at 10 % packet loss.
-const HELPERS: [usize; 2] = [1, 2];
+const INDIRECT_PROBES: [usize; 2] = [1, 2];
 /// Number of consecutive rounds in which a member answered others but not us, after which our path to it counts as
 /// broken. A single one may be a lost packet.
-const DETOURS_MAX: u8 = 2;
+const INDIRECT_ROUNDS_MAX: u8 = 2;
 /// Maximum number of member updates per probe, so that the datagram fits into QUIC's initial MTU of 1200 bytes.
-const NEWS_MAX: usize = 6;
+const UPDATES_MAX: usize = 6;
 /// Number of updates in a message above which they are not forwarded with probes. After a thousand hosts have started,
 /// forwarding would take ten minutes.
 const BULK_MIN: usize = 32;
 /// Number of consecutive members with the same information as we have, after which nearly all others are assumed to
 /// have it too.
-const AGREED_MIN: u32 = 3;
+const AGREEMENTS_MIN: u32 = 3;
 /// Delay of a timer that indicates that this host was paused, not the others.
-const LATE: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 /// Maximum number of pending probes on behalf of others. When exceeded, the oldest is dropped.
 const RELAYS_MAX: usize = 256;
 
@@ -118,7 +118,7 @@ pub enum Outgoing {
         /// The probe.
         probe: Probe,
     },
-    /// Test whether its kernel responds, and report with [`Membership::handle_knock`].
+    /// Test whether its kernel responds, and report with [`Membership::handle_tcp_probe`].
     Knock {
         /// The member.
         to: HostId,
@@ -163,7 +163,7 @@ pub struct Membership {
     next_round: Moment,
     sequence: u64,
     relays: BTreeMap<u64, Relay>,
-    spreading: Spread,
+    spreading: GossipQueue,
     /// Hash of the information last confirmed by another member, and the number of consecutive confirmations.
     agreed: (u64, u32),
     changes: u64,
@@ -188,7 +188,7 @@ impl Membership {
             next_round: Moment::default(),
             sequence: 0,
             relays: BTreeMap::new(),
-            spreading: Spread::default(),
+            spreading: GossipQueue::default(),
             agreed: (0, 0),
             changes: 0,
             rng,
@@ -215,7 +215,7 @@ impl Membership {
 
     /// Returns true if a live member also responds to this host directly. Otherwise, packets to it are lost.
     pub fn reaches(&self, host: &HostId) -> bool {
-        self.members.get(host).is_none_or(|member| member.detours < DETOURS_MAX)
+        self.members.get(host).is_none_or(|member| member.detours < INDIRECT_ROUNDS_MAX)
     }
 
     /// Returns the address of a member's agent.
@@ -224,20 +224,20 @@ impl Membership {
     }
 
     /// Returns all membership information, including this host, as sent to others.
-    pub fn news(&self) -> Vec<MemberNews> {
-        let others = self.members.iter().map(|(host, member)| member_news(host, member));
-        std::iter::once(self.my_news()).chain(others).collect()
+    pub fn news(&self) -> Vec<MemberUpdate> {
+        let others = self.members.iter().map(|(host, member)| member_update(host, member));
+        std::iter::once(self.local_update()).chain(others).collect()
     }
 
     /// Returns a hash over [`Membership::news`], which is equal on hosts with the same information.
     pub fn summary(&self) -> u64 {
-        self.sum ^ hash(self.my_news())
+        self.sum ^ hash(self.local_update())
     }
 
     /// Returns the hash of each of [`Membership::news`], with the name of the member.
     pub fn hashes(&self) -> impl Iterator<Item = (&str, u64)> {
         let others = self.members.iter().map(|(host, member)| (host.as_str(), member.hash));
-        std::iter::once((self.me.as_str(), hash(self.my_news()))).chain(others)
+        std::iter::once((self.me.as_str(), hash(self.local_update()))).chain(others)
     }
 
     /// Adds a member that joined here or was stored on disk. It starts as dead and is probed immediately, so that only
@@ -255,12 +255,12 @@ impl Membership {
             gone: false,
             answered: None,
             present: now,
-            silence: Silence::unheard(now, &self.timing),
+            silence: Silence::never_seen(now, &self.timing),
             detours: 0,
             next_try: now,
             hash: 0,
         };
-        member.hash = hash(member_news(&host, &member));
+        member.hash = hash(member_update(&host, &member));
         self.sum ^= member.hash;
         self.silent.insert(host.clone());
         self.members.insert(host, member);
@@ -272,7 +272,7 @@ impl Membership {
         if std::mem::replace(&mut self.my_address, address) != address {
             self.my_incarnation = self.my_incarnation.saturating_add(1);
             let me = self.me.clone();
-            self.spread(&me);
+            self.queue_update(&me);
         }
     }
 
@@ -324,13 +324,13 @@ impl Membership {
 
     /// Returns the time of the next [`Membership::handle_timer`].
     pub fn next_deadline(&self) -> Moment {
-        let direct = self.rounds.iter().filter_map(|round| self.late_at(round)).min();
-        let suspicion = self.suspicion();
+        let direct = self.rounds.iter().filter_map(|round| self.indirect_probe_at(round)).min();
+        let suspicion = self.suspicion_timeout();
         let deadline = |member: &Member| match member.liveness {
             Liveness::Suspect => member.next_try.min(member.since + suspicion),
             Liveness::Dead if !member.gone => {
                 let due = member.next_try.min(member.silence.gone_at(&self.timing));
-                member.silence.next_knock().map_or(due, |knock| knock.min(due))
+                member.silence.next_tcp_probe().map_or(due, |knock| knock.min(due))
             }
             Liveness::Dead | Liveness::Alive => member.next_try,
         };
@@ -347,21 +347,21 @@ impl Membership {
 
     /// Advances to `now`: completes a round, starts the next one, and probes suspected and dead members.
     pub fn handle_timer(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
-        self.excuse_lateness(now);
-        self.ask_others_when_late(now, out);
+        self.reset_timeouts(now);
+        self.send_indirect_probes(now, out);
         if now >= self.next_round {
             self.end_rounds(now);
             self.begin_rounds(now, out);
             self.next_round = now + self.timing.interval;
         }
-        self.ask_the_silent(now, out);
-        self.bury(now);
+        self.probe_silent(now, out);
+        self.expire_suspects(now);
     }
 
     /// This host was paused, so responses may have been missed. Restart all timeouts.
-    fn excuse_lateness(&mut self, now: Moment) {
+    fn reset_timeouts(&mut self, now: Moment) {
         let late = now.since(self.next_round);
-        if self.next_round == Moment::default() || late < LATE {
+        if self.next_round == Moment::default() || late < STALL_THRESHOLD {
             return;
         }
         self.rounds.clear();
@@ -371,7 +371,7 @@ impl Membership {
                 member.next_try = now;
             }
             if !member.gone {
-                member.silence.excuse(now, late);
+                member.silence.discount_stall(now, late);
             }
             member.present = now;
         }
@@ -390,11 +390,11 @@ impl Membership {
             return;
         }
         for news in &probe.news {
-            self.hear_of(now, news);
+            self.apply_update(now, news);
         }
         // The response to a ping contains it anyway.
         if !matches!(probe.kind, ProbeKind::Ping) {
-            self.object(&probe.news, from, address, out);
+            self.refute_death(&probe.news, from, address, out);
         }
         match &probe.kind {
             ProbeKind::Ping => {
@@ -423,7 +423,7 @@ impl Membership {
     pub fn handle_knock(&mut self, now: Moment, host: &HostId, answered: bool) {
         if let Some(member) = self.members.get_mut(host) {
             let alive = member.liveness == Liveness::Alive;
-            member.silence.handle_knock(now, answered, alive);
+            member.silence.handle_tcp_probe(now, answered, alive);
         }
     }
 
@@ -433,7 +433,7 @@ impl Membership {
         now: Moment,
         from: &HostId,
         address: SocketAddr,
-        news: &[MemberNews],
+        news: &[MemberUpdate],
         out: &mut Vec<Outgoing>,
     ) {
         if self.removed.contains(from) {
@@ -441,7 +441,7 @@ impl Membership {
         }
         for item in news {
             let is_spread = self.spreading.contains(&item.host) || item.host == self.me;
-            self.hear_of(now, item);
+            self.apply_update(now, item);
             // In a large cluster, most of it is already known, and the rest is forwarded by those that received it with
             // probes.
             let is_old = news.len() > BULK_MIN && item.liveness == Liveness::Alive;
@@ -449,7 +449,7 @@ impl Membership {
                 self.spreading.remove(&item.host);
             }
         }
-        self.object(news, from, address, out);
+        self.refute_death(news, from, address, out);
     }
 
     /// Records that another member has the same [`Membership::summary`]. After several consecutive ones, updates about
@@ -458,7 +458,7 @@ impl Membership {
     pub fn handle_agreement(&mut self, summary: u64) {
         let times = if self.agreed.0 == summary { self.agreed.1.saturating_add(1) } else { 1 };
         self.agreed = (summary, times);
-        if times >= AGREED_MIN {
+        if times >= AGREEMENTS_MIN {
             let members = &self.members;
             let lives = |host: &HostId| {
                 members.get(host).is_none_or(|member| member.liveness == Liveness::Alive)
@@ -468,17 +468,17 @@ impl Membership {
     }
 
     /// A host that considers us dead plans without us, so notify it immediately instead of with the next probe.
-    fn object(
+    fn refute_death(
         &mut self,
-        news: &[MemberNews],
+        news: &[MemberUpdate],
         to: &HostId,
         address: SocketAddr,
         out: &mut Vec<Outgoing>,
     ) {
-        let of_me = |news: &&MemberNews| news.host == self.me;
+        let of_me = |news: &&MemberUpdate| news.host == self.me;
         if news.iter().find(of_me).is_some_and(|news| news.liveness != Liveness::Alive) {
             let me = self.me.clone();
-            self.spread(&me);
+            self.queue_update(&me);
             self.sequence += 1;
             self.send(to, address, ProbeKind::Ping, self.sequence, out);
         }
@@ -507,12 +507,12 @@ impl Membership {
             self.clear_suspicion(now, subject);
         }
         if from == subject || ends_round {
-            self.note_path(subject, from == subject);
+            self.record_path(subject, from == subject);
         }
     }
 
     /// Records whether a member responded directly or only to another member.
-    fn note_path(&mut self, host: &HostId, is_direct: bool) {
+    fn record_path(&mut self, host: &HostId, is_direct: bool) {
         let before = self.reaches(host);
         if let Some(member) = self.members.get_mut(host) {
             member.detours = if is_direct { 0 } else { member.detours.saturating_add(1) };
@@ -534,9 +534,9 @@ impl Membership {
         if self.liveness(from) == Liveness::Dead {
             let never_alive = self.members.get(from).is_some_and(|member| member.incarnation == 0);
             if never_alive {
-                self.set(now, from, 1, Liveness::Alive);
+                self.set_liveness(now, from, 1, Liveness::Alive);
             }
-            self.spread(from);
+            self.queue_update(from);
             self.ask_soon(now, from);
         }
     }
@@ -554,24 +554,24 @@ impl Membership {
     fn clear_suspicion(&mut self, now: Moment, host: &HostId) {
         let suspect = self.members.get(host).filter(|m| m.liveness == Liveness::Suspect);
         if let Some(incarnation) = suspect.map(|member| member.incarnation) {
-            self.set(now, host, incarnation, Liveness::Alive);
+            self.set_liveness(now, host, incarnation, Liveness::Alive);
         }
     }
 
-    fn hear_of(&mut self, now: Moment, news: &MemberNews) {
+    fn apply_update(&mut self, now: Moment, news: &MemberUpdate) {
         if news.host == self.me {
-            self.contradict(news);
+            self.refute(news);
             return;
         }
         if self.removed.contains(&news.host) {
             return;
         }
-        let limit = self.suspicion();
+        let limit = self.suspicion_timeout();
         let Some(member) = self.members.get_mut(&news.host) else {
             let known_dead = news.liveness == Liveness::Dead;
             self.introduce(now, news.host.clone(), news.address);
             if !known_dead {
-                self.set(now, &news.host, news.incarnation, news.liveness);
+                self.set_liveness(now, &news.host, news.incarnation, news.liveness);
             }
             return;
         };
@@ -588,22 +588,22 @@ impl Membership {
             Liveness::Dead if !asked => Liveness::Suspect,
             liveness @ (Liveness::Alive | Liveness::Suspect | Liveness::Dead) => liveness,
         };
-        self.set(now, &news.host, news.incarnation, liveness);
+        self.set_liveness(now, &news.host, news.incarnation, liveness);
     }
 
     /// Another member suspects this host or has another address for it: refute this with a higher incarnation.
-    fn contradict(&mut self, news: &MemberNews) {
+    fn refute(&mut self, news: &MemberUpdate) {
         let is_wrong = news.liveness != Liveness::Alive || news.address != self.my_address;
         if news.incarnation > self.my_incarnation
             || (news.incarnation == self.my_incarnation && is_wrong)
         {
             self.my_incarnation = news.incarnation.saturating_add(1);
             let me = self.me.clone();
-            self.spread(&me);
+            self.queue_update(&me);
         }
     }
 
-    fn set(&mut self, now: Moment, host: &HostId, incarnation: u64, liveness: Liveness) {
+    fn set_liveness(&mut self, now: Moment, host: &HostId, incarnation: u64, liveness: Liveness) {
         let Some(member) = self.members.get_mut(host) else { return };
         debug_assert!(incarnation >= member.incarnation, "an incarnation only increases");
         if member.liveness != liveness {
@@ -630,19 +630,19 @@ impl Membership {
         member.incarnation = incarnation;
         member.liveness = liveness;
         self.sum ^= member.hash;
-        member.hash = hash(member_news(host, member));
+        member.hash = hash(member_update(host, member));
         self.sum ^= member.hash;
-        self.spread(host);
+        self.queue_update(host);
     }
 
-    fn ask_others_when_late(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
+    fn send_indirect_probes(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
         let mut late = Vec::new();
         for index in 0..self.rounds.len() {
-            if self.late_at(&self.rounds[index]).is_none_or(|late| now < late) {
+            if self.indirect_probe_at(&self.rounds[index]).is_none_or(|late| now < late) {
                 continue;
             }
             let round = &mut self.rounds[index];
-            late.push((round.target.clone(), round.sequence, HELPERS[round.stage]));
+            late.push((round.target.clone(), round.sequence, INDIRECT_PROBES[round.stage]));
             round.stage += 1;
         }
         for (target, sequence, n_helpers) in late {
@@ -661,9 +661,10 @@ impl Membership {
     }
 
     /// Returns when others are asked to probe the target of a round.
-    fn late_at(&self, round: &Round) -> Option<Moment> {
+    fn indirect_probe_at(&self, round: &Round) -> Option<Moment> {
         let patience = self.timing.direct_timeout;
-        let stage = u32::try_from(round.stage).ok().filter(|_| round.stage < HELPERS.len())?;
+        let stage =
+            u32::try_from(round.stage).ok().filter(|_| round.stage < INDIRECT_PROBES.len())?;
         Some(round.began + patience + patience / 2 * stage)
     }
 
@@ -671,13 +672,13 @@ impl Membership {
         for round in std::mem::take(&mut self.rounds) {
             let alive = self.members.get(&round.target).filter(|m| m.liveness == Liveness::Alive);
             if let Some(incarnation) = alive.map(|member| member.incarnation) {
-                self.set(now, &round.target, incarnation, Liveness::Suspect);
+                self.set_liveness(now, &round.target, incarnation, Liveness::Suspect);
             }
         }
     }
 
     fn begin_rounds(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
-        for _ in 0..PROBES {
+        for _ in 0..PROBES_PER_ROUND {
             let Some(target) = self.next_target() else { return };
             let Some(address) = self.address(&target) else { return };
             self.sequence += 1;
@@ -685,14 +686,14 @@ impl Membership {
             let round = Round { target: target.clone(), sequence, began: now, stage: 0 };
             self.rounds.push(round);
             self.send(&target, address, ProbeKind::Ping, sequence, out);
-            self.knock(now, &target, out);
+            self.tcp_probe(now, &target, out);
         }
     }
 
-    fn knock(&mut self, now: Moment, host: &HostId, out: &mut Vec<Outgoing>) {
+    fn tcp_probe(&mut self, now: Moment, host: &HostId, out: &mut Vec<Outgoing>) {
         let Some(member) = self.members.get_mut(host) else { return };
         let is_tested = !member.gone || self.watched.contains(host);
-        if is_tested && member.silence.knocks(now, member.liveness == Liveness::Alive) {
+        if is_tested && member.silence.poll_tcp_probe(now, member.liveness == Liveness::Alive) {
             out.push(Outgoing::Knock { to: host.clone(), address: member.address });
         }
     }
@@ -714,7 +715,7 @@ impl Membership {
     }
 
     /// Probes suspected members often, and dead ones occasionally. Tests their kernels often until they are gone.
-    fn ask_the_silent(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
+    fn probe_silent(&mut self, now: Moment, out: &mut Vec<Outgoing>) {
         let (retry, revisit) = (self.timing.retry, self.timing.revisit);
         let mut due = Vec::new();
         for host in &self.silent {
@@ -727,7 +728,7 @@ impl Membership {
             if member.next_try <= now {
                 member.next_try = now + pause;
                 due.push((host.clone(), member.address));
-            } else if !member.gone && member.silence.knocks(now, false) {
+            } else if !member.gone && member.silence.poll_tcp_probe(now, false) {
                 out.push(Outgoing::Knock { to: host.clone(), address: member.address });
             }
         }
@@ -735,17 +736,17 @@ impl Membership {
             self.sequence += 1;
             let sequence = self.sequence;
             // The message has to include our information about it, so that it can refute it.
-            self.spread(&host);
+            self.queue_update(&host);
             self.send(&host, address, ProbeKind::Ping, sequence, out);
-            self.knock(now, &host, out);
+            self.tcp_probe(now, &host, out);
             if self.liveness(&host) == Liveness::Suspect {
-                self.ask_through_another(&host, address, sequence, out);
+                self.probe_indirectly(&host, address, sequence, out);
             }
         }
     }
 
     /// Perhaps only our own path to the suspect is broken.
-    fn ask_through_another(
+    fn probe_indirectly(
         &mut self,
         host: &HostId,
         address: SocketAddr,
@@ -763,8 +764,8 @@ impl Membership {
         }
     }
 
-    fn bury(&mut self, now: Moment) {
-        let limit = self.suspicion();
+    fn expire_suspects(&mut self, now: Moment) {
+        let limit = self.suspicion_timeout();
         let overdue = |member: &Member| {
             member.liveness == Liveness::Suspect && now.since(member.since) >= limit
         };
@@ -776,7 +777,7 @@ impl Membership {
             .map(|(host, member)| (host.clone(), member.incarnation))
             .collect();
         for (host, incarnation) in overdue {
-            self.set(now, &host, incarnation, Liveness::Dead);
+            self.set_liveness(now, &host, incarnation, Liveness::Dead);
         }
         for host in &self.silent {
             let Some(member) = self.members.get_mut(host) else { continue };
@@ -788,7 +789,7 @@ impl Membership {
         }
     }
 
-    fn suspicion(&self) -> Duration {
+    fn suspicion_timeout(&self) -> Duration {
         let doublings = (self.members.len() as u32 + 1).ilog2().saturating_sub(1);
         self.timing.suspicion + self.timing.suspicion / 4 * doublings
     }
@@ -798,8 +799,8 @@ impl Membership {
         alive.map(|(host, _)| host)
     }
 
-    fn my_news(&self) -> MemberNews {
-        MemberNews {
+    fn local_update(&self) -> MemberUpdate {
+        MemberUpdate {
             host: self.me.clone(),
             address: self.my_address,
             incarnation: self.my_incarnation,
@@ -808,7 +809,7 @@ impl Membership {
     }
 
     /// Each update is sent with `3 log2(n)` probes, which reaches all members with high probability (SWIM 4.1).
-    fn spread(&mut self, host: &HostId) {
+    fn queue_update(&mut self, host: &HostId) {
         let rides = 3 * ((self.members.len() as u32 + 2).ilog2() + 1);
         self.spreading.insert(host, rides);
     }
@@ -821,25 +822,25 @@ impl Membership {
         sequence: u64,
         out: &mut Vec<Outgoing>,
     ) {
-        let news = self.pick_news(to);
+        let news = self.pick_updates(to);
         let probe = Probe { kind, sequence, news };
         out.push(Outgoing::Probe { to: to.clone(), address, probe });
     }
 
-    fn pick_news(&mut self, to: &HostId) -> Vec<MemberNews> {
-        let hosts = self.spreading.take(to, NEWS_MAX);
+    fn pick_updates(&mut self, to: &HostId) -> Vec<MemberUpdate> {
+        let hosts = self.spreading.take(to, UPDATES_MAX);
         let news = hosts.iter().filter_map(|host| {
             if *host == self.me {
-                return Some(self.my_news());
+                return Some(self.local_update());
             }
-            self.members.get(host).map(|member| member_news(host, member))
+            self.members.get(host).map(|member| member_update(host, member))
         });
         news.collect()
     }
 }
 
-fn hash(news: MemberNews) -> u64 {
-    let MemberNews { host, address, incarnation, liveness } = news;
+fn hash(news: MemberUpdate) -> u64 {
+    let MemberUpdate { host, address, incarnation, liveness } = news;
     let ip = match address.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().octets(),
         IpAddr::V6(ip) => ip.octets(),
@@ -849,8 +850,8 @@ fn hash(news: MemberNews) -> u64 {
     stable_hash(&[host.as_str().as_bytes(), &ip, &rest])
 }
 
-fn member_news(host: &HostId, member: &Member) -> MemberNews {
-    MemberNews {
+fn member_update(host: &HostId, member: &Member) -> MemberUpdate {
+    MemberUpdate {
         host: host.clone(),
         address: member.address,
         incarnation: member.incarnation,

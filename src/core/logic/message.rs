@@ -53,7 +53,7 @@ pub struct Probe {
     pub sequence: u64,
     /// Membership updates.
     #[serde(default)]
-    pub news: Vec<MemberNews>,
+    pub news: Vec<MemberUpdate>,
 }
 
 /// Type of a membership message.
@@ -78,7 +78,7 @@ pub enum ProbeKind {
 
 /// Information about a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberNews {
+pub struct MemberUpdate {
     /// The member.
     pub host: HostId,
     /// Address of its agent.
@@ -112,7 +112,7 @@ pub struct Digest {
     pub members: u64,
     /// All membership information, if the receiver's may differ; otherwise empty.
     #[serde(default)]
-    pub news: Vec<MemberNews>,
+    pub news: Vec<MemberUpdate>,
     /// Whether the receiver should respond with its own digest.
     pub answer: bool,
     /// Whether the sender supports [`Page`].
@@ -253,7 +253,7 @@ mod tests {
     use crate::model::OtherKey;
 
     #[test]
-    fn row_44_what_only_a_newer_muster_can_read_keeps_nothing_back() {
+    fn row_44_unreadable_items_do_not_block_the_message() {
         let ours = SealedRevision::new(revision(1, &[("web", deployment("web", 1))]));
         let mut theirs = serde_json::to_value(&ours).unwrap();
         theirs["deployments"]["web"]["restart"] = json!("when_the_moon_is_full");

@@ -8,9 +8,9 @@ mod forms;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use self::forms::spoken;
+use self::forms::dns_safe_name;
 pub use self::forms::{host_form, host_forms, unresolvable};
-use super::endpoints::{Place, common_networks, ipv6_addresses, ready};
+use super::endpoints::{AppNetwork, common_networks, ipv6_addresses, ready};
 use super::targets::{deployments_of, spec_of};
 use super::view::ClusterView;
 use crate::model::{
@@ -24,7 +24,7 @@ const PORTS_MAX: usize = 64;
 /// Suffix of full names, after the app's name.
 const SUFFIX: &str = "internal";
 /// Domain for muster's own names, which no app has.
-const OWN_SUFFIX: &str = "muster.internal";
+const SYSTEM_SUFFIX: &str = "muster.internal";
 /// Domain below which every name is repeated, for clients that append a search domain.
 pub const SEARCH_DOMAIN: &str = "names.muster.internal";
 
@@ -33,26 +33,26 @@ type Deployments<'a> = BTreeMap<&'a ServiceName, &'a Deployment>;
 /// Returns the names for this host's resolver.
 pub fn name_table(view: &ClusterView<'_>) -> NameTable {
     let mut table = NameTable { ipv6: ipv6_addresses(view), ..NameTable::default() };
-    table.suffixes.insert(OWN_SUFFIX.to_owned());
+    table.suffixes.insert(SYSTEM_SUFFIX.to_owned());
     let common = common_networks(view);
     let here: BTreeMap<&AppName, &Vec<ReplicaStatus>> =
         view.state.facts_of(view.me).filter_map(replicas).collect();
     for (app, plan) in &view.plans {
         let deployments = deployments_of(view.state, plan);
         table.suffixes.extend(suffixes(app, &deployments));
-        add_askers(view, app, plan, &deployments, &mut table);
+        add_clients(view, app, plan, &deployments, &mut table);
         let here = here.get(*app).into_iter().flat_map(|statuses| statuses.iter());
-        add_leaving(here, app, plan, &deployments, &mut table);
+        add_terminating(here, app, plan, &deployments, &mut table);
         let scopes: Vec<Scope> = table.views.keys().filter(|s| s.app == **app).cloned().collect();
         for scope in scopes {
             let mut own = names(view, &scope, plan, &deployments);
-            let mut own_ports = listening(view, &scope, &deployments);
+            let mut own_ports = add_srv_records(view, &scope, &deployments);
             let (mut others, mut their_ports) = (BTreeMap::new(), BTreeMap::new());
             for theirs in neighbours(&common, &scope) {
                 let Some(plan) = view.plans.get(&theirs.app) else { continue };
                 let deployments = deployments_of(view.state, plan);
                 join(&mut others, names(view, &theirs, plan, &deployments));
-                join(&mut their_ports, listening(view, &theirs, &deployments));
+                join(&mut their_ports, add_srv_records(view, &theirs, &deployments));
             }
             // A name that is specific to a service takes precedence. Otherwise, services with the same name share it,
             // as in Docker.
@@ -80,15 +80,16 @@ fn suffixes(app: &AppName, deployments: &Deployments<'_>) -> impl Iterator<Item 
 
 /// Returns the full name of a replica.
 pub fn replica_name(app: &AppName, service: &ServiceName, index: u32) -> String {
-    format!("{index}.{}.{app}.{SUFFIX}", spoken(service))
+    format!("{index}.{}.{app}.{SUFFIX}", dns_safe_name(service))
 }
 
 /// Returns the other apps on the networks of a scope, with these networks.
-fn neighbours(common: &BTreeMap<&str, BTreeSet<Place<'_>>>, scope: &Scope) -> Vec<Scope> {
+fn neighbours(common: &BTreeMap<&str, BTreeSet<AppNetwork<'_>>>, scope: &Scope) -> Vec<Scope> {
     let mut found: BTreeMap<&AppName, BTreeSet<NetworkName>> = BTreeMap::new();
     for places in common.values() {
-        let joined =
-            |(app, network): &Place<'_>| **app == scope.app && scope.networks.contains(*network);
+        let joined = |(app, network): &AppNetwork<'_>| {
+            **app == scope.app && scope.networks.contains(*network)
+        };
         if places.iter().any(joined) {
             for (app, network) in places.iter().filter(|(app, _)| **app != scope.app) {
                 found.entry(app).or_default().insert((*network).clone());
@@ -106,7 +107,7 @@ fn join<T: Ord>(all: &mut BTreeMap<String, BTreeSet<T>>, more: BTreeMap<String, 
 }
 
 /// Adds every address of the replicas on this host as a client with access to the networks of its deployment.
-fn add_askers(
+fn add_clients(
     view: &ClusterView<'_>,
     app: &AppName,
     plan: &Plan,
@@ -123,12 +124,12 @@ fn add_askers(
             continue;
         }
         let Some(deployment) = spec_of(view.state, plan, assignment) else { continue };
-        add_asker(status, (app, plan), &deployment, deployments, table);
+        add_client(status, (app, plan), &deployment, deployments, table);
     }
 }
 
 /// Replicas that are no longer in the plan finish pending work before they are stopped, and need DNS in the meantime.
-fn add_leaving<'s>(
+fn add_terminating<'s>(
     here: impl Iterator<Item = &'s ReplicaStatus>,
     app: &AppName,
     plan: &Plan,
@@ -139,12 +140,12 @@ fn add_leaving<'s>(
         let is_known = status.addresses.values().any(|address| table.askers.contains_key(address));
         let deployment = deployments.get(&status.replica.service);
         if let Some(deployment) = deployment.filter(|_| !is_known) {
-            add_asker(status, (app, plan), deployment, deployments, table);
+            add_client(status, (app, plan), deployment, deployments, table);
         }
     }
 }
 
-fn add_asker(
+fn add_client(
     status: &ReplicaStatus,
     (app, plan): (&AppName, &Plan),
     deployment: &Deployment,
@@ -155,7 +156,7 @@ fn add_asker(
     let scope = Scope { app: app.clone(), networks };
     let servers = deployment.name_servers.iter();
     let servers: Vec<IpAddr> =
-        servers.map(|at| reached(plan, deployment, deployments, *at)).collect();
+        servers.map(|at| upstream_addresses(plan, deployment, deployments, *at)).collect();
     for address in status.addresses.values() {
         table.askers.insert(*address, scope.clone());
         if !servers.is_empty() {
@@ -177,7 +178,7 @@ fn replicas<'a>(
 
 /// Returns the addresses through which this host reaches the DNS server of a deployment. Containers can use a static
 /// address, while the host needs the service address.
-fn reached(
+fn upstream_addresses(
     plan: &Plan,
     asker: &Deployment,
     deployments: &Deployments<'_>,
@@ -205,7 +206,7 @@ fn names(
     // Adds names of individual containers. A name from the Compose file takes precedence.
     let mut containers: BTreeMap<String, BTreeSet<Ipv4Addr>> = BTreeMap::new();
     for (service, deployment) in deployments {
-        let Some((network, _)) = shared(scope, deployment).next() else { continue };
+        let Some((network, _)) = shared_networks(scope, deployment).next() else { continue };
         let all = |network: &NetworkName| -> BTreeSet<Ipv4Addr> {
             ready(view, app, service, network).map(|(_, address)| address).collect()
         };
@@ -229,7 +230,7 @@ fn names(
             say(name, &main);
         }
         let mut said = BTreeSet::new();
-        for (network, attachment) in shared(scope, deployment) {
+        for (network, attachment) in shared_networks(scope, deployment) {
             let new: Vec<&String> =
                 attachment.aliases.iter().filter(|alias| said.insert(*alias)).collect();
             if !new.is_empty() {
@@ -237,7 +238,7 @@ fn names(
                 new.into_iter().for_each(|alias| say(alias, &here));
             }
         }
-        let spoken = spoken(service);
+        let spoken = dns_safe_name(service);
         let running = running(view, app, service, network);
         if deployment.container.templates.is_some() {
             // Databases whose replicas have an identity often need one another to become ready.
@@ -253,7 +254,7 @@ fn names(
         for (replica, (address, host)) in running {
             let address = BTreeSet::from([address]);
             say(&format!("{}.{spoken}", replica.index), &address);
-            for name in filled_names(view, deployment, replica, host) {
+            for name in templated_names(view, deployment, replica, host) {
                 containers.entry(name).or_default().extend(&address);
             }
             // The container's hostname, and the name that Docker Compose would give it.
@@ -295,7 +296,7 @@ fn one_offs(
 }
 
 /// Returns the hostname and aliases that templates such as `{{.Task.Slot}}` give a replica.
-fn filled_names(
+fn templated_names(
     view: &ClusterView<'_>,
     deployment: &Deployment,
     replica: &ReplicaId,
@@ -328,7 +329,7 @@ fn running<'v>(
         let status = view.status(assignment).filter(|status| status.phase == Phase::Running);
         let address = status.and_then(|status| status.addresses.get(network));
         let Some(address) = address else { continue };
-        let copy = (view.takes_connections(assignment), *address, &assignment.host);
+        let copy = (view.accepts_connections(assignment), *address, &assignment.host);
         let known = found.entry(&assignment.replica).or_insert(copy);
         *known = (*known).max(copy);
     }
@@ -337,7 +338,7 @@ fn running<'v>(
 
 /// Adds SRV records with the names of the ready replicas under `_PORT._PROTOCOL.SERVICE`. Ports have no names in
 /// Compose files, so their numbers are used (RFC 2782).
-fn listening(
+fn add_srv_records(
     view: &ClusterView<'_>,
     scope: &Scope,
     deployments: &Deployments<'_>,
@@ -345,11 +346,11 @@ fn listening(
     let mut all: BTreeMap<String, BTreeSet<(String, u16)>> = BTreeMap::new();
     let app = &scope.app;
     for (service, deployment) in deployments {
-        let Some((network, _)) = shared(scope, deployment).next() else { continue };
+        let Some((network, _)) = shared_networks(scope, deployment).next() else { continue };
         let replicas = ready(view, app, service, network);
         // One-off containers have no numbered names.
         let replicas = replicas.filter(|(a, _)| a.replica.service == **service);
-        let service = spoken(service);
+        let service = dns_safe_name(service);
         let replicas: Vec<String> = replicas
             .map(|(a, _)| format!("{}.{service}.{app}.{SUFFIX}", a.replica.index))
             .collect();
@@ -377,7 +378,7 @@ fn ports(deployment: &Deployment) -> BTreeSet<(u16, Protocol)> {
 
 /// Returns the networks that a scope and a deployment share. A name resolves to the address on the first one that has
 /// it.
-fn shared<'d>(
+fn shared_networks<'d>(
     scope: &Scope,
     deployment: &'d Deployment,
 ) -> impl Iterator<Item = (&'d NetworkName, &'d Attachment)> {

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use super::volumes::aside::Reason;
+pub use crate::deprecated::operation::*;
 use crate::model::{
-    AppName, Container, ContainerSpec, ContainerState, DeviceRequest, Farewell, FileSpec,
-    Generation, Hook, HostDevice, HostId, NetworkBlock, NetworkSpec, NewFiles, ReplicaId, Resize,
+    AppName, Container, ContainerSpec, ContainerState, DeviceRequest, FileSpec, Generation, Hook,
+    HostDevice, HostId, NetworkBlock, NetworkSpec, NewFiles, PreStopHooks, ReplicaId, Resize,
     RevisionId, VolumeSpec, WallSeconds,
 };
 
@@ -38,7 +39,7 @@ pub enum Operation {
         /// The container's id in the engine.
         container: String,
         /// The `pre_stop` hooks. The container is stopped regardless of their result.
-        farewell: Option<Farewell>,
+        farewell: Option<PreStopHooks>,
         /// Grace period in seconds; `None` uses that of the spec.
         timeout: Option<u32>,
     },
@@ -47,7 +48,7 @@ pub enum Operation {
         /// The container's id in the engine.
         container: String,
         /// See [`Operation::Restart`].
-        farewell: Option<Farewell>,
+        farewell: Option<PreStopHooks>,
         /// See [`Operation::Restart`].
         timeout: Option<u32>,
     },
@@ -91,7 +92,7 @@ pub enum Operation {
         /// The container's id in the engine.
         container: String,
         /// See [`Operation::Restart`].
-        farewell: Option<Farewell>,
+        farewell: Option<PreStopHooks>,
     },
     /// Remove a network of a removed app.
     RemoveNetwork {
@@ -138,7 +139,7 @@ pub struct RunReplica {
     /// The host with the data of volumes that this host does not have yet.
     pub data_from: Option<(HostId, SocketAddr)>,
     /// Standby copies on this host from which its volumes continue.
-    pub continues: Vec<Continue>,
+    pub continues: Vec<StandbyPromotion>,
     /// Whether its successor on this host gets the data of its anonymous volumes.
     pub keeps_data: bool,
     /// DNS server for the container.
@@ -155,7 +156,7 @@ pub struct RunReplica {
 
 /// A standby copy that becomes the actual volumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Continue {
+pub struct StandbyPromotion {
     /// Name of the copy.
     pub copy: String,
     /// The volumes, by key.

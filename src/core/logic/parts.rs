@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_parts_with_a_difference_are_compared() {
+    fn only_differing_parts_are_compared() {
         let hashes = |versions: &[(&str, u64)]| PartHashes::of(versions.iter().copied());
         let all = hashes(&[("h1", 1), ("h2", 2), ("shop", 3)]);
         assert_eq!(all.differing(&hashes(&[("shop", 3), ("h2", 2), ("h1", 1)])), None);

@@ -41,9 +41,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::brake::starts_left;
-use self::limits::Ledger;
-use self::moves::forget_given_up;
-use self::rollout_health::{Judged, judge};
+use self::limits::QuotaUsage;
+use self::moves::prune_cancelled;
+use self::rollout_health::{Evaluation, evaluate};
 use super::autoscale;
 use super::proxies::behind_proxy;
 use super::schedule::{Load, Ranking};
@@ -51,9 +51,9 @@ use super::targets::{Targets, reserve_sizes, spec_of, targets};
 use super::vertical::{carried_on, reserve};
 use super::view::ClusterView;
 use crate::model::{
-    AppName, Assignment, GangState, Generation, Hold, HostId, Intent, Moment, Plan, ReplicaId,
-    RequestProgress, RevisionId, Rollout, Runs, Scaling, SealedRevision, ServiceAddress,
-    ServiceName, Setback, Sizing, Stage, Takeover, Waiting, WallSeconds,
+    AppName, Assignment, GangState, Generation, Hold, HostId, Intent, Moment, MoveBackoff, Plan,
+    ReplicaId, RequestProgress, RevisionId, Rollout, Runs, Scaling, SealedRevision, ServiceAddress,
+    ServiceName, Sizing, Stage, Takeover, Waiting, WallSeconds,
 };
 
 /// Result of planning an app.
@@ -79,11 +79,13 @@ pub fn decide(
 ) -> Decision {
     let previous = view.plans.get(app).copied();
     let rivals: Vec<&Plan> = previous.map(|plan| view.rivals(plan).collect()).unwrap_or_default();
-    let Judged { rollouts, again } = judge(view, revision, previous, &rivals);
+    let Evaluation { rollouts, again } = evaluate(view, revision, previous, &rivals);
     let scalings = scalings(view, revision, previous);
     let sizes = sizes(view, revision, previous);
-    let (mut wanted, mut formers) =
-        (targets(view.state, revision, &rollouts, &scalings), formers(view, revision, &rollouts));
+    let (mut wanted, mut formers) = (
+        targets(view.state, revision, &rollouts, &scalings),
+        previous_specs(view, revision, &rollouts),
+    );
     // Companions are placed together with their leaders.
     for targets in [&mut wanted, &mut formers] {
         targets.retain(|service, _| revision.leader(service) == *service);
@@ -91,30 +93,30 @@ pub fn decide(
     }
     let mut planner = Planner::new(view, app, revision, (&wanted, &formers), load_of_others);
     (planner.rollouts, planner.again, planner.previous) = (rollouts, again, previous);
-    planner.take_in(rivals);
+    planner.load_previous(rivals);
     match revision.intent {
         Intent::Run => {
             planner.take_over();
             planner.keep();
             planner.keep_gangs();
             planner.wind_down();
-            planner.open_ledger(&sizes);
+            planner.init_quota_usage(&sizes);
             planner.pin_volumes();
             planner.update();
             planner.fill();
-            planner.carry_out_runs();
-            planner.hold();
-            planner.pass_requests();
+            planner.reconcile_runs();
+            planner.apply_holds();
+            planner.dispatch_requests();
             planner.drop_outgoing();
             planner.rebalance();
         }
         Intent::Remove => {
             planner.wind_down();
-            planner.forget_runs();
+            planner.clear_runs();
         }
         Intent::RemoveWithVolumes => {
             planner.wind_down();
-            planner.forget_runs();
+            planner.clear_runs();
             planner.pins.clear();
             // Their copies are gone, and later volumes of the same name must not wait for them.
             planner.takeovers.values_mut().for_each(|takeover| takeover.moved = true);
@@ -122,12 +124,12 @@ pub fn decide(
     }
     let (again, overruled) = (planner.again, !planner.rivals.is_empty());
     let next = planner.finish(scalings, sizes);
-    let stands = !overruled && previous.is_some_and(|previous| same(previous, &next));
+    let stands = !overruled && previous.is_some_and(|previous| same_content(previous, &next));
     Decision { plan: (!stands).then_some(next), again }
 }
 
 /// Returns true if two plans have the same content. Ignores their author and time.
-fn same(a: &Plan, b: &Plan) -> bool {
+fn same_content(a: &Plan, b: &Plan) -> bool {
     let Plan {
         app,
         number: _,
@@ -217,7 +219,7 @@ fn sizes(
 }
 
 /// Returns the previous specs of deployments whose new ones are not proven yet.
-fn formers<'a>(
+fn previous_specs<'a>(
     view: &ClusterView<'a>,
     revision: &'a SealedRevision,
     rollouts: &BTreeMap<ServiceName, Rollout>,
@@ -274,7 +276,7 @@ struct Planner<'a> {
     rivals: Vec<&'a Plan>,
     load: Load,
     /// Usage of the project's limits; `None` if it has none.
-    ledger: Option<Ledger>,
+    ledger: Option<QuotaUsage>,
     /// The highest generation of each replica in any plan or on any host.
     highest: BTreeMap<&'a ReplicaId, Generation>,
     assignments: BTreeMap<ReplicaId, Assignment>,
@@ -295,7 +297,7 @@ struct Planner<'a> {
     again: Option<Duration>,
     runs: BTreeMap<ServiceName, Runs>,
     gangs: BTreeMap<ServiceName, GangState>,
-    setbacks: BTreeMap<ServiceName, BTreeMap<HostId, Setback>>,
+    setbacks: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
     /// Generations of failed moves that are higher than the current ones, by service and index.
     given_up: BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     /// The last processed request of each host.
@@ -356,7 +358,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Loads the previous plan, those from other sides of a partition, and the state reported by hosts.
-    fn take_in(&mut self, rivals: Vec<&'a Plan>) {
+    fn load_previous(&mut self, rivals: Vec<&'a Plan>) {
         for plan in self.previous.into_iter().chain(rivals.iter().copied()) {
             for assignment in plan.assignments.iter().chain(&plan.away) {
                 Generation::raise(&mut self.highest, &assignment.replica, assignment.generation);
@@ -375,8 +377,8 @@ impl<'a> Planner<'a> {
             Generation::raise(&mut self.highest, &status.replica, status.generation);
         }
         self.rivals = rivals;
-        self.recall_takeovers();
-        self.take_in_runs();
+        self.load_takeovers();
+        self.load_runs();
     }
 
     /// Returns the assignments of a service, except for outgoing ones.
@@ -427,14 +429,14 @@ impl<'a> Planner<'a> {
             self.assignments.contains_key(&a.replica) || beside.contains(&a.replica)
         };
         let left = before.filter(|a| !is_there(a));
-        let left = left.map(|a| a.generation.max(self.given_up_of(&a.replica)));
+        let left = left.map(|a| a.generation.max(self.cancelled_generation(&a.replica)));
         let retired = plans().map(|plan| plan.retired).chain(left).max().unwrap_or_default();
-        let undone = undone((self.view, self.app), self.revision, self.previous, &self.rollouts);
+        let undone = rollbacks((self.view, self.app), self.revision, self.previous, &self.rollouts);
         let mut assignments: Vec<Assignment> = self.assignments.into_values().collect();
         assignments.extend(self.outgoing);
         assignments.extend(companions);
         assignments.sort_by(|a, b| (&a.replica, a.generation).cmp(&(&b.replica, b.generation)));
-        forget_given_up(&mut self.given_up, &assignments);
+        prune_cancelled(&mut self.given_up, &assignments);
         Plan {
             app: self.app.clone(),
             number: highest.saturating_add(1),
@@ -467,7 +469,7 @@ impl<'a> Planner<'a> {
 }
 
 /// Returns what was rolled back of each revision, for `muster history`.
-fn undone(
+fn rollbacks(
     (view, app): (&ClusterView<'_>, &AppName),
     revision: &SealedRevision,
     previous: Option<&Plan>,

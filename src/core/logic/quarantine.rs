@@ -26,7 +26,7 @@ pub fn begin(now: Now, start: Start, new: fn(Now, Start) -> Core) -> Core {
     let suspects = apps.chain(start.records.iter().filter_map(Suspect::of_record)).collect();
     let without = |quarantine| Start { quarantine, ..start.clone() };
     let is_good = |quarantine| attempt(|| new(now, without(quarantine))).is_some();
-    let quarantine = find(&start.quarantine, suspects, &is_good);
+    let quarantine = find_culprits(&start.quarantine, suspects, &is_good);
     new(now, without(quarantine))
 }
 
@@ -48,9 +48,9 @@ pub fn handle(
     let panics =
         |mut core: Core| attempt(|| run(&mut core, now, event.clone(), &mut Vec::new())).is_none();
     let explain = |core: &Core| {
-        let suspects = core.state().suspects().chain(brought(&event)).collect();
+        let suspects = core.state().suspects().chain(incoming_suspects(&event)).collect();
         let is_good = |quarantine| !panics(core.with_quarantine(quarantine));
-        find(core.state().quarantine(), suspects, &is_good)
+        find_culprits(core.state().quarantine(), suspects, &is_good)
     };
     let is_wary = is_wary || !core.state().quarantine().is_empty();
     if is_wary && panics(core.clone()) {
@@ -63,7 +63,7 @@ pub fn handle(
 }
 
 /// Returns the data in an event that the core may not have yet.
-fn brought(event: &Event) -> Vec<Suspect> {
+fn incoming_suspects(event: &Event) -> Vec<Suspect> {
     let delta: &Delta = match event {
         Event::Received { message: Message::Delta(delta), .. } => delta,
         Event::Received { message: Message::Page(page), .. } => &page.delta,
@@ -82,7 +82,7 @@ pub fn attempt<T>(work: impl FnOnce() -> T) -> Option<T> {
 
 /// Returns a small part of `suspects` that has to be added to the quarantine to prevent the panic. Returns nothing if
 /// the suspects make no difference.
-fn find(
+fn find_culprits(
     known: &BTreeSet<Suspect>,
     suspects: BTreeSet<Suspect>,
     is_good: &dyn Fn(BTreeSet<Suspect>) -> bool,

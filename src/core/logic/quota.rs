@@ -63,7 +63,7 @@ impl Cost {
 
     /// Combines each amount with that of `other`.
     #[must_use]
-    pub fn with(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
+    pub fn zip_with(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         let Self { cpu_millis, memory, replicas, without_cpu, without_memory, volumes } = self;
         Self {
             cpu_millis: combine(cpu_millis, other.cpu_millis),
@@ -78,7 +78,7 @@ impl Cost {
     /// Returns the cost of `n` such replicas.
     #[must_use]
     pub fn times(self, n: u32) -> Self {
-        self.with(self, |amount, _| amount.saturating_mul(u64::from(n)))
+        self.zip_with(self, |amount, _| amount.saturating_mul(u64::from(n)))
     }
 }
 
@@ -95,7 +95,7 @@ fn claimed(resources: &Resources) -> Size {
 
 impl Sum for Cost {
     fn sum<I: Iterator<Item = Self>>(costs: I) -> Self {
-        costs.fold(Self::default(), |sum, cost| sum.with(cost, u64::saturating_add))
+        costs.fold(Self::default(), |sum, cost| sum.zip_with(cost, u64::saturating_add))
     }
 }
 
@@ -192,7 +192,7 @@ pub fn used(state: &State, plan: &Plan) -> Cost {
         let is_over = plan.run(replica).is_some_and(|run| run.state.is_over());
         if let Some(spec) = spec_of(state, plan, assignment).filter(|_| !is_over) {
             let cost: &mut Cost = costs.entry(replica).or_default();
-            *cost = cost.with(Cost::of(&spec, plan.size(&replica.service)), u64::max);
+            *cost = cost.zip_with(Cost::of(&spec, plan.size(&replica.service)), u64::max);
         }
     }
     costs.into_values().sum()
@@ -207,13 +207,13 @@ pub fn wanted(view: &ClusterView<'_>, revision: &Revision) -> BTreeMap<ServiceNa
         let leader =
             deployment.joins.as_ref().and_then(|name| revision.deployments.get_key_value(name));
         let size = sizes.get(service).map(|sizing| sizing.size).unwrap_or_default();
-        let n = wanted_replicas(view, plan, leader.unwrap_or((service, deployment)));
+        let n = desired_replicas(view, plan, leader.unwrap_or((service, deployment)));
         (service.clone(), Cost::of(deployment, size).times(n))
     });
     costs.collect()
 }
 
-fn wanted_replicas(
+fn desired_replicas(
     view: &ClusterView<'_>,
     plan: Option<&Plan>,
     (service, deployment): (&ServiceName, &Deployment),

@@ -10,17 +10,17 @@ use crate::model::{Moment, Peak};
 /// Half-life of measurements.
 const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
 /// Ratio between the upper limits of consecutive histogram buckets.
-const RATIO: f64 = 1.1;
+const BUCKET_RATIO: f64 = 1.1;
 /// Upper limit of the first bucket, in CPUs.
-const LEAST: f64 = 0.001;
+const FIRST_BUCKET_CPUS: f64 = 0.001;
 /// Fraction of the time for which the recommended CPU is sufficient.
-const PART: f64 = 0.9;
+const CPU_PERCENTILE: f64 = 0.9;
 /// Minimum number of measurements for a recommendation.
 const SAMPLES_MIN: f64 = 6.0;
 /// Factor for the memory limit of a container that ran out of memory.
-const KILLED: f64 = 1.2;
+const OOM_FACTOR: f64 = 1.2;
 /// Safety margin as a factor.
-pub(super) const SPARE: f64 = 1.15;
+pub(super) const SAFETY_FACTOR: f64 = 1.15;
 
 /// Resource usage of a service's replicas on one host.
 #[derive(Debug, Clone, Default)]
@@ -42,7 +42,10 @@ impl Observed {
             self.cpus.retain(|_, weight| *weight > 0.01);
         }
         if cpus.is_finite() && cpus >= 0.0 {
-            let bucket = (cpus.max(LEAST) / LEAST).log(RATIO).ceil().min(1_000.0) as i32;
+            let bucket = (cpus.max(FIRST_BUCKET_CPUS) / FIRST_BUCKET_CPUS)
+                .log(BUCKET_RATIO)
+                .ceil()
+                .min(1_000.0) as i32;
             *self.cpus.entry(bucket).or_default() += 1.0;
         }
         self.memory[0] = self.memory[0].max(memory);
@@ -51,7 +54,7 @@ impl Observed {
     /// Records that a replica was killed because it reached this memory limit. It needs more, but the actual amount is
     /// unknown.
     pub fn add_killed(&mut self, limit: f64) {
-        self.memory[0] = self.memory[0].max(limit * KILLED);
+        self.memory[0] = self.memory[0].max(limit * OOM_FACTOR);
     }
 
     /// Returns the sufficient resources, or `None` without enough data.
@@ -63,9 +66,9 @@ impl Observed {
         let mut seen = 0.0;
         let bucket = self.cpus.iter().find_map(|(bucket, weight)| {
             seen += weight;
-            (seen >= total * PART).then_some(*bucket)
+            (seen >= total * CPU_PERCENTILE).then_some(*bucket)
         })?;
-        let cpus = LEAST * RATIO.powi(bucket);
+        let cpus = FIRST_BUCKET_CPUS * BUCKET_RATIO.powi(bucket);
         Some(Peak { cpus, memory: self.memory[0].max(self.memory[1]) })
     }
 }
@@ -76,7 +79,7 @@ pub fn recommended<'p>(peaks: impl Iterator<Item = &'p Peak>) -> Option<Peak> {
         |a: Peak, b: &Peak| Peak { cpus: a.cpus.max(b.cpus), memory: a.memory.max(b.memory) };
     let peak =
         peaks.fold(None, |known: Option<Peak>, peak| Some(most(known.unwrap_or(*peak), peak)));
-    peak.map(|peak| Peak { cpus: peak.cpus * SPARE, memory: peak.memory * SPARE })
+    peak.map(|peak| Peak { cpus: peak.cpus * SAFETY_FACTOR, memory: peak.memory * SAFETY_FACTOR })
 }
 
 #[cfg(test)]
@@ -86,7 +89,7 @@ mod tests {
     const DAY: u64 = 24 * 3_600_000;
 
     #[test]
-    fn nine_tenths_of_the_time_and_the_most_memory_count() {
+    fn peak_uses_p90_cpu_and_maximum_memory() {
         let mut observed = Observed::default();
         for n in 0..5 {
             observed.add(Moment(n * 10_000), 0.1, 50e6);
@@ -116,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_long_ago_is_forgotten_bit_by_bit() {
+    fn old_samples_decay() {
         let mut observed = Observed::default();
         for n in 0..100 {
             observed.add(Moment(DAY + n), 4.0, 900e6);
@@ -132,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_recommended_suffices_on_every_host() {
+    fn recommendation_covers_every_host() {
         let peaks = [Peak { cpus: 0.2, memory: 10.0 }, Peak { cpus: 0.1, memory: 100.0 }];
         let found = recommended(peaks.iter()).expect("there are two");
         assert!((found.cpus - 0.23).abs() < 1e-9 && (found.memory - 115.0).abs() < 1e-9);

@@ -1,7 +1,9 @@
 //! Determines whether the disk with Docker's images is full, from measurements and failed operations. Does not measure.
 
+pub use crate::deprecated::room::*;
+
 /// Free space below which a disk counts as full, in bytes. For a small disk, 5 % of its size.
-const SCARCE: u64 = 1 << 30;
+const FREE_BYTES_MIN: u64 = 1 << 30;
 
 /// Space on a disk in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,23 +15,23 @@ pub struct Space {
 }
 
 impl Space {
-    fn scarce(self) -> u64 {
-        SCARCE.min(self.size / 20)
+    fn low_watermark(self) -> u64 {
+        FREE_BYTES_MIN.min(self.size / 20)
     }
 }
 
 /// Keeps the last state, so that a disk at the limit does not alternate between full and not full.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Room {
+pub struct DiskPressure {
     full: bool,
     /// Free space when an operation last failed for lack of space.
     refused: Option<u64>,
 }
 
-impl Room {
+impl DiskPressure {
     /// Processes a measurement. Returns whether the disk is full.
     pub fn measured(&mut self, space: Space) -> bool {
-        let scarce = space.scarce();
+        let scarce = space.low_watermark();
         if self.refused.is_some_and(|free| space.free >= free.saturating_add(scarce)) {
             self.refused = None;
         }
@@ -56,8 +58,8 @@ mod tests {
     }
 
     #[test]
-    fn row_21_a_disk_is_full_below_a_gibibyte_until_there_are_two() {
-        let mut room = Room::default();
+    fn row_21_disk_is_full_below_1_gib_and_recovers_at_2_gib() {
+        let mut room = DiskPressure::default();
         assert!(!room.measured(of_100_gib(GIB)));
         assert!(room.measured(of_100_gib(GIB - 1)));
         assert!(room.measured(of_100_gib(2 * GIB - 1)));
@@ -66,16 +68,16 @@ mod tests {
     }
 
     #[test]
-    fn row_21_a_small_disk_is_full_at_the_twentieth_part() {
+    fn row_21_small_disk_is_full_below_5_percent() {
         let of_2_gib = |free| Space { free, size: 2 * GIB };
-        let mut room = Room::default();
+        let mut room = DiskPressure::default();
         assert!(!room.measured(of_2_gib(GIB / 10)));
         assert!(room.measured(of_2_gib(GIB / 10 - 10)));
     }
 
     #[test]
-    fn row_21_what_did_not_fit_once_needs_more_room_than_there_was() {
-        let mut room = Room::default();
+    fn row_21_failed_write_marks_the_disk_full_until_space_grows() {
+        let mut room = DiskPressure::default();
         assert!(room.refused(of_100_gib(30 * GIB)), "an image of 40 GiB");
         assert!(room.measured(of_100_gib(30 * GIB)));
         assert!(room.measured(of_100_gib(31 * GIB - 1)));

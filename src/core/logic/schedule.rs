@@ -8,7 +8,7 @@ mod together;
 
 use std::collections::BTreeMap;
 
-use self::load::{Carried, host_ports, service_key};
+use self::load::{HostLoad, host_ports, service_key};
 pub use self::load::{Load, Refusal};
 pub use self::ranking::Ranking;
 pub use self::together::{Part, place_together};
@@ -35,7 +35,7 @@ pub struct Request<'a> {
 const ARCHITECTURE: &str = "node.platform.arch";
 
 /// Maximum number of rejected hosts to list by name.
-const NAMED_MAX: usize = 3;
+const LISTED_HOSTS_MAX: usize = 3;
 
 /// Hosts rejected by each filter: their number, and their names if there are few.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -71,7 +71,7 @@ impl Rejections {
         *self.counts.entry(filter).or_default() += 1;
         let names = self.names.entry(filter).or_default();
         // One more than the limit shows that there are too many.
-        if names.len() <= NAMED_MAX {
+        if names.len() <= LISTED_HOSTS_MAX {
             names.push(name.to_owned());
         }
     }
@@ -79,7 +79,7 @@ impl Rejections {
 
 impl From<Rejections> for Waiting {
     fn from(Rejections { counts, mut names }: Rejections) -> Self {
-        names.retain(|_, names| names.len() <= NAMED_MAX);
+        names.retain(|_, names| names.len() <= LISTED_HOSTS_MAX);
         names.values_mut().for_each(|names| names.sort());
         Self::NoHostFits { rejected: counts, hosts: names }
     }
@@ -99,7 +99,7 @@ pub fn place<'a>(
     if let Some(pinned) = request.pinned {
         let (host, host_view) = view.hosts.get_key_value(pinned).ok_or_else(refusal)?;
         let fits = host_view.liveness == Liveness::Alive
-            && (load.has_promised(host, request.replica)
+            && (load.has_reservation(host, request.replica)
                 || reject_request(request, &service, host, host_view, load).is_none());
         return fits.then_some(*host).ok_or_else(refusal);
     }
@@ -159,38 +159,38 @@ fn reject(
     view: &HostView<'_>,
     load: &Load,
 ) -> Option<Filter> {
-    reject_carrying((deployment, service), host, view, (load.on(host), load.brake))
+    reject_with_load((deployment, service), host, view, (load.on(host), load.brake))
 }
 
 /// Like [`reject`], for a host with the given load, and optionally with the limits after a mass failure.
-fn reject_carrying(
+fn reject_with_load(
     (deployment, service): (&Deployment, &str),
     host: &HostId,
     view: &HostView<'_>,
-    (carried, brake): (&Carried, bool),
+    (carried, brake): (&HostLoad, bool),
 ) -> Option<Filter> {
-    if let Some(filter) = unsuited(deployment, host, view) {
+    if let Some(filter) = reject_static(deployment, host, view) {
         return Some(filter);
     }
     let (placement, facts) = (&deployment.placement, view.facts);
     if placement.max_replicas_per_host.is_some_and(|most| carried.of_service(service) >= most) {
         return Some(Filter::MaxReplicasPerHost);
     }
-    let braked = brake && carried.braked(deployment) > facts.capacity.memory;
-    if braked || !carried.has_room(deployment, facts.capacity) {
+    let braked = brake && carried.assumed_memory(deployment) > facts.capacity.memory;
+    if braked || !carried.has_capacity(deployment, facts.capacity) {
         return Some(Filter::Resources);
     }
     if !carried.has_resources(deployment, view) {
         return Some(Filter::GenericResources);
     }
-    if carried.has_port_taken(deployment) || lost_port(deployment, view).is_some() {
+    if carried.has_port_conflict(deployment) || lost_port(deployment, view).is_some() {
         return Some(Filter::Ports);
     }
     carried.grant(deployment, view).is_none().then_some(Filter::Devices)
 }
 
 /// Returns the first filter that rejects a host independently of its load.
-pub(super) fn unsuited(
+pub(super) fn reject_static(
     deployment: &Deployment,
     host: &HostId,
     view: &HostView<'_>,
@@ -207,7 +207,7 @@ pub(super) fn unsuited(
     }
     // Agents with an older version use templates as they are. They would not understand a filter of its own.
     let is_too_old = deployment.container.templates.is_some() && !facts.templates;
-    if is_too_old || !constraints_hold(deployment, host, view) {
+    if is_too_old || !meets_constraints(deployment, host, view) {
         return Some(Filter::Constraints);
     }
     if !placement.shared.values().all(|hosts| hosts.contains(host)) {
@@ -245,19 +245,23 @@ pub fn unfit(deployment: &Deployment, host: &HostId, view: &HostView<'_>) -> Opt
     }
     // A host without a working Docker has not reported its properties.
     let is_known = !view.facts.engine_version.is_empty();
-    (is_known && !constraints_hold(deployment, host, view)).then_some(Filter::Constraints)
+    (is_known && !meets_constraints(deployment, host, view)).then_some(Filter::Constraints)
 }
 
-pub(super) fn constraints_hold(
+pub(super) fn meets_constraints(
     deployment: &Deployment,
     host: &HostId,
     view: &HostView<'_>,
 ) -> bool {
-    deployment.placement.constraints.iter().all(|constraint| holds(constraint, host, view))
+    deployment
+        .placement
+        .constraints
+        .iter()
+        .all(|constraint| meets_constraint(constraint, host, view))
 }
 
 /// Evaluates a constraint in Docker Swarm's syntax with `node.*` attributes.
-fn holds(constraint: &Constraint, host: &HostId, view: &HostView<'_>) -> bool {
+fn meets_constraint(constraint: &Constraint, host: &HostId, view: &HostView<'_>) -> bool {
     let value = attribute(&constraint.attribute, host, view).unwrap_or_default();
     let is_equal = if constraint.attribute == ARCHITECTURE {
         let wanted = Architecture::new(&constraint.value);

@@ -7,16 +7,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKE_OVER};
+use super::standby::{MEMBERS_MAX, MEMBERS_MIN, TAKEOVER_DELAY};
 use super::targets::Target;
 use super::view::ClusterView;
 use crate::model::{
-    Assignment, Begins, Constraint, Deployment, HostId, Liveness, MountSource, Phase, Reach,
+    Assignment, Constraint, DataOrigin, Deployment, HostId, Liveness, MountSource, Phase, Reach,
     ReplicaId, Replicas, Revision, SealedRevision, TemplateValues, clean_path,
 };
 
 /// A kernel that answered this recently counts as up: two intervals between tests of a dead host.
-const ANSWERED: Duration = Duration::from_secs(3);
+const KERNEL_ALIVE_WINDOW: Duration = Duration::from_secs(3);
 
 /// A replica that has to be the only writer of data on a file server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub fn single_writer(revision: &Revision, pod: &Deployment, index: u32) -> Optio
     if pod.update.start_first == Some(true) || pod.gang.is_some() {
         return None;
     }
-    let written = |index| written(revision, pod, index);
+    let written = |index| writable_shares(revision, pod, index);
     let mut own = written(index);
     if own.is_empty() {
         return None;
@@ -50,7 +50,7 @@ pub fn single_writer(revision: &Revision, pod: &Deployment, index: u32) -> Optio
     let names_host = |one: &Constraint| {
         one.equal && matches!(one.attribute.as_str(), "node.hostname" | "node.id")
     };
-    let is_tied = local.any(|data| data.begins != Begins::InMemory)
+    let is_tied = local.any(|data| data.begins != DataOrigin::InMemory)
         || pod.placement.shared.values().any(|hosts| hosts.len() < 2)
         || pod.placement.constraints.iter().any(names_host);
     Some(SingleWriter { data, is_movable: !is_tied })
@@ -70,7 +70,7 @@ pub fn writer_of(revision: &SealedRevision, replica: &ReplicaId) -> Option<Singl
 }
 
 /// Returns the paths and volumes on file servers that a replica can write to.
-fn written(revision: &Revision, pod: &Deployment, index: u32) -> BTreeSet<String> {
+fn writable_shares(revision: &Revision, pod: &Deployment, index: u32) -> BTreeSet<String> {
     let values = pod.template_values(&revision.app, index, None);
     let one = |source: &MountSource| {
         if let MountSource::Volume { name, .. } = source
@@ -144,7 +144,7 @@ pub fn writers_on(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Stri
 
 /// Returns the time until a silent host has stopped everything that it fences. Returns `None` if this cannot be known,
 /// or if this side of a possible partition may not decide.
-pub(super) fn fencing_left(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
+pub(super) fn time_until_fenced(view: &ClusterView<'_>, host: &HostId) -> Option<Duration> {
     let voters = &view.state.standbys_of(host)?.voters;
     if !(MEMBERS_MIN..=MEMBERS_MAX).contains(&voters.len()) {
         return None;
@@ -154,7 +154,7 @@ pub(super) fn fencing_left(view: &ClusterView<'_>, host: &HostId) -> Option<Dura
     let mut present: Vec<_> = voters.iter().filter_map(|voter| view.present_for(voter)).collect();
     present.sort_unstable_by(|a, b| b.cmp(a));
     let present = *present.get(voters.len() / 2)?;
-    Some(TAKE_OVER.saturating_sub(view.lost_for(host)?.min(present)))
+    Some(TAKEOVER_DELAY.saturating_sub(view.lost_for(host)?.min(present)))
 }
 
 /// Returns why a single writer waits for a host, and what a user can do.
@@ -175,14 +175,15 @@ pub fn explain(view: &ClusterView<'_>, assignment: &Assignment) -> Option<String
             "waiting for its container on `{name}` to stop, as both write to `{data}`"
         ));
     }
-    if view.is_gone(host) && view.lost_for(host).is_some_and(|silent| silent < ANSWERED) {
+    if view.is_gone(host) && view.lost_for(host).is_some_and(|silent| silent < KERNEL_ALIVE_WINDOW)
+    {
         return Some(format!(
             "`{name}` is up and may still write to `{data}`, but its agent does not respond; restart \
              the agent"
         ));
     }
-    let next = match fencing_left(view, host).filter(|_| is_fenced(view, host, replica)) {
-        Some(_) => format!("failing over after {} s of silence", TAKE_OVER.as_secs()),
+    let next = match time_until_fenced(view, host).filter(|_| is_fenced(view, host, replica)) {
+        Some(_) => format!("failing over after {} s of silence", TAKEOVER_DELAY.as_secs()),
         None => format!("bring it back, or switch it off and run `muster node rm --force {name}`"),
     };
     Some(format!("`{name}` does not respond and may still write to `{data}`; {next}"))

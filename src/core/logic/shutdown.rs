@@ -3,7 +3,7 @@
 //! Unlike a drained host, it is expected back. So it keeps its global replicas, its standby copies, and every replica
 //! with data, including data in anonymous volumes.
 
-use super::drain::{Fate, leavers};
+use super::drain::{DrainOutcome, drain_outcomes};
 use super::plan::gang::gang_of;
 use super::standby;
 use super::view::ClusterView;
@@ -42,7 +42,7 @@ fn has_anonymous_data(view: &ClusterView<'_>, assignment: &Assignment) -> bool {
 }
 
 /// Drops the endpoints on other hosts that are shutting down, unless no other endpoint is left.
-pub(super) fn avoid<'a, T>(
+pub(super) fn filter_endpoints<'a, T>(
     view: &ClusterView<'_>,
     mut endpoints: Vec<(&'a Assignment, T)>,
 ) -> Vec<(&'a Assignment, T)> {
@@ -63,7 +63,7 @@ pub fn outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Outcom
     if let Some(host) = view.hosts.get_mut(host) {
         host.wanted = Some(&drained);
     }
-    let outcome = |(replica, fate): (ReplicaId, Fate)| {
+    let outcome = |(replica, fate): (ReplicaId, DrainOutcome)| {
         let (plan, revision) = (view.plans.get(&replica.app)?, view.state.winner(&replica.app)?);
         let assignment = plan.of_replica(&replica).iter().find(|one| !one.outgoing)?;
         let deployment = revision.deployments.get(&replica.service)?;
@@ -73,18 +73,19 @@ pub fn outcomes(view: &ClusterView<'_>, host: &HostId) -> Vec<(ReplicaId, Outcom
                 && standby::writes(revision, deployment, group)
         };
         let outcome = match fate {
-            Fate::Moves(_) if may_move(&view, assignment, deployment) => Outcome::Moves,
-            Fate::Moves(_) if has_anonymous_data(&view, assignment) => Outcome::LeavesData,
-            Fate::HasData { .. } if standby::groups(revision).iter().any(fails_over) => {
+            DrainOutcome::Moves(_) if may_move(&view, assignment, deployment) => Outcome::Moves,
+            DrainOutcome::Moves(_) if has_anonymous_data(&view, assignment) => Outcome::LeavesData,
+            DrainOutcome::HasData { .. } if standby::groups(revision).iter().any(fails_over) => {
                 Outcome::MayFailOver
             }
-            Fate::Moves(_) | Fate::Ends | Fate::HasData { .. } | Fate::NoHostFits(_) => {
-                Outcome::Stops
-            }
+            DrainOutcome::Moves(_)
+            | DrainOutcome::Ends
+            | DrainOutcome::HasData { .. }
+            | DrainOutcome::NoHostFits(_) => Outcome::Stops,
         };
         Some((replica, outcome))
     };
-    leavers(&view, host).into_iter().filter_map(outcome).collect()
+    drain_outcomes(&view, host).into_iter().filter_map(outcome).collect()
 }
 
 /// Returns true once this host has nothing left that another one could take over.
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_with_anonymous_volumes_stays() {
+    fn replica_with_anonymous_volumes_stays() {
         let mut cluster = shutting_down(&[("cache", deployment("cache", 2))]);
         cluster.report(|status| status.own_data = true);
         assert_eq!(cluster.look(|view| outcomes(view, &host(1)))[0].1, Outcome::LeavesData);

@@ -19,8 +19,8 @@ pub(super) fn sites(view: &ClusterView<'_>, apps: &[App<'_>]) -> Sites {
                     app: (*app).clone(),
                     service: (*service).clone(),
                     replicas: replicas(view, (app, service, deployment), route.port),
-                    sleeps: sleeps(plan, service, deployment),
-                    others: others(view, (app, deployments), route),
+                    sleeps: scales_to_zero(plan, service, deployment),
+                    others: referenced_services(view, (app, deployments), route),
                     route: route.clone(),
                 });
             }
@@ -48,13 +48,13 @@ fn replicas(
 }
 
 /// Returns true if autoscaling may stop all replicas of a service because nobody uses it.
-fn sleeps(plan: &Plan, service: &ServiceName, deployment: &Deployment) -> bool {
+fn scales_to_zero(plan: &Plan, service: &ServiceName, deployment: &Deployment) -> bool {
     let may_stop = deployment.autoscale.as_ref().is_some_and(|rules| rules.min == 0);
     may_stop && !plan.held.contains_key(service)
 }
 
 /// Returns the addresses of the services of the same app that the filters of a route name.
-fn others(
+fn referenced_services(
     view: &ClusterView<'_>,
     (app, deployments): (&AppName, &BTreeMap<&ServiceName, &Deployment>),
     route: &Route,
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_leads_to_the_ready_replicas_on_all_hosts() {
+    fn route_targets_ready_replicas_on_all_hosts() {
         let mut cluster = cluster(Route { port: Some(8080), ..Route::default() });
         let [site] = &served(&cluster)[..] else { panic!("there is one route") };
         assert_eq!(site.replicas.keys().collect::<Vec<_>>(), [&1, &2]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_port_the_container_says_where_it_listens() {
+    fn route_without_a_port_uses_the_container_port() {
         let mut cluster = cluster(Route::default());
         assert!(served(&cluster)[0].replicas.is_empty(), "the port is unknown");
         cluster.report(|status| status.past.exposes = Some(3000));

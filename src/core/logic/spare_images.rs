@@ -14,9 +14,9 @@ use crate::model::{
 };
 
 /// Start of the tags that `muster up` gives to the images that it builds.
-const BUILT: &str = "muster-";
+const BUILT_TAG_PREFIX: &str = "muster-";
 /// Delay before the registry of an image is asked. Registries limit requests, and a rollout often copies it anyway.
-const DELAY: Duration = Duration::from_secs(60);
+const REGISTRY_DELAY: Duration = Duration::from_secs(60);
 /// First pause between attempts. It doubles with each one.
 const BACKOFF_MIN: Duration = Duration::from_secs(10);
 /// Longest pause between attempts.
@@ -41,11 +41,11 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the images to copy now. `singles` is the result of [`singles`].
+    /// Returns the images to copy now. `singles` is the result of [`unreplicated`].
     pub fn due(&mut self, now: Moment, mut singles: Vec<Single>) -> Vec<Single> {
         self.next.retain(|image, _| singles.iter().any(|one| one.image == *image));
         singles.retain(|one| {
-            let first = if one.may_be_pulled { now + DELAY } else { now };
+            let first = if one.may_be_pulled { now + REGISTRY_DELAY } else { now };
             let (at, pause) = self.next.entry(one.image.clone()).or_insert((first, BACKOFF_MIN));
             let is_due = *at <= now;
             if is_due {
@@ -59,12 +59,12 @@ impl Schedule {
 
 /// Returns true if the image of a container was built, or is never pulled.
 pub(super) fn is_local(container: &ContainerSpec) -> bool {
-    split_tag(&normal_reference(&container.image)).1.starts_with(BUILT)
+    split_tag(&normal_reference(&container.image)).1.starts_with(BUILT_TAG_PREFIX)
         || container.pull_policy == PullPolicy::Never
 }
 
 /// Returns the images of running apps that only this host has, and that another one can keep.
-pub fn singles(view: &ClusterView<'_>) -> Vec<Single> {
+pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
     let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
     // A host that has just failed may only be restarting.
     let is_elsewhere = |image: &String| {
@@ -83,7 +83,7 @@ pub fn singles(view: &ClusterView<'_>) -> Vec<Single> {
             found.entry(image).or_insert_with_key(|image| Single {
                 image: container.image.clone(),
                 may_be_pulled: !is_local(container),
-                hosts: keepers(view, image, deployment, &here.facts.platform),
+                hosts: candidate_hosts(view, image, deployment, &here.facts.platform),
             });
         }
     }
@@ -91,7 +91,7 @@ pub fn singles(view: &ClusterView<'_>) -> Vec<Single> {
 }
 
 /// Returns the other hosts that can keep an image, first those on which its service can run.
-fn keepers(
+fn candidate_hosts(
     view: &ClusterView<'_>,
     image: &str,
     deployment: &Deployment,
@@ -128,16 +128,16 @@ mod tests {
     }
 
     #[test]
-    fn an_image_needs_a_copy_while_no_other_host_has_it() {
-        assert_eq!(cluster(1, SITE).look(singles), []);
+    fn image_needs_a_copy_while_no_other_host_has_it() {
+        assert_eq!(cluster(1, SITE).look(unreplicated), []);
         let mut cluster = cluster(3, SITE);
         cluster.change(2, |facts| facts.images = [SITE.to_owned()].into());
-        assert_eq!(cluster.look(singles), []);
+        assert_eq!(cluster.look(unreplicated), []);
         cluster.liveness.insert(host(2), Liveness::Dead);
-        assert_eq!(cluster.look(singles), [], "it may only be restarting");
+        assert_eq!(cluster.look(unreplicated), [], "it may only be restarting");
         cluster.kill(2);
         let single = Single { image: SITE.to_owned(), may_be_pulled: false, hosts: vec![host(3)] };
-        assert_eq!(cluster.look(singles), [single]);
+        assert_eq!(cluster.look(unreplicated), [single]);
     }
 
     #[test]
@@ -148,13 +148,13 @@ mod tests {
         cluster.change(4, |facts| facts.disk_full = true);
         let hosts = vec![host(5), host(2)];
         let single = Single { image: "redis".to_owned(), may_be_pulled: true, hosts };
-        assert_eq!(cluster.look(singles), [single]);
+        assert_eq!(cluster.look(unreplicated), [single]);
     }
 
     #[test]
-    fn attempts_back_off_and_registries_are_not_asked_at_once() {
+    fn attempts_back_off_and_registry_lookups_are_delayed() {
         let attempts = |image: &str| {
-            let (found, mut schedule) = (cluster(2, image).look(singles), Schedule::default());
+            let (found, mut schedule) = (cluster(2, image).look(unreplicated), Schedule::default());
             let is_due = |at: &u64| !schedule.due(Moment(at * 1000), found.clone()).is_empty();
             (0..100).filter(is_due).collect::<Vec<u64>>()
         };

@@ -11,14 +11,15 @@ use super::coordinator::weight;
 use super::locate::{Sharing, sharing};
 use super::schedule::unfit;
 use super::view::ClusterView;
-use super::volume_backup::obstacle;
+use super::volume_backup::skip_reason;
+pub use crate::deprecated::standby::*;
 use crate::model::{
     AppName, Deployment, HostId, Liveness, MountSource, Replicas, Revision, SealedRevision,
     ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, WallSeconds,
 };
 
 /// How long a host has to be silent before a copy takes over by itself. Its services stop writing earlier.
-pub const TAKE_OVER: Duration = Duration::from_secs(60);
+pub const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
 /// Suffix for the name of the Docker volume that holds a copy.
 pub const SUFFIX: &str = ".standby";
 /// Fewest members of a cluster in which a copy takes over by itself. In a smaller one, no majority is left after a
@@ -27,7 +28,7 @@ pub const MEMBERS_MIN: usize = 3;
 /// Most members of such a cluster. In a larger one, a host probes each of the others too rarely.
 pub const MEMBERS_MAX: usize = 100;
 /// Seconds for which the copy of a dead host still counts, because the host may only restart.
-const RESTART: u64 = 900;
+const RESTART_GRACE_SECS: u64 = 900;
 
 /// Volumes that are copied together, because services use all of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,15 +107,15 @@ impl Group {
 
 /// Returns the volumes of a revision that other hosts copy.
 pub fn groups(revision: &SealedRevision) -> Vec<Group> {
-    all(revision).into_iter().filter_map(Result::ok).collect()
+    all_groups(revision).into_iter().filter_map(Result::ok).collect()
 }
 
 /// Returns why volumes of a revision cannot have copies, although the file asks for them.
 pub fn refusals(revision: &SealedRevision) -> Vec<NoCopies> {
-    all(revision).into_iter().filter_map(Result::err).collect()
+    all_groups(revision).into_iter().filter_map(Result::err).collect()
 }
 
-fn all(revision: &SealedRevision) -> Vec<Result<Group, NoCopies>> {
+fn all_groups(revision: &SealedRevision) -> Vec<Result<Group, NoCopies>> {
     let mut found: Vec<Result<Group, NoCopies>> = Vec::new();
     for (key, spec) in revision.volumes.iter().filter(|(_, spec)| spec.standby.is_some()) {
         let is_in = |group: &Group| group.volumes.contains_key(&spec.name);
@@ -132,7 +133,7 @@ fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Grou
         let hint = "remove `external: true`, or `x-standby`".to_owned();
         return Err(no("muster does not manage external volumes".to_owned(), hint));
     }
-    if let Some(reason) = obstacle(spec) {
+    if let Some(reason) = skip_reason(spec) {
         return Err(no(reason.to_owned(), remove()));
     }
     let Some(Sharing { services, data }) = sharing(revision, &spec.name) else {
@@ -192,7 +193,8 @@ pub fn keepers<'a>(
     let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
     let ranked = hosts.filter_map(|(host, found)| {
         let copy = group.copy_on(view, host);
-        let may_return = copy.is_some_and(|copy| now.0 < copy.at.0.saturating_add(RESTART));
+        let may_return =
+            copy.is_some_and(|copy| now.0 < copy.at.0.saturating_add(RESTART_GRACE_SECS));
         let is_there = found.liveness != Liveness::Dead || may_return;
         let has_room = copy.is_some() || !found.facts.disk_full;
         let weight = Reverse(weight(group.name(), host));
@@ -222,7 +224,11 @@ pub fn successor<'a>(
 }
 
 /// Returns the host with a volume that has continued from a copy, by the latest plan that knows of this.
-pub(super) fn place<'a>(view: &ClusterView<'a>, app: &AppName, volume: &str) -> Option<&'a HostId> {
+pub(super) fn takeover_host<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volume: &str,
+) -> Option<&'a HostId> {
     let plans = view.plans_of(app).map(|(_, plan)| plan);
     let knowing = plans.filter_map(|plan| Some((plan.takeovers.get(volume)?.number, plan)));
     let (_, latest) =

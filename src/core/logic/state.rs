@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::facts::body;
 pub use self::merge::Merged;
-pub(super) use self::merge::is_said_again;
+pub(super) use self::merge::is_republished;
 pub(super) use self::sync::PAGE_BYTES;
 use super::Delta;
 use super::suspect::Suspect;
@@ -26,17 +26,17 @@ use crate::model::{
 };
 
 /// Number of revisions to keep before the current one, to which `rollback` can return.
-const HISTORY: u64 = 10;
+const HISTORY_MAX: u64 = 10;
 
 /// Records and revisions known to one host.
 #[derive(Debug, Clone)]
 pub struct State {
     me: HostId,
     version: Version,
-    records: BTreeMap<HostId, Owned>,
+    records: BTreeMap<HostId, OwnerRecords>,
     /// XOR of the hashes of all records. Every message needs it.
     sum: u64,
-    revisions: BTreeMap<AppName, Known>,
+    revisions: BTreeMap<AppName, AppRevisions>,
     /// Owners of the plans of each app. Cached, because every message needs them several times.
     planners: BTreeMap<AppName, BTreeSet<HostId>>,
     /// Permanently removed hosts, according to records. Cached, because every message needs it.
@@ -57,7 +57,7 @@ pub struct State {
 
 /// The records of one owner.
 #[derive(Debug, Clone, Default)]
-struct Owned {
+struct OwnerRecords {
     records: BTreeMap<RecordKey, Record>,
     /// XOR of the hashes of all keys and versions: independent of their order, and cheap to update.
     sum: u64,
@@ -67,13 +67,13 @@ struct Owned {
 
 /// The revisions of one app.
 #[derive(Debug, Clone, Default)]
-struct Known {
+struct AppRevisions {
     revisions: BTreeMap<RevisionId, SealedRevision>,
     /// XOR of the hashes of all ids.
     sum: u64,
 }
 
-impl Known {
+impl AppRevisions {
     fn insert(&mut self, revision: SealedRevision) {
         let id = revision.id().clone();
         self.sum ^= stable_hash(&[id.as_str()]);
@@ -92,7 +92,7 @@ impl Known {
 
     /// Returns the lowest sequence number that belongs to the history.
     fn oldest(&self) -> u64 {
-        self.winner().map_or(0, |winner| winner.sequence().saturating_sub(HISTORY))
+        self.winner().map_or(0, |winner| winner.sequence().saturating_sub(HISTORY_MAX))
     }
 }
 
@@ -153,21 +153,21 @@ impl State {
         }
         // After a power cut, the disk may have a removal and still the records of that host, in any order.
         for host in state.removed.clone() {
-            state.forget_host(&host);
+            state.purge_host(&host);
         }
         // After a crash, the disk may still contain deleted revisions.
         let apps: Vec<AppName> = state.revisions.keys().cloned().collect();
         apps.iter().for_each(|app| state.prune(app));
         // Data that this host reported about itself before the restart is written again in the new epoch.
-        for (key, body) in state.said_again() {
+        for (key, body) in state.records_to_republish() {
             state.write_body(key, body);
         }
         state
     }
 
-    fn said_again(&self) -> Vec<(RecordKey, RecordBody)> {
+    fn records_to_republish(&self) -> Vec<(RecordKey, RecordBody)> {
         let mine = self.records.get(&self.me).into_iter().flat_map(|owned| owned.records.values());
-        let mine = mine.filter(|record| merge::is_said_again(&record.key));
+        let mine = mine.filter(|record| merge::is_republished(&record.key));
         mine.map(|record| (record.key.clone(), record.body.clone())).collect()
     }
 
@@ -176,8 +176,8 @@ impl State {
     }
 
     fn insert(&mut self, record: Record) {
-        self.forget_suspects(&record);
-        let record = self.judged(record);
+        self.prune_suspects(&record);
+        let record = self.apply_quarantine(record);
         let owner = record.owner.clone();
         let owned = self.records.entry(owner.clone()).or_default();
         let name = format!("{:?}", record.key);
@@ -206,16 +206,16 @@ impl State {
             // The plan determines which old revisions are still in use.
             RecordKey::Plan(app) => {
                 self.planners.entry(app.clone()).or_default().insert(owner);
-                self.forget_plans(&app);
+                self.prune_plans(&app);
                 self.prune(&app);
             }
             RecordKey::Removed(host) => {
-                self.forget_host(&host);
+                self.purge_host(&host);
                 self.removed.insert(host);
             }
             RecordKey::Stored(_) => {
                 self.pieces_changed = true;
-                self.forget_obsolete_pieces();
+                self.prune_obsolete_pieces();
             }
             RecordKey::Host
             | RecordKey::Replicas(_)
@@ -233,7 +233,7 @@ impl State {
 
     /// Drops what a removed host reported about itself, but keeps requests of its users. Its plans are kept until later
     /// ones replace them; otherwise, the next coordinator would place every replica again.
-    fn forget_host(&mut self, host: &HostId) {
+    fn purge_host(&mut self, host: &HostId) {
         let Some(owned) = self.records.get(host) else { return };
         let keys = owned.records.keys().filter(|key| match key {
             RecordKey::Removed(_)
@@ -253,11 +253,11 @@ impl State {
         });
         let keys: Vec<RecordKey> = keys.cloned().collect();
         for key in keys {
-            self.forget_record(host, &key);
+            self.remove_record(host, &key);
         }
     }
 
-    fn forget_record(&mut self, owner: &HostId, key: &RecordKey) {
+    fn remove_record(&mut self, owner: &HostId, key: &RecordKey) {
         // It is unknown whether an unreadable record is still needed.
         if self.record(owner, key).is_some_and(|record| self.ignores(record)) {
             return;
@@ -286,20 +286,20 @@ impl State {
     }
 
     /// Drops obsolete plans of removed hosts.
-    fn forget_plans(&mut self, app: &AppName) {
+    fn prune_plans(&mut self, app: &AppName) {
         let key = RecordKey::Plan(app.clone());
         let counts = self.plan_owner(app).cloned();
         let owners = self.planners.get(app).cloned().unwrap_or_default();
         for owner in owners {
             if Some(&owner) != counts.as_ref() && self.is_removed(&owner) {
-                self.forget_record(&owner, &key);
+                self.remove_record(&owner, &key);
             }
         }
     }
 
     /// Returns the host that made the current plan of an app.
     fn plan_owner(&self, app: &AppName) -> Option<&HostId> {
-        self.counting_plan(app).map(|(owner, _)| owner)
+        self.winning_plan(app).map(|(owner, _)| owner)
     }
 
     /// Returns deleted data that is still on disk. Each item is returned once.
@@ -377,10 +377,10 @@ impl State {
 
     /// Returns the current plan of an app: the one with the highest number, then of the highest coordinator.
     pub fn plan(&self, app: &AppName) -> Option<&Plan> {
-        self.counting_plan(app).map(|(_, plan)| plan)
+        self.winning_plan(app).map(|(_, plan)| plan)
     }
 
-    fn counting_plan(&self, app: &AppName) -> Option<(&HostId, &Plan)> {
+    fn winning_plan(&self, app: &AppName) -> Option<(&HostId, &Plan)> {
         self.plans_of(app).max_by_key(|(owner, plan)| (plan.number, *owner))
     }
 

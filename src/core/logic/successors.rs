@@ -20,7 +20,7 @@ impl ClusterView<'_> {
     }
 
     /// Returns true if new connections may go to a replica.
-    pub(super) fn takes_connections(&self, assignment: &Assignment) -> bool {
+    pub(super) fn accepts_connections(&self, assignment: &Assignment) -> bool {
         self.serves(assignment) && !self.is_superseded(assignment)
     }
 

@@ -9,7 +9,7 @@ use super::membership::{Membership, Timing};
 use super::plan::plan;
 use super::state::State;
 use super::view::ClusterView;
-use super::{Delta, MemberNews, Rng};
+use super::{Delta, MemberUpdate, Rng};
 use crate::model::{
     Affinity, AppName, Assignment, Attachment, Capacity, Checks, Container, ContainerSpec,
     ContainerState, Deployment, EndpointMode, Fact, Health, HostBackups, HostFacts, HostId,
@@ -192,7 +192,7 @@ impl Cluster {
         let mut facts = self.facts[&id].clone();
         change(&mut facts);
         self.facts.insert(id.clone(), facts.clone());
-        self.say(&id, RecordKey::Host, RecordBody::of(&facts));
+        self.put_record(&id, RecordKey::Host, RecordBody::of(&facts));
     }
 
     /// Adds a host with modified properties.
@@ -204,27 +204,27 @@ impl Cluster {
 
     /// Sets the desired state of host `of` through host `by`.
     pub fn want(&mut self, by: usize, of: usize, wanted: HostWanted) {
-        self.say(&host(by), RecordKey::Wanted(host(of)), RecordBody::of(&wanted));
+        self.put_record(&host(by), RecordKey::Wanted(host(of)), RecordBody::of(&wanted));
     }
 
     /// Sets the measurements reported by a host.
     pub fn measured(&mut self, index: usize, measured: &Measured) {
-        self.say(&host(index), RecordKey::Measured(app()), RecordBody::of(measured));
+        self.put_record(&host(index), RecordKey::Measured(app()), RecordBody::of(measured));
     }
 
     /// Sets what a host reports about its backups.
-    pub fn backed_up(&mut self, index: usize, report: &HostBackups) {
-        self.say(&host(index), RecordKey::Backups, RecordBody::of(report));
+    pub fn report_backups(&mut self, index: usize, report: &HostBackups) {
+        self.put_record(&host(index), RecordKey::Backups, RecordBody::of(report));
     }
 
     /// Sets what a host reports about standby copies.
-    pub fn stands_by(&mut self, index: usize, report: &HostStandbys) {
-        self.say(&host(index), RecordKey::Standbys, RecordBody::of(report));
+    pub fn report_standbys(&mut self, index: usize, report: &HostStandbys) {
+        self.put_record(&host(index), RecordKey::Standbys, RecordBody::of(report));
     }
 
     /// Permanently removes a host through host 1.
     pub fn remove(&mut self, index: usize) {
-        self.say(&host(1), RecordKey::Removed(host(index)), RecordBody::of(&true));
+        self.put_record(&host(1), RecordKey::Removed(host(index)), RecordBody::of(&true));
         self.facts.remove(&host(index));
         self.liveness.remove(&host(index));
     }
@@ -241,7 +241,7 @@ impl Cluster {
         self.gone.remove(&host(index));
     }
 
-    fn say(&mut self, owner: &HostId, key: RecordKey, body: RecordBody) {
+    fn put_record(&mut self, owner: &HostId, key: RecordKey, body: RecordBody) {
         self.counter += 1;
         let version = Version { epoch: 1, counter: self.counter };
         if *owner == self.me {
@@ -285,7 +285,7 @@ impl Cluster {
             membership.introduce(now, id.clone(), facts.address);
             let liveness = self.liveness[id];
             if liveness != Liveness::Dead {
-                let news = MemberNews {
+                let news = MemberUpdate {
                     host: id.clone(),
                     address: facts.address,
                     incarnation: 1,
@@ -312,7 +312,7 @@ impl Cluster {
 
     /// Requests a run through host `on`.
     pub fn ask(&mut self, on: usize, requests: &[RunRequest]) {
-        self.say(&host(on), RecordKey::Asked(app()), RecordBody::of(&requests));
+        self.put_record(&host(on), RecordKey::Asked(app()), RecordBody::of(&requests));
     }
 
     /// Merges a revision.
@@ -333,7 +333,7 @@ impl Cluster {
     /// Merges a plan of another host.
     pub fn planned_by(&mut self, index: usize, plan: Plan) {
         let plan = Plan { coordinator: host(index), ..plan };
-        self.say(&host(index), RecordKey::Plan(app()), RecordBody::of(&plan));
+        self.put_record(&host(index), RecordKey::Plan(app()), RecordBody::of(&plan));
     }
 
     /// Merges a modified plan of host 2 for another app.
@@ -349,7 +349,7 @@ impl Cluster {
         }
         self.state.add_revision(revision);
         let key = RecordKey::Plan(AppName::from(other));
-        self.say(&host(2), key, RecordBody::of(&plan));
+        self.put_record(&host(2), key, RecordBody::of(&plan));
     }
 
     /// Returns the current plan.
@@ -395,7 +395,7 @@ impl Cluster {
         let live: Vec<HostId> = live.map(|(id, _)| id.clone()).collect();
         for id in live {
             let mine = statuses.remove(&id).unwrap_or_default();
-            self.say(&id, RecordKey::Replicas(app()), RecordBody::of(&mine));
+            self.put_record(&id, RecordKey::Replicas(app()), RecordBody::of(&mine));
         }
     }
 

@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::chunks::{ChunkId, Cut, Outline, Partial};
+use super::chunks::{ChunkId, ChunkedRevision, Outline, Partial};
 use super::state::PAGE_BYTES;
 use super::{Delta, Fetch, Message, Want};
 use crate::model::{AppName, HostId, Moment, RecordKey, RevisionId, SealedRevision};
 
 /// Timeout for a page, after which another host is asked.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of records and revisions in a request; more would not fit into a page.
 const NAMES_MAX: usize = 4000;
 /// Maximum number of pending requests per host. With more than one, new state does not wait for a page on a slow link.
-const QUESTIONS_MAX: usize = 4;
+const REQUESTS_MAX: usize = 4;
 /// Maximum number of hosts whose offers are remembered. After a restart, all members offer the same.
 const SOURCES_MAX: usize = 8;
 
@@ -23,7 +23,7 @@ type RevisionName = (AppName, RevisionId);
 
 /// A pending request.
 #[derive(Debug, Clone)]
-struct Asked {
+struct PendingRequest {
     host: HostId,
     names: Want,
     until: Moment,
@@ -37,7 +37,7 @@ pub(super) struct Transfers {
     /// State that other hosts have and this one lacks.
     lacking: BTreeMap<HostId, Want>,
     /// Pending requests by number.
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingRequest>,
     /// Number of the last request.
     last: u64,
     partial: BTreeMap<RevisionName, Partial>,
@@ -45,12 +45,12 @@ pub(super) struct Transfers {
 
 impl Transfers {
     /// Records whether a host supports pages.
-    pub(super) fn note(&mut self, host: &HostId, takes_pages: bool) {
+    pub(super) fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
         self.take_pages.insert(host.clone(), takes_pages);
     }
 
     /// Returns whether a host supports pages, if known.
-    pub(super) fn takes_pages(&self, host: &HostId) -> Option<bool> {
+    pub(super) fn supports_paging(&self, host: &HostId) -> Option<bool> {
         self.take_pages.get(host).copied()
     }
 
@@ -62,7 +62,7 @@ impl Transfers {
     }
 
     /// Records that a host has nothing that this one lacks.
-    pub(super) fn settled(&mut self, host: &HostId) {
+    pub(super) fn mark_synced(&mut self, host: &HostId) {
         self.lacking.remove(host);
     }
 
@@ -74,7 +74,7 @@ impl Transfers {
     }
 
     /// Drops hosts that are dead or removed.
-    pub(super) fn keep(&mut self, alive: &BTreeSet<HostId>) {
+    pub(super) fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
         self.take_pages.retain(|host, _| alive.contains(host));
         self.lacking.retain(|host, _| alive.contains(host));
         self.asked.retain(|_, asked| alive.contains(&asked.host));
@@ -86,14 +86,19 @@ impl Transfers {
     }
 
     /// Starts to receive a large revision. Chunks that are also in `similar` are reused.
-    pub(super) fn begin(&mut self, host: &HostId, outline: Outline, similar: Option<&Cut>) {
+    pub(super) fn begin(
+        &mut self,
+        host: &HostId,
+        outline: Outline,
+        similar: Option<&ChunkedRevision>,
+    ) {
         let name = (outline.app.clone(), outline.id.clone());
         self.lacking.entry(host.clone()).or_default().revisions.insert(name.clone());
         self.partial.entry(name).or_insert_with(|| Partial::new(outline, similar));
     }
 
     /// Adds a chunk. Returns false if it is not missing.
-    pub(super) fn take(&mut self, id: ChunkId, text: String) -> bool {
+    pub(super) fn add_chunk(&mut self, id: ChunkId, text: String) -> bool {
         let partial = self.partial.get_mut(&(id.app, id.revision));
         partial.is_some_and(|partial| partial.take(id.index, text))
     }
@@ -112,8 +117,8 @@ impl Transfers {
     }
 
     /// Completes a [`Fetch`], given the useful items of the answer. Returns the revisions that the host does not have.
-    pub(super) fn answered(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
-        let Some(Asked { host, names: mut gone, .. }) = self.asked.remove(&number) else {
+    pub(super) fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
+        let Some(PendingRequest { host, names: mut gone, .. }) = self.asked.remove(&number) else {
             return BTreeSet::new();
         };
         gone.remove(&used);
@@ -151,12 +156,14 @@ impl Transfers {
         }
         let n_asked =
             |host: &HostId| self.asked.values().filter(|asked| asked.host == *host).count();
-        let free = self.lacking.keys().filter(|host| n_asked(host) < QUESTIONS_MAX);
+        let free = self.lacking.keys().filter(|host| n_asked(host) < REQUESTS_MAX);
         let free: Vec<HostId> = free.cloned().collect();
-        free.into_iter().filter_map(|host| Some((host.clone(), self.ask(now, &host)?))).collect()
+        free.into_iter()
+            .filter_map(|host| Some((host.clone(), self.request(now, &host)?)))
+            .collect()
     }
 
-    fn ask(&mut self, now: Moment, host: &HostId) -> Option<Message> {
+    fn request(&mut self, now: Moment, host: &HostId) -> Option<Message> {
         let lacking = self.lacking.get(host)?;
         let is_asked = |is: &dyn Fn(&Want) -> bool| self.asked.values().any(|one| is(&one.names));
         let is_asked_here = |record: &RecordName| {
@@ -169,7 +176,7 @@ impl Transfers {
         let revisions = lacking.revisions.iter();
         let revisions = revisions.filter(|one| !is_asked(&|names| names.revisions.contains(*one)));
         let number = self.last + 1;
-        let (names, message) = if self.takes_pages(host) == Some(true) {
+        let (names, message) = if self.supports_paging(host) == Some(true) {
             // A plan is rejected without its revisions. Small ones arrive with it.
             let awaits_revisions =
                 lacking.revisions.iter().any(|one| self.partial.contains_key(one));
@@ -196,7 +203,10 @@ impl Transfers {
             return None;
         }
         self.last = number;
-        self.asked.insert(number, Asked { host: host.clone(), names, until: now + PATIENCE });
+        self.asked.insert(
+            number,
+            PendingRequest { host: host.clone(), names, until: now + PAGE_TIMEOUT },
+        );
         Some(message)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::state::is_said_again;
+use super::state::is_republished;
 use super::{Delta, Message};
 use crate::model::{HostId, Record, RecordKey, StoreWrite};
 
@@ -19,7 +19,7 @@ impl Unwritten {
     pub fn add(&mut self, me: &HostId, writes: &[StoreWrite]) {
         let decided = writes.iter().filter_map(|write| match write {
             StoreWrite::Record(record) => {
-                (record.owner == *me && !is_said_again(&record.key)).then_some(&record.key)
+                (record.owner == *me && !is_republished(&record.key)).then_some(&record.key)
             }
             // A revision created here is on disk before the core knows it, and others are on the disks of other hosts.
             StoreWrite::Revision(_)
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_decisions_of_this_host_are_withheld_and_only_until_they_are_written() {
+    fn only_local_decisions_are_withheld_until_persisted() {
         let me = HostId::from("h1");
         let decided = record("h1", RecordKey::Plan("shop".into()));
         let told = [record("h1", RecordKey::Host), record("h2", RecordKey::Plan("shop".into()))];

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use ipnet::Ipv4Net;
 
+pub use crate::deprecated::usage::*;
 use crate::model::{AppName, Moment, ReplicaId, ServiceName, Usage};
 
 /// Maximum number of measurements to keep per object.
-const KEPT_MAX: usize = 64;
+const SAMPLES_MAX: usize = 64;
 /// Maximum age of measurements.
-const KEPT_FOR: Duration = Duration::from_secs(5 * 60);
+const SAMPLE_TTL: Duration = Duration::from_secs(5 * 60);
 /// Minimum interval between two measurements for computing a rate.
-const SPAN_MIN: Duration = Duration::from_millis(800);
+const RATE_WINDOW_MIN: Duration = Duration::from_millis(800);
 
 /// A set of counters, which only increase except for resets.
 pub trait Counted {
@@ -54,9 +55,9 @@ impl<T: Counted + Copy> History<T> {
         }
         self.kept.push_back((at, value));
         let is_old = |kept: &VecDeque<(Moment, T)>| {
-            kept.front().is_some_and(|(oldest, _)| at.since(*oldest) > KEPT_FOR)
+            kept.front().is_some_and(|(oldest, _)| at.since(*oldest) > SAMPLE_TTL)
         };
-        while self.kept.len() > KEPT_MAX || is_old(&self.kept) {
+        while self.kept.len() > SAMPLES_MAX || is_old(&self.kept) {
             self.kept.pop_front();
         }
     }
@@ -68,15 +69,15 @@ impl<T: Counted + Copy> History<T> {
 
     /// Returns the latest measurement, the last earlier one with sufficient distance, and the time between them.
     pub fn span(&self) -> Option<(T, T, Duration)> {
-        self.span_of(SPAN_MIN)
+        self.span_of(RATE_WINDOW_MIN)
     }
 
     /// Returns the same with a distance of at least `least`, or of the whole history if it is shorter.
     pub fn span_of(&self, least: Duration) -> Option<(T, T, Duration)> {
         let (end, last) = self.latest()?;
         let far = |by: Duration| move |(at, _): &&(Moment, T)| end.since(*at) >= by;
-        let before = self.kept.iter().rev().find(far(least.max(SPAN_MIN)));
-        let before = before.or_else(|| self.kept.front().filter(far(SPAN_MIN)))?;
+        let before = self.kept.iter().rev().find(far(least.max(RATE_WINDOW_MIN)));
+        let before = before.or_else(|| self.kept.front().filter(far(RATE_WINDOW_MIN)))?;
         Some((before.1, last, end.since(before.0)))
     }
 }
@@ -84,7 +85,7 @@ impl<T: Counted + Copy> History<T> {
 impl History<u64> {
     /// Returns the rate per second.
     pub fn per_second(&self) -> Option<f64> {
-        self.per_second_over(SPAN_MIN)
+        self.per_second_over(RATE_WINDOW_MIN)
     }
 
     /// Returns the rate over at least `least`, or `None` if the history is shorter.
@@ -108,7 +109,7 @@ pub struct Rates {
 impl History<Usage> {
     /// Returns the current resource usage.
     pub fn rates(&self) -> Option<Rates> {
-        self.rates_over(SPAN_MIN)
+        self.rates_over(RATE_WINDOW_MIN)
     }
 
     /// Returns the resource usage over at least `least`, or `None` if the history is shorter.
@@ -128,7 +129,7 @@ fn rate(more: u64, time: Duration) -> f64 {
 
 /// How a connection addressed a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Way {
+pub enum AddressKind {
     /// With the service's address.
     Address,
     /// With a published port.
@@ -137,7 +138,7 @@ pub enum Way {
 
 /// Current owners of addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Whose {
+pub struct AddressOwners {
     /// Address range of services.
     pub range: Option<Ipv4Net>,
     /// Existing apps.
@@ -149,7 +150,7 @@ pub struct Whose {
 }
 
 /// A service and how it was addressed.
-pub type Door = (AppName, ServiceName, Way);
+pub type ServiceEntrypoint = (AppName, ServiceName, AddressKind);
 
 /// Connections created by a host, by service and replica. Accumulates the kernel's counters, so that nothing is lost
 /// when they are reset or an address is reassigned.
@@ -159,14 +160,19 @@ pub struct Tally {
     seen: BTreeMap<(Ipv4Addr, Ipv4Addr), u64>,
     /// Last owner of each address.
     had: BTreeMap<Ipv4Addr, ReplicaId>,
-    services: BTreeMap<Door, History<u64>>,
+    services: BTreeMap<ServiceEntrypoint, History<u64>>,
     replicas: BTreeMap<ReplicaId, u64>,
 }
 
 impl Tally {
     /// Processes the kernel's counters: connections by requested address and endpoint.
-    pub fn add(&mut self, now: Moment, counted: &[(Ipv4Addr, Ipv4Addr, u64)], whose: &Whose) {
-        let mut more: BTreeMap<Door, u64> = BTreeMap::new();
+    pub fn add(
+        &mut self,
+        now: Moment,
+        counted: &[(Ipv4Addr, Ipv4Addr, u64)],
+        whose: &AddressOwners,
+    ) {
+        let mut more: BTreeMap<ServiceEntrypoint, u64> = BTreeMap::new();
         for (address, replica) in &whose.replicas {
             self.had.insert(*address, replica.clone());
         }
@@ -176,7 +182,7 @@ impl Tally {
             let before = self.seen.get(&pair).copied().unwrap_or_default();
             let replica = self.had.get(endpoint);
             let by_address = whose.range.is_some_and(|range| range.contains(asked));
-            let way = if by_address { Way::Address } else { Way::Port };
+            let way = if by_address { AddressKind::Address } else { AddressKind::Port };
             let by_replica = replica.map(|one| (one.app.clone(), one.service.clone()));
             let Some((app, service)) = whose.services.get(asked).cloned().or(by_replica) else {
                 // The owner is not known yet. Count the connections once it is.
@@ -202,16 +208,16 @@ impl Tally {
                 history.add(now, total);
             }
         }
-        self.forget(counted, whose);
+        self.prune(counted, whose);
     }
 
-    fn total(&self, door: &Door) -> u64 {
+    fn total(&self, door: &ServiceEntrypoint) -> u64 {
         let history = self.services.get(door);
         history.and_then(History::latest).map_or(0, |(_, total)| total)
     }
 
     /// Removes deleted apps, and former owners of addresses that are no longer relevant.
-    fn forget(&mut self, counted: &[(Ipv4Addr, Ipv4Addr, u64)], whose: &Whose) {
+    fn prune(&mut self, counted: &[(Ipv4Addr, Ipv4Addr, u64)], whose: &AddressOwners) {
         self.services.retain(|(app, ..), _| whose.apps.contains(app));
         self.replicas.retain(|replica, _| whose.apps.contains(&replica.app));
         let used: BTreeSet<Ipv4Addr> = counted.iter().map(|(_, endpoint, _)| *endpoint).collect();
@@ -219,7 +225,7 @@ impl Tally {
     }
 
     /// Returns the total connections and the rate of each service, by how it was addressed.
-    pub fn services(&self) -> impl Iterator<Item = (&Door, u64, Option<f64>)> {
+    pub fn services(&self) -> impl Iterator<Item = (&ServiceEntrypoint, u64, Option<f64>)> {
         self.services.iter().map(|(door, history)| {
             (door, history.latest().map_or(0, |(_, total)| total), history.per_second())
         })
@@ -228,7 +234,8 @@ impl Tally {
     /// Returns the rate of new connections to a service over at least `least`. Returns 0 for an unknown service, and
     /// `None` if the history is too short.
     pub fn rate_of(&self, app: &AppName, service: &ServiceName, least: Duration) -> Option<f64> {
-        let doors = [Way::Address, Way::Port].map(|way| (app.clone(), service.clone(), way));
+        let doors = [AddressKind::Address, AddressKind::Port]
+            .map(|way| (app.clone(), service.clone(), way));
         let known = doors.iter().filter_map(|door| self.services.get(door));
         known.map(|history| history.per_second_over(least)).sum()
     }
@@ -252,8 +259,8 @@ mod tests {
         ReplicaId { app: "shop".into(), service: service.into(), index }
     }
 
-    fn whose(replicas: &[(Ipv4Addr, ReplicaId)]) -> Whose {
-        Whose {
+    fn address_owners(replicas: &[(Ipv4Addr, ReplicaId)]) -> AddressOwners {
+        AddressOwners {
             range: Some("10.223.0.0/16".parse().unwrap()),
             apps: ["shop".into()].into(),
             services: [(SERVICE, ("shop".into(), "web".into()))].into(),
@@ -263,7 +270,7 @@ mod tests {
 
     /// Checks the connections by address and port, then by replica.
     #[track_caller]
-    fn check(tally: &Tally, services: &[(Way, u64)], replicas: &[(u32, u64)]) {
+    fn check(tally: &Tally, services: &[(AddressKind, u64)], replicas: &[(u32, u64)]) {
         let found: Vec<_> = tally.services().map(|((_, _, way), n, _)| (*way, n)).collect();
         assert_eq!(found, services);
         let found: Vec<_> = tally.replicas().map(|(replica, n)| (replica.index, n)).collect();
@@ -271,49 +278,61 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_added_up_over_counters_that_begin_anew() {
-        let web = whose(&[(FIRST, replica("web", 1)), (SECOND, replica("web", 2))]);
+    fn connections_accumulate_across_counter_resets() {
+        let web = address_owners(&[(FIRST, replica("web", 1)), (SECOND, replica("web", 2))]);
         let mut tally = Tally::default();
         tally.add(Moment(0), &[(SERVICE, FIRST, 5), (HOST, SECOND, 2)], &web);
-        check(&tally, &[(Way::Address, 5), (Way::Port, 2)], &[(1, 5), (2, 2)]);
+        check(&tally, &[(AddressKind::Address, 5), (AddressKind::Port, 2)], &[(1, 5), (2, 2)]);
         tally.add(Moment(1_000), &[(SERVICE, FIRST, 9), (HOST, SECOND, 2)], &web);
-        check(&tally, &[(Way::Address, 9), (Way::Port, 2)], &[(1, 9), (2, 2)]);
+        check(&tally, &[(AddressKind::Address, 9), (AddressKind::Port, 2)], &[(1, 9), (2, 2)]);
         // Another program deleted the table. Since then, there were three connections and one.
         tally.add(Moment(2_000), &[(SERVICE, FIRST, 3), (SERVICE, SECOND, 1)], &web);
-        check(&tally, &[(Way::Address, 13), (Way::Port, 2)], &[(1, 12), (2, 3)]);
+        check(&tally, &[(AddressKind::Address, 13), (AddressKind::Port, 2)], &[(1, 12), (2, 3)]);
         // The kernel removed a pair, which is then added again.
         tally.add(Moment(3_000), &[], &web);
         tally.add(Moment(4_000), &[(SERVICE, FIRST, 2)], &web);
-        check(&tally, &[(Way::Address, 15), (Way::Port, 2)], &[(1, 14), (2, 3)]);
+        check(&tally, &[(AddressKind::Address, 15), (AddressKind::Port, 2)], &[(1, 14), (2, 3)]);
     }
 
     #[test]
-    fn connections_belong_to_whoever_had_the_address() {
+    fn connections_are_attributed_to_the_address_owner_at_the_time() {
         let mut tally = Tally::default();
-        tally.add(Moment(0), &[(SERVICE, FIRST, 5)], &whose(&[(FIRST, replica("web", 1))]));
+        tally.add(
+            Moment(0),
+            &[(SERVICE, FIRST, 5)],
+            &address_owners(&[(FIRST, replica("web", 1))]),
+        );
         // The replica has stopped, but keeps its previous connections.
-        tally.add(Moment(1_000), &[(SERVICE, FIRST, 6)], &whose(&[]));
-        check(&tally, &[(Way::Address, 6)], &[(1, 6)]);
+        tally.add(Moment(1_000), &[(SERVICE, FIRST, 6)], &address_owners(&[]));
+        check(&tally, &[(AddressKind::Address, 6)], &[(1, 6)]);
         // Another replica has the address now.
-        tally.add(Moment(2_000), &[(SERVICE, FIRST, 8)], &whose(&[(FIRST, replica("web", 2))]));
-        check(&tally, &[(Way::Address, 8)], &[(1, 6), (2, 2)]);
+        tally.add(
+            Moment(2_000),
+            &[(SERVICE, FIRST, 8)],
+            &address_owners(&[(FIRST, replica("web", 2))]),
+        );
+        check(&tally, &[(AddressKind::Address, 8)], &[(1, 6), (2, 2)]);
         // The app was removed with its counters.
-        tally.add(Moment(3_000), &[(SERVICE, FIRST, 9)], &Whose::default());
+        tally.add(Moment(3_000), &[(SERVICE, FIRST, 9)], &AddressOwners::default());
         check(&tally, &[], &[]);
     }
 
     #[test]
-    fn what_came_before_anybody_knew_whose_it_is_is_counted_later() {
+    fn connections_are_counted_once_their_owner_is_known() {
         let mut tally = Tally::default();
-        tally.add(Moment(0), &[(HOST, FIRST, 5)], &Whose::default());
+        tally.add(Moment(0), &[(HOST, FIRST, 5)], &AddressOwners::default());
         check(&tally, &[], &[]);
-        tally.add(Moment(1_000), &[(HOST, FIRST, 7)], &whose(&[(FIRST, replica("web", 1))]));
-        check(&tally, &[(Way::Port, 7)], &[(1, 7)]);
+        tally.add(
+            Moment(1_000),
+            &[(HOST, FIRST, 7)],
+            &address_owners(&[(FIRST, replica("web", 1))]),
+        );
+        check(&tally, &[(AddressKind::Port, 7)], &[(1, 7)]);
     }
 
     #[test]
-    fn a_service_nobody_asks_for_any_more_comes_to_rest() {
-        let web = whose(&[(FIRST, replica("web", 1))]);
+    fn idle_service_rate_drops_to_zero() {
+        let web = address_owners(&[(FIRST, replica("web", 1))]);
         let mut tally = Tally::default();
         let mut rate = |at, connections| {
             tally.add(Moment(at), &[(SERVICE, FIRST, connections)], &web);
@@ -325,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_need_two_measurements_that_are_far_enough_apart() {
+    fn rates_need_two_samples_far_enough_apart() {
         let usage = |cpu_nanos, sent| Usage { cpu_nanos, sent, ..Usage::default() };
         let mut history = History::default();
         history.add(Moment(0), usage(1_000_000_000, 0));
@@ -341,12 +360,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn history_is_bounded() {
         let mut history = History::default();
         for n in 0..1_000 {
             history.add(Moment(n * 1_000), n);
         }
-        assert_eq!(history.kept.len(), KEPT_MAX);
+        assert_eq!(history.kept.len(), SAMPLES_MAX);
         history.add(Moment(10_000_000), 1_000);
         assert_eq!(history.kept.len(), 1);
     }

@@ -11,8 +11,8 @@ mod limits;
 use std::collections::BTreeMap;
 
 pub use self::limits::{fits, reserve, resize, size_spec};
-use super::autoscale::{of_service, peaks_of, told};
-use super::recommender::{SPARE, recommended};
+use super::autoscale::{live_reports, peaks_of, service_replicas};
+use super::recommender::{SAFETY_FACTOR, recommended};
 use super::view::ClusterView;
 use crate::model::{
     AppName, Bounds, Deployment, Life, Moment, Peak, Revision, ServiceName, Size, SizeDecision,
@@ -22,13 +22,13 @@ use crate::model::{
 /// Relative changes below this are ignored.
 const TOLERANCE: f64 = 0.1;
 /// A replica that uses this fraction of its limit probably needs more.
-const PRESSED: f64 = 0.9;
+const PRESSURE_THRESHOLD: f64 = 0.9;
 /// Factor for raising the limit in that case.
-const STEP: f64 = 1.5;
+const GROWTH_FACTOR: f64 = 1.5;
 /// CPU limits are multiples of 0.01 CPUs, as in Docker,
-const CPU_GRAIN: u64 = 10;
+const CPU_GRANULARITY: u64 = 10;
 /// and memory limits are multiples of 1 MiB.
-const MEMORY_GRAIN: u64 = 1 << 20;
+const MEMORY_GRANULARITY: u64 = 1 << 20;
 
 /// The current time on both clocks: the monotonic one for decisions, the wall clock for display.
 type Now = (Moment, WallSeconds);
@@ -57,8 +57,8 @@ pub struct Sizer {
     size: Size,
     began: Size,
     changed: Moment,
-    less_cpu: Option<Less>,
-    less_memory: Option<Less>,
+    less_cpu: Option<PendingShrink>,
+    less_memory: Option<PendingShrink>,
     hold: Option<String>,
     decisions: Vec<SizeDecision>,
     /// Time of the next decision.
@@ -66,7 +66,7 @@ pub struct Sizer {
 }
 
 /// Since when less would be sufficient, and the maximum demand since then.
-type Less = (Moment, u64);
+type PendingShrink = (Moment, u64);
 
 impl Sizer {
     /// Starts with the limits in the Compose file.
@@ -130,7 +130,7 @@ impl Sizer {
             memory: within(self.size.memory, vertical.memory),
         };
         if to != self.size {
-            self.change(to, "`min` and `max` in the file were changed".to_owned(), now);
+            self.set_size(to, "`min` and `max` in the file were changed".to_owned(), now);
         }
     }
 
@@ -150,32 +150,39 @@ impl Sizer {
         self.hold = None;
         let given = self.given();
         let window = vertical.window();
-        let one = |need, grain, given, bounds: Option<Bounds>, less: &mut Option<Less>| {
-            let aim = aim(need, grain, given, bounds?);
+        let one = |need, grain, given, bounds: Option<Bounds>, less: &mut Option<PendingShrink>| {
+            let aim = target_amount(need, grain, given, bounds?);
             step(given, aim, less, |since| now.0.since(since) >= window, now.0)
         };
         let cpu = one(
             needs.cpu_millis,
-            CPU_GRAIN,
+            CPU_GRANULARITY,
             given.cpu_millis,
             vertical.cpu_millis,
             &mut self.less_cpu,
         );
-        let memory =
-            one(needs.memory, MEMORY_GRAIN, given.memory, vertical.memory, &mut self.less_memory);
+        let memory = one(
+            needs.memory,
+            MEMORY_GRANULARITY,
+            given.memory,
+            vertical.memory,
+            &mut self.less_memory,
+        );
         if (cpu, memory) == (None, None) || now.0.since(self.changed) < window {
             return;
         }
         let why = [
-            cpu.map(|_| needs.cpu_millis.words(|millis| Size { cpu_millis: millis, memory: None })),
-            memory.map(|_| needs.memory.words(|bytes| Size { cpu_millis: None, memory: bytes })),
+            cpu.map(|_| {
+                needs.cpu_millis.describe(|millis| Size { cpu_millis: millis, memory: None })
+            }),
+            memory.map(|_| needs.memory.describe(|bytes| Size { cpu_millis: None, memory: bytes })),
         ];
         let why: Vec<String> = why.into_iter().flatten().collect();
         let to = Size { cpu_millis: cpu, memory }.or(self.size);
-        self.change(to, why.join("; "), now);
+        self.set_size(to, why.join("; "), now);
     }
 
-    fn change(&mut self, to: Size, reason: String, (moment, at): Now) {
+    fn set_size(&mut self, to: Size, reason: String, (moment, at): Now) {
         let from = self.given();
         (self.size, self.changed) = (to, moment);
         (self.less_cpu, self.less_memory) = (None, None);
@@ -186,7 +193,7 @@ impl Sizer {
 }
 
 impl Need {
-    fn words(&self, size: impl Fn(Option<u64>) -> Size) -> String {
+    fn describe(&self, size: impl Fn(Option<u64>) -> Size) -> String {
         let amount = |amount: f64| size(Some(amount as u64));
         format!(
             "the busiest replica uses {}; recommended: {}",
@@ -200,18 +207,18 @@ impl Need {
 pub fn is_capped(vertical: &Vertical, narrowed: &Vertical, given: Size) -> bool {
     let one = |own: Option<Bounds>, narrowed: Option<Bounds>, given: Option<u64>| {
         let both = narrowed.filter(|_| narrowed != own).zip(given);
-        both.is_some_and(|(narrowed, given)| !is_other(given, narrowed.max))
+        both.is_some_and(|(narrowed, given)| !exceeds_tolerance(given, narrowed.max))
     };
     one(vertical.cpu_millis, narrowed.cpu_millis, given.cpu_millis)
         || one(vertical.memory, narrowed.memory, given.memory)
 }
 
 /// Returns the target amount within the bounds. Treats NaN as 0, and limits large values.
-fn aim(need: Need, grain: u64, given: Option<u64>, bounds: Bounds) -> u64 {
+fn target_amount(need: Need, grain: u64, given: Option<u64>, bounds: Bounds) -> u64 {
     let Need { recommended, now } = need;
-    let is_pressed = |given: &u64| now >= *given as f64 * PRESSED;
-    let pressed = given.filter(is_pressed).map_or(0.0, |given| given as f64 * STEP);
-    let needed = recommended.max(now * SPARE).max(pressed).ceil() as u64;
+    let is_pressed = |given: &u64| now >= *given as f64 * PRESSURE_THRESHOLD;
+    let pressed = given.filter(is_pressed).map_or(0.0, |given| given as f64 * GROWTH_FACTOR);
+    let needed = recommended.max(now * SAFETY_FACTOR).max(pressed).ceil() as u64;
     bounds.clamp(needed.div_ceil(grain).saturating_mul(grain))
 }
 
@@ -219,15 +226,15 @@ fn aim(need: Need, grain: u64, given: Option<u64>, bounds: Bounds) -> u64 {
 fn step(
     given: Option<u64>,
     aim: u64,
-    less: &mut Option<Less>,
+    less: &mut Option<PendingShrink>,
     is_long: impl Fn(Moment) -> bool,
     now: Moment,
 ) -> Option<u64> {
     if let Some(given) = given.filter(|given| aim >= *given) {
         *less = None;
-        return is_other(given, aim).then_some(aim);
+        return exceeds_tolerance(given, aim).then_some(aim);
     }
-    if given.is_some_and(|given| !is_other(given, aim)) {
+    if given.is_some_and(|given| !exceeds_tolerance(given, aim)) {
         *less = None;
         return None;
     }
@@ -236,7 +243,7 @@ fn step(
     is_long(since).then_some(most)
 }
 
-fn is_other(given: u64, aim: u64) -> bool {
+fn exceeds_tolerance(given: u64, aim: u64) -> bool {
     aim != given && given.abs_diff(aim) as f64 >= given as f64 * TOLERANCE
 }
 
@@ -275,10 +282,10 @@ pub fn needs(
     app: &AppName,
     service: &ServiceName,
 ) -> Result<Needs, String> {
-    let told = told(view, app);
+    let told = live_reports(view, app);
     let mut now = Peak { cpus: 0.0, memory: 0.0 };
     let mut n_ready = 0;
-    for assignment in of_service(view.plans.get(app).copied(), service) {
+    for assignment in service_replicas(view.plans.get(app).copied(), service) {
         if !view.status(assignment).is_some_and(|status| status.ready) {
             continue;
         }
@@ -290,7 +297,8 @@ pub fn needs(
             mine.find(|one| one.generation == assignment.generation)
         });
         let both = measured.and_then(|one| one.cpus.zip(one.memory));
-        let Some((cpus, memory)) = both.filter(|(cpus, memory)| is_amount(*cpus, *memory)) else {
+        let Some((cpus, memory)) = both.filter(|(cpus, memory)| is_valid_amount(*cpus, *memory))
+        else {
             let index = assignment.replica.index;
             return Err(format!("`{service}/{index}` has not been measured yet"));
         };
@@ -300,7 +308,7 @@ pub fn needs(
         return Err("no replica is ready".to_owned());
     }
     let peaks = peaks_of(&told, service);
-    let peak = recommended(peaks.iter()).filter(|peak| is_amount(peak.cpus, peak.memory));
+    let peak = recommended(peaks.iter()).filter(|peak| is_valid_amount(peak.cpus, peak.memory));
     let Some(peak) = peak else {
         return Err("there are not enough measurements yet".to_owned());
     };
@@ -310,7 +318,7 @@ pub fn needs(
     })
 }
 
-fn is_amount(cpus: f64, memory: f64) -> bool {
+fn is_valid_amount(cpus: f64, memory: f64) -> bool {
     [cpus, memory].iter().all(|amount| amount.is_finite() && *amount >= 0.0)
 }
 

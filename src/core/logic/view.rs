@@ -387,14 +387,14 @@ impl<'a> ClusterView<'a> {
     /// It is unknown which container of a pod listens on a port, so all must have started once. If one fails later, the
     /// ports of the others stay available.
     fn was_ready(&self, assignment: &Assignment) -> bool {
-        let came_up = |companion: Assignment| self.last_status(&companion).is_some_and(came_up);
+        let came_up = |companion: Assignment| self.last_status(&companion).is_some_and(has_started);
         self.last_status(assignment).is_some_and(|status| status.ready)
             && self.companions(assignment).all(came_up)
     }
 }
 
 /// Returns true if a replica is ready, was ready, or has had enough time to start.
-pub(super) fn came_up(status: &ReplicaStatus) -> bool {
+pub(super) fn has_started(status: &ReplicaStatus) -> bool {
     let begins = match status.phase {
         Phase::Pending | Phase::Pulling | Phase::Starting => true,
         Phase::Running => status.health == Health::Starting,

@@ -11,7 +11,7 @@ pub mod together;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::own::own_volumes;
+use self::own::replica_volumes;
 use super::targets::spec_of;
 use super::view::ClusterView;
 use super::volumes::handover::is_in_transit;
@@ -79,7 +79,7 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
     for (app, plan) in &view.plans {
         let revision = view.state.winner(app).filter(|revision| revision.intent == Intent::Run);
         if let Some(revision) = revision {
-            finder.look_at(view, plan, revision);
+            finder.visit_app(view, plan, revision);
         }
     }
     let mut work = finder.finish(apps);
@@ -90,7 +90,7 @@ pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
 }
 
 /// Returns why a volume cannot be backed up.
-pub(super) fn obstacle(spec: &VolumeSpec) -> Option<&'static str> {
+pub(super) fn skip_reason(spec: &VolumeSpec) -> Option<&'static str> {
     let is_plain = spec.driver.as_deref().is_none_or(|driver| driver == "local")
         && spec.driver_opts.is_empty();
     match spec.reach() {
@@ -103,7 +103,7 @@ pub(super) fn obstacle(spec: &VolumeSpec) -> Option<&'static str> {
 
 /// A volume with everything that is known about its use on this host.
 #[derive(Default)]
-struct Found {
+struct VolumeUse {
     apps: BTreeSet<AppName>,
     rules: VolumeRules,
     /// Whether a service writes to it that can be stopped.
@@ -117,7 +117,7 @@ struct Found {
 
 #[derive(Default)]
 struct Finder {
-    volumes: BTreeMap<String, Found>,
+    volumes: BTreeMap<String, VolumeUse>,
     /// Volumes that belong together.
     ties: Vec<BTreeSet<String>>,
     /// Volumes of single replicas by service. They belong together, too.
@@ -128,14 +128,15 @@ struct Finder {
 }
 
 impl Finder {
-    fn look_at(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
+    fn visit_app(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
         // Volumes of jobs and of services without replicas.
         let here = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
         for spec in revision.volumes.values().filter(here) {
             self.volume(&plan.app, spec);
         }
         // Volumes of replicas that are not needed at the moment.
-        let own = revision.volumes.keys().flat_map(|key| own_volumes(view, (revision, plan), key));
+        let own =
+            revision.volumes.keys().flat_map(|key| replica_volumes(view, (revision, plan), key));
         for (spec, _) in own.filter(|(_, host)| host == view.me) {
             self.volume(&plan.app, &spec);
         }
@@ -143,12 +144,12 @@ impl Finder {
             let revision = view.state.revision(&plan.app, &assignment.revision);
             let deployment = spec_of(view.state, plan, assignment);
             if let (Some(revision), Some(deployment)) = (revision, deployment) {
-                self.look_at_replica(view, plan, (revision, &*deployment), assignment);
+                self.visit_replica(view, plan, (revision, &*deployment), assignment);
             }
         }
     }
 
-    fn look_at_replica(
+    fn visit_replica(
         &mut self,
         view: &ClusterView<'_>,
         plan: &Plan,
@@ -165,7 +166,7 @@ impl Finder {
         let is_active = !ends && !assignment.is_over() && !plan.held.contains_key(&replica.service);
         if status.is_some_and(|status| status.own_data) {
             let data = format!("volumes without a name of service `{}`", replica.service);
-            self.leave_out(&replica.app, data, "give them a name in the Compose file");
+            self.exclude(&replica.app, data, "give them a name in the Compose file");
         }
         let rules = &deployment.backup;
         let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
@@ -232,7 +233,7 @@ impl Finder {
                     *volumes.entry(name).or_default() |= !mount.read_only;
                 }
                 MountSource::Bind { path, .. } if !mount.read_only && !is_system_path(path) => {
-                    self.leave_out(app, format!("`{path}`"), "it is not a volume");
+                    self.exclude(app, format!("`{path}`"), "it is not a volume");
                 }
                 MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {}
             }
@@ -242,9 +243,9 @@ impl Finder {
     }
 
     /// Returns the entry of a volume, or `None` if it cannot be backed up.
-    fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut Found> {
-        if let Some(reason) = obstacle(spec) {
-            self.leave_out(app, format!("volume `{}`", spec.name), reason);
+    fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut VolumeUse> {
+        if let Some(reason) = skip_reason(spec) {
+            self.exclude(app, format!("volume `{}`", spec.name), reason);
             return None;
         }
         let found = self.volumes.entry(spec.name.clone()).or_default();
@@ -255,7 +256,7 @@ impl Finder {
         Some(found)
     }
 
-    fn leave_out(&mut self, app: &AppName, data: String, reason: &str) {
+    fn exclude(&mut self, app: &AppName, data: String, reason: &str) {
         let reason = reason.to_owned();
         self.left_out.insert(NotBackedUp { app: app.clone(), data, reason });
     }
@@ -265,7 +266,7 @@ impl Finder {
         self.left_out.retain(|one| is_asked(&one.app));
         self.volumes.retain(|_, found| !found.rules.skip && found.apps.iter().any(is_asked));
         self.ties.extend(std::mem::take(&mut self.own).into_values());
-        let groups = joined(self.volumes.keys(), &self.ties).into_iter();
+        let groups = connected_groups(self.volumes.keys(), &self.ties).into_iter();
         let groups = groups.map(|names| {
             let callers = self.callers.iter().filter(|(_, used)| !used.is_disjoint(&names));
             let callers = callers.map(|(caller, _)| caller.clone()).collect();
@@ -298,7 +299,7 @@ impl Finder {
 }
 
 /// Groups names that are tied to each other, directly or through others.
-fn joined<'n>(
+fn connected_groups<'n>(
     names: impl Iterator<Item = &'n String>,
     ties: &[BTreeSet<String>],
 ) -> Vec<BTreeSet<String>> {

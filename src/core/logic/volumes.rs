@@ -23,7 +23,7 @@ pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedR
     let winner = view.state.winner(app)?;
     match winner.intent {
         Intent::Run => Some(winner),
-        Intent::Remove => runs(view, app).max_by_key(|one| (one.sequence, one.id())),
+        Intent::Remove => running_revisions(view, app).max_by_key(|one| (one.sequence, one.id())),
         Intent::RemoveWithVolumes => None,
     }
 }
@@ -47,7 +47,10 @@ pub fn may_mount(view: &ClusterView<'_>, assignment: &Assignment, data: &str) ->
 }
 
 /// Returns the stored revisions in which an app ran.
-fn runs<'a>(view: &ClusterView<'a>, app: &AppName) -> impl Iterator<Item = &'a SealedRevision> {
+fn running_revisions<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+) -> impl Iterator<Item = &'a SealedRevision> {
     view.state.revisions(app).map(|(_, one)| one).filter(|one| one.intent == Intent::Run)
 }
 
@@ -58,7 +61,7 @@ pub fn mounted(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> 
 }
 
 /// Returns the other apps that mount volumes, with these volumes. An app that is down still counts.
-pub fn of_other_apps<'a>(
+pub fn used_by_other_apps<'a>(
     view: &ClusterView<'a>,
     app: &AppName,
 ) -> Vec<(&'a SealedRevision, BTreeSet<String>)> {

@@ -29,7 +29,7 @@ pub struct Autoscale {
     pub down: ScaleBehavior,
     /// The last manually chosen number of replicas (`muster scale`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<AskedReplicas>,
+    pub asked: Option<ManualReplicas>,
 }
 
 impl Autoscale {
@@ -51,7 +51,7 @@ impl Autoscale {
 
 /// A manually chosen number of replicas, from which autoscaling continues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedReplicas {
+pub struct ManualReplicas {
     /// Number of replicas.
     pub replicas: u32,
     /// Increases with each request, so that the same number can be requested again.
@@ -314,7 +314,7 @@ impl Fetched {
 pub struct Scaling {
     /// Desired number of replicas.
     pub target: u32,
-    /// The last processed [`AskedReplicas::number`].
+    /// The last processed [`ManualReplicas::number`].
     #[serde(default)]
     pub asked: u32,
     /// Recent recommendations for scaling down, highest first.

@@ -77,7 +77,7 @@ pub enum BackupError {
 
 /// Fields that all formats share, read first.
 #[derive(Deserialize)]
-struct Head {
+struct Header {
     format: u32,
     muster: String,
 }
@@ -89,7 +89,7 @@ impl Backup {
     ///
     /// If it is not a backup or was created by a newer version.
     pub fn read(text: &[u8]) -> Result<Self, BackupError> {
-        let Head { format, muster } = serde_json::from_slice(text).map_err(BackupError::Other)?;
+        let Header { format, muster } = serde_json::from_slice(text).map_err(BackupError::Other)?;
         if format > BACKUP_FORMAT {
             return Err(BackupError::Newer { format, muster });
         }

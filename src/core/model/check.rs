@@ -28,7 +28,7 @@ impl Checks {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// The probe.
-    pub ask: Ask,
+    pub ask: ProbeAction,
     /// Interval between probes in milliseconds.
     pub interval_ms: u64,
     /// Timeout of a probe in milliseconds.
@@ -52,7 +52,7 @@ impl Check {
 /// A probe.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum ProbeAction {
     /// An HTTP GET request.
     Http {
         /// Port in the container.

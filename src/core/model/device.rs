@@ -10,7 +10,7 @@ use super::Protocol;
 pub const RESOURCE_LABEL: &str = "muster.resource.";
 
 /// Capabilities that every GPU has besides `gpu`, as known to Docker's drivers.
-const OF_GPUS: [&str; 7] =
+const GPU_CAPABILITIES: [&str; 7] =
     ["compute", "compat32", "display", "graphics", "ngx", "utility", "video"];
 
 /// Resources of a host besides CPU and memory.
@@ -124,7 +124,7 @@ impl DeviceRequest {
             "cdi" => device.cdi_name().is_some(),
             driver => device.driver == driver,
         });
-        is_driver && self.capabilities.iter().all(|capability| device.can(capability))
+        is_driver && self.capabilities.iter().all(|capability| device.has_capability(capability))
     }
 }
 
@@ -141,11 +141,11 @@ impl HostDevice {
         }
     }
 
-    fn can(&self, capability: &str) -> bool {
+    fn has_capability(&self, capability: &str) -> bool {
         let is_gpu = self.class == "gpu";
         self.class == capability
             || self.driver == capability
-            || is_gpu && OF_GPUS.contains(&capability)
+            || is_gpu && GPU_CAPABILITIES.contains(&capability)
     }
 }
 
@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_declares_a_resource_or_says_why_not() {
+    fn resource_label_parses_or_fails_with_the_reason() {
         assert_eq!(declared_resource("disk", "ssd"), Ok(None));
         assert_eq!(declared_resource("muster.resource.zigbee", "2"), Ok(Some(("zigbee", 2))));
         for (key, value) in [("muster.resource.", "1"), ("muster.resource.zigbee", "lots")] {
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_agent_says_has_no_inventory() {
+    fn facts_from_older_agents_have_no_inventory() {
         let old: Inventory = serde_json::from_str("{}").unwrap();
         assert!(old.is_empty());
         assert_eq!(serde_json::to_string(&old).unwrap(), "{}");

@@ -83,11 +83,11 @@ impl Provider {
         }
         let (min, max) = (self.hosts_min, self.hosts_max);
         if min == 0 || max > Self::HOSTS_MOST {
-            let words = format!(
+            let message = format!(
                 "invalid number of hosts: {min} to {max} is not between 1 and {}",
                 Self::HOSTS_MOST
             );
-            return Err((words, "change `--min` or `--max`"));
+            return Err((message, "change `--min` or `--max`"));
         }
         if min > max {
             return Err((

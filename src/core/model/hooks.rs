@@ -76,14 +76,14 @@ pub struct Step {
 /// The `pre_stop` hooks of a container. Stored in one of its labels, because its revision may be unknown by the time it
 /// is stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Farewell {
+pub struct PreStopHooks {
     /// Commands to run in this order.
     pub hooks: Vec<Hook>,
     /// Total timeout in milliseconds: the container's grace period.
     pub limit_ms: u64,
 }
 
-impl Farewell {
+impl PreStopHooks {
     /// Returns the value for a container with this spec, or `None` without `pre_stop`.
     pub fn of(spec: &ContainerSpec) -> Option<Self> {
         let hooks = spec.hooks.pre_stop.clone();

@@ -11,12 +11,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
 /// Bytes of an id that are compared without following its pointer: all of a [`HostId`], and most names.
-const START: usize = 16;
+const PREFIX_LEN: usize = 16;
 
 /// The first bytes of a text as two numbers that compare like them. A shorter text ends with zeros.
-fn start_of(text: &str) -> [u64; 2] {
-    let mut bytes = [0; START];
-    let length = text.len().min(START);
+fn prefix_of(text: &str) -> [u64; 2] {
+    let mut bytes = [0; PREFIX_LEN];
+    let length = text.len().min(PREFIX_LEN);
     bytes[..length].copy_from_slice(&text.as_bytes()[..length]);
     let number = u128::from_be_bytes(bytes);
     [(number >> 64) as u64, number as u64]
@@ -27,7 +27,7 @@ macro_rules! string_id {
         $(#[$doc])*
         #[derive(Clone)]
         pub struct $name {
-            /// See [`start_of`]. Every decision uses maps of ids, and without it, comparing keys takes a quarter of the time.
+            /// See [`prefix_of`]. Every decision uses maps of ids, and without it, comparing keys takes a quarter of the time.
             start: [u64; 2],
             text: Arc<str>,
         }
@@ -36,7 +36,7 @@ macro_rules! string_id {
             /// Wraps a text that is known to be valid.
             pub fn new(text: impl AsRef<str>) -> Self {
                 let text = text.as_ref();
-                Self { start: start_of(text), text: Arc::from(text) }
+                Self { start: prefix_of(text), text: Arc::from(text) }
             }
 
             /// Returns the text.
@@ -49,7 +49,7 @@ macro_rules! string_id {
             #[inline]
             fn cmp(&self, other: &Self) -> Ordering {
                 match self.start.cmp(&other.start) {
-                    Ordering::Equal if self.text.len().max(other.text.len()) <= START => {
+                    Ordering::Equal if self.text.len().max(other.text.len()) <= PREFIX_LEN => {
                         self.text.len().cmp(&other.text.len())
                     }
                     Ordering::Equal => self.text.cmp(&other.text),
@@ -70,7 +70,7 @@ macro_rules! string_id {
             fn eq(&self, other: &Self) -> bool {
                 self.start == other.start
                     && self.text.len() == other.text.len()
-                    && (self.text.len() <= START
+                    && (self.text.len() <= PREFIX_LEN
                         || Arc::ptr_eq(&self.text, &other.text)
                         || self.text == other.text)
             }
@@ -251,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_compare_like_their_texts() {
+    fn ids_compare_like_strings() {
         let long = "a name that is longer";
         let texts = ["", "a", "a\0", "b", "sixteen-letters-", "sixteen-letters-\0", "zwölf", long];
         let texts = texts.into_iter().chain([long, "a name that is other", "a name that is l"]);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_are_called_as_by_docker_compose() {
+    fn container_names_match_docker_compose() {
         let replica = ReplicaId { app: "shop".into(), service: "web-run".into(), index: 3 };
         assert_eq!(replica.container_name(), "shop-web-run-3");
         assert_eq!(replica.unique_name(Generation(7)), "shop-web-run-3.7");
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_debug_form_that_hosts_hash_stays_the_same() {
+    fn hashed_debug_format_is_stable() {
         assert_eq!(format!("{:?}", HostId::new("h1")), r#"HostId("h1")"#);
     }
 }

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_are_as_docker_lists_them() {
+    fn references_are_normalized_like_docker() {
         for (reference, expected) in [
             ("redis", "redis:latest"),
             ("redis:7", "redis:7"),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn full_references_name_their_registry() {
+    fn full_references_include_the_registry() {
         for (reference, expected) in [
             ("redis", "docker.io/library/redis:latest"),
             ("grafana/grafana:11", "docker.io/grafana/grafana:11"),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_can_be_a_tag_and_back() {
+    fn digest_tag_round_trips() {
         let digest = "ab".repeat(32);
         let reference = format!("docker.io/library/redis:7@sha256:{digest}");
         let tag = digest_tag(&reference).expect("it has a digest");

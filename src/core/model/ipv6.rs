@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ipv6_addresses_lead_back_to_their_block() {
+    fn ipv6_addresses_map_back_to_their_block() {
         let net = |text: &str| text.parse::<Ipv4Net>().unwrap();
         assert_eq!(ipv6_range(net("10.208.0.0/12")).to_string(), "fd6d:7573:ad0::/44");
         let block = net("10.208.16.64/26");

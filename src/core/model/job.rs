@@ -96,7 +96,7 @@ pub struct RunRequest {
     /// Increases with each request of this host. The plan contains the last processed number.
     pub number: u64,
     /// The request.
-    pub wish: RunWish,
+    pub wish: RunAction,
     /// The remote operator; `None` for a local user of that host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
@@ -105,7 +105,7 @@ pub struct RunRequest {
 /// A request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RunWish {
+pub enum RunAction {
     /// Start a run of a job, or a one-off container of a service.
     Run {
         /// The job or the service.
@@ -218,7 +218,7 @@ pub struct Runs {
     pub runs: BTreeMap<u32, Run>,
     /// The last scheduled time without a run, with the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub left_out: Option<LeftOut>,
+    pub left_out: Option<SkippedRun>,
 }
 
 /// Progress of a schedule.
@@ -233,17 +233,17 @@ pub struct Fired {
 
 /// A scheduled time without a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeftOut {
+pub struct SkippedRun {
     /// The scheduled time.
     pub at: WallSeconds,
     /// The reason.
-    pub why: WhyLeftOut,
+    pub why: SkipReason,
 }
 
 /// Why there was no run at a scheduled time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum WhyLeftOut {
+pub enum SkipReason {
     /// Another run was in progress, and `concurrency` is `forbid`.
     Busy {
         /// Its number.
@@ -258,7 +258,7 @@ pub enum WhyLeftOut {
     Missed,
 }
 
-impl fmt::Display for WhyLeftOut {
+impl fmt::Display for SkipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Busy { run } => write!(f, "run {run} was still in progress"),

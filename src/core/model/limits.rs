@@ -141,7 +141,7 @@ impl Limit {
 
 /// Why a revision is too large.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Exceeded {
+pub struct LimitExceeded {
     /// The limit.
     pub limit: Limit,
     /// The service or job with which it is exceeded, if the limit concerns those.
@@ -154,19 +154,20 @@ pub struct Exceeded {
 /// # Errors
 ///
 /// The first limit that is exceeded.
-pub fn check(revision: &Revision, n_hosts: usize) -> Result<(), Exceeded> {
-    let of_app = |limit| Exceeded { limit, service: None };
+pub fn check(revision: &Revision, n_hosts: usize) -> Result<(), LimitExceeded> {
+    let of_app = |limit| LimitExceeded { limit, service: None };
     check_app(revision).map_err(of_app)?;
     let mut totals = Totals::default();
     for (name, deployment) in revision.all_deployments() {
         // The members of a pod have as many replicas as its leader.
         let leader = deployment.joins.as_ref().and_then(|name| revision.deployments.get(name));
-        let counts = [Some(deployment), leader].into_iter().flatten().map(|one| most(one, n_hosts));
+        let counts =
+            [Some(deployment), leader].into_iter().flatten().map(|one| peak_replicas(one, n_hosts));
         let added = totals.add(deployment, counts.max().unwrap_or(1));
-        added.map_err(|limit| Exceeded { limit, service: Some(name.clone()) })?;
+        added.map_err(|limit| LimitExceeded { limit, service: Some(name.clone()) })?;
     }
     Footprint::of(revision).check().map_err(of_app)?;
-    check_filled_names(revision).map_err(of_app)
+    check_expanded_names(revision).map_err(of_app)
 }
 
 fn check_app(revision: &Revision) -> Result<(), Limit> {
@@ -190,7 +191,7 @@ fn check_app(revision: &Revision) -> Result<(), Limit> {
 }
 
 /// Returns the highest number of replicas that a deployment can reach, and at least 1.
-fn most(deployment: &Deployment, n_hosts: usize) -> u64 {
+fn peak_replicas(deployment: &Deployment, n_hosts: usize) -> u64 {
     let scaled = deployment.autoscale.as_ref().map_or(0, |rules| rules.max);
     match deployment.replicas {
         Replicas::Count(count) => u64::from(count.max(scaled)).max(1),
@@ -260,11 +261,12 @@ fn check_intervals(deployment: &Deployment) -> Result<(), Limit> {
 }
 
 /// Checks the names of the volumes of each replica, since a short template can yield a long name.
-fn check_filled_names(revision: &Revision) -> Result<(), Limit> {
+fn check_expanded_names(revision: &Revision) -> Result<(), Limit> {
     for (_, deployment) in revision.all_deployments() {
         let specs = deployment.volumes().into_iter().filter_map(|key| revision.volumes.get(key));
         for spec in specs.filter(|spec| spec.name.contains("{{")) {
-            let indexes = (1..=most(deployment, 1)).filter_map(|index| u32::try_from(index).ok());
+            let indexes =
+                (1..=peak_replicas(deployment, 1)).filter_map(|index| u32::try_from(index).ok());
             let mut values =
                 indexes.filter_map(|index| deployment.template_values(&revision.app, index, None));
             if values.any(|values| values.fill(&spec.name).len() > NAME_MAX) {

@@ -56,7 +56,7 @@ impl VolumeSpec {
         match self.driver.as_deref().unwrap_or("local") {
             "local" => match self.option("type").as_str() {
                 "tmpfs" | "ramfs" => Reach::Memory,
-                kind if is_remote(kind) && !self.is_served_here() => Reach::Everywhere,
+                kind if is_remote(kind) && !self.is_served_locally() => Reach::Everywhere,
                 _ => Reach::Host,
             },
             driver => {
@@ -77,7 +77,7 @@ impl VolumeSpec {
     }
 
     /// Returns true if the file server is the host itself, so that each host has different data.
-    fn is_served_here(&self) -> bool {
+    fn is_served_locally(&self) -> bool {
         let options = self.option("o");
         let server = options.split(',').find_map(|word| word.trim().strip_prefix("addr="));
         let device = self.option("device");
@@ -94,12 +94,12 @@ impl VolumeSpec {
 
 /// Where data is initially created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Begins {
+pub enum DataOrigin {
     /// By muster, on any host that the planner selects.
     Anywhere,
     /// By somebody else before: a path or an external volume.
     Before,
-    /// Like [`Begins::Anywhere`], but lost whenever no running container mounts it.
+    /// Like [`DataOrigin::Anywhere`], but lost whenever no running container mounts it.
     InMemory,
 }
 
@@ -111,7 +111,7 @@ pub struct LocalData {
     /// The host path, if a user has chosen one.
     pub path: Option<String>,
     /// Where it is initially created.
-    pub begins: Begins,
+    pub begins: DataOrigin,
 }
 
 impl LocalData {
@@ -161,7 +161,7 @@ impl Revision {
         let own = self.data_of(deployment, values.as_ref()).into_iter();
         let own = own.filter(|data| !common.contains(data)).map(|data| match data.path {
             // Unlike other paths, it need not be where `up` is run.
-            Some(_) => LocalData { begins: Begins::Anywhere, ..data },
+            Some(_) => LocalData { begins: DataOrigin::Anywhere, ..data },
             None => data,
         });
         own.collect()
@@ -192,7 +192,7 @@ impl Revision {
                 let path = values.map_or(Cow::Borrowed(path.as_str()), |values| values.fill(path));
                 let path =
                     Some(path).filter(|path| !is_system_path(path)).map(|p| clean_path(&p))?;
-                Some(LocalData { name: path.clone(), path: Some(path), begins: Begins::Before })
+                Some(LocalData { name: path.clone(), path: Some(path), begins: DataOrigin::Before })
             }
             MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
         };
@@ -202,7 +202,7 @@ impl Revision {
             Some(values) => LocalData {
                 name: format!("{}.{}:{}", values.service_name, values.task_slot, data.name),
                 path: None,
-                begins: Begins::Anywhere,
+                begins: DataOrigin::Anywhere,
             },
             None => data,
         });
@@ -258,7 +258,11 @@ impl Revision {
 
     fn local_volume(&self, key: &str, values: Option<&TemplateValues>) -> Option<LocalData> {
         let Some(spec) = self.volumes.get(key) else {
-            return Some(LocalData { name: key.to_owned(), path: None, begins: Begins::Anywhere });
+            return Some(LocalData {
+                name: key.to_owned(),
+                path: None,
+                begins: DataOrigin::Anywhere,
+            });
         };
         let spec = match values {
             Some(values) => Cow::Owned(values.fill_volume(spec)),
@@ -268,9 +272,9 @@ impl Revision {
         let begins = match spec.reach() {
             Reach::Everywhere => return None,
             Reach::Memory if !self.is_shared(key) => return None,
-            Reach::Memory => Begins::InMemory,
-            Reach::Host if spec.external || path.is_some() => Begins::Before,
-            Reach::Host => Begins::Anywhere,
+            Reach::Memory => DataOrigin::InMemory,
+            Reach::Host if spec.external || path.is_some() => DataOrigin::Before,
+            Reach::Host => DataOrigin::Anywhere,
         };
         Some(LocalData { name: spec.name.clone(), path, begins })
     }
@@ -303,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_reached_from_where_its_bytes_are() {
+    fn volume_reach_depends_on_its_backing_store() {
         let nas = [("o", "addr=10.0.0.5,rw,nfsvers=4"), ("device", ":/export/media")];
         let own = [("o", "addr=127.0.0.1,rw"), ("device", ":/export/media")];
         let typed =
@@ -347,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_overlap_when_one_is_in_the_other() {
+    fn nested_paths_overlap() {
         let path = |path: &str| {
             let mut one = deployment("a", 1);
             one.container.mounts.push(bind(path));
@@ -367,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_gives_each_replica_its_own_data() {
+    fn template_gives_each_replica_its_own_data() {
         let mut db = deployment("db", 3);
         db.container.mounts =
             [volume("common"), volume("own"), volume("cache"), volume("nas")].into();
@@ -400,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_one_host_has_ties_a_service_to_it() {
+    fn only_local_data_pins_a_service() {
         let mut web = deployment("a", 1);
         web.container.mounts = ["data", "nas", "scratch", "disk", "found"].map(volume).to_vec();
         web.container.mounts.extend([bind("/etc/timezone"), bind("/srv/site/")]);
@@ -413,14 +417,14 @@ mod tests {
         set(&mut all, "scratch", spec(None, &[("type", "tmpfs"), ("device", "tmpfs")]));
         set(&mut all, "disk", spec(None, &[("o", "bind"), ("device", "/mnt/disk/")]));
         set(&mut all, "found", VolumeSpec { external: true, ..spec(None, &[]) });
-        let names = |all: &Revision| -> Vec<(String, Begins)> {
+        let names = |all: &Revision| -> Vec<(String, DataOrigin)> {
             all.local_data(&web).into_iter().map(|data| (data.name, data.begins)).collect()
         };
         let expected = [
-            ("/srv/site", Begins::Before),
-            ("shop_data", Begins::Anywhere),
-            ("shop_disk", Begins::Before),
-            ("shop_found", Begins::Before),
+            ("/srv/site", DataOrigin::Before),
+            ("shop_data", DataOrigin::Anywhere),
+            ("shop_disk", DataOrigin::Before),
+            ("shop_found", DataOrigin::Before),
         ];
         let mut expected = expected.map(|(name, begins)| (name.to_owned(), begins)).to_vec();
         assert_eq!(names(&all), expected);
@@ -428,7 +432,7 @@ mod tests {
         let mut other = deployment("b", 1);
         other.container.mounts.push(volume("scratch"));
         all.deployments.insert("other".into(), other);
-        expected.push(("shop_scratch".to_owned(), Begins::InMemory));
+        expected.push(("shop_scratch".to_owned(), DataOrigin::InMemory));
         assert_eq!(names(&all), expected);
     }
 }

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_is_found_by_reference_and_id() {
+    fn image_is_found_by_reference_and_id() {
         let image = LocalImage {
             id: format!("sha256:{}", "0123456789ab".repeat(5)),
             references: ["redis:7".to_owned(), "redis:latest".to_owned()].into(),

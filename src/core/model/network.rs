@@ -58,12 +58,12 @@ impl PublishedPort {
     pub fn collides(&self, other: &Self) -> bool {
         self.published == other.published
             && self.protocol == other.protocol
-            && meet(self.host_ip, other.host_ip)
+            && addresses_overlap(self.host_ip, other.host_ip)
     }
 }
 
 /// Returns true if both include the same address.
-fn meet(one: Option<IpAddr>, other: Option<IpAddr>) -> bool {
+fn addresses_overlap(one: Option<IpAddr>, other: Option<IpAddr>) -> bool {
     let (Some(one), Some(other)) = (one, other) else { return true };
     let (one, other) = (one.to_canonical(), other.to_canonical());
     let is_all = one.is_unspecified() || other.is_unspecified();

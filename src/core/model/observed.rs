@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Farewell, Generation, Limits, ReplicaId};
+use super::{Generation, Limits, PreStopHooks, ReplicaId};
 
 /// A container with muster's labels, as currently reported by its engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct Container {
     /// Index of an init container, from its labels; `None` for the replica's main container.
     pub step: Option<u32>,
     /// Its `pre_stop` hooks, from its labels.
-    pub farewell: Option<Farewell>,
+    pub farewell: Option<PreStopHooks>,
     /// Its current limits.
     pub limits: Limits,
     /// The first TCP port that it exposes, by its image or the Compose file.

@@ -44,10 +44,10 @@ const SYSTEM_TREES: [&str; 8] = [
 ];
 
 /// Folders that belong to each host, including everything below them, in addition to [`SYSTEM_TREES`].
-const OWN_TREES: &[&str] =
+const OS_TREES: &[&str] =
     &["/boot", "/etc/pki", "/etc/ssl", "/usr/bin", "/usr/lib", "/usr/sbin", "/var/log"];
 /// Folders that belong to each host, excluding everything below them.
-const OWN: &[&str] = &[
+const OS_DIRS: &[&str] = &[
     "/",
     "/bin",
     "/etc",
@@ -123,7 +123,7 @@ pub fn is_system_path(path: &str) -> bool {
 pub fn is_os_path(path: &str) -> bool {
     let path = clean_path(path);
     let is_own =
-        OWN.contains(&path.as_str()) || OWN_TREES.iter().any(|tree| is_within(&path, tree));
+        OS_DIRS.contains(&path.as_str()) || OS_TREES.iter().any(|tree| is_within(&path, tree));
     is_own || is_system_path(&path)
 }
 

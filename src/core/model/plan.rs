@@ -6,9 +6,9 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AppName, BehindProxy, GangState, Generation, Hold, HostId, Intent, NetworkName, Reload,
-    ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling, ServiceName, Setback,
-    Size, Sizing, Takeover, Waiting,
+    AppName, BehindProxy, GangState, Generation, Hold, HostId, Intent, MoveBackoff, NetworkName,
+    Reload, ReplicaId, RequestProgress, RevisionId, Rollout, Run, Runs, Scaling, ServiceName, Size,
+    Sizing, Takeover, Waiting,
 };
 
 /// The plan of an app. It leaves no choices to the hosts that execute it.
@@ -68,7 +68,7 @@ pub struct Plan {
     pub gangs: BTreeMap<ServiceName, GangState>,
     /// Hosts to which replicas of a service failed to move.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub setbacks: BTreeMap<ServiceName, BTreeMap<HostId, Setback>>,
+    pub setbacks: BTreeMap<ServiceName, BTreeMap<HostId, MoveBackoff>>,
     /// Generations of failed moves, by service and index. They are higher than the current ones, and have to be
     /// removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn architectures_are_the_same_in_every_spelling() {
+    fn architecture_aliases_are_equal() {
         for (one, other, same) in [
             ("x86_64", "amd64", true),
             ("AMD64", "x86-64", true),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_platform_fits_by_what_it_names() {
+    fn platform_matches_on_specified_parts() {
         for (wanted, offered, fits) in [
             ("linux/arm64", "linux/arm64/v8", true),
             ("linux/x86_64", "linux/amd64", true),

@@ -26,7 +26,7 @@ pub(super) fn companions(revision: &Revision) -> Companions {
 }
 
 /// Combines a leader with its companions for placement: all their mounts, reservations and requirements.
-pub(super) fn whole<'a>(
+pub(super) fn merge_pod<'a>(
     revision: &Revision,
     leader: &'a Deployment,
     companions: &[ServiceName],
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_one_changes_the_hash_of_all() {
+    fn changing_one_member_changes_all_hashes() {
         let (vpn, app) = (ServiceName::from("vpn"), ServiceName::from("app"));
         let before = sealed(joining("vpn"));
         assert_eq!(before.companions(&vpn), std::slice::from_ref(&app));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_joins_a_service_that_is_not_there_or_joins_another() {
+    fn missing_or_chained_leader_is_ignored() {
         let lost = sealed(joining("gone"));
         assert!(lost.companions(&ServiceName::from("gone")).is_empty());
         let mut chain = revision(1, &[("vpn", joining("app")), ("app", joining("vpn"))]);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_a_pod_has_its_own_part_of_the_devices() {
+    fn pod_devices_are_split_among_members() {
         let gpu = |n| DeviceRequest {
             share: DeviceShare::Count(n),
             capabilities: BTreeSet::new(),
@@ -173,7 +173,7 @@ mod tests {
         app.container.device_requests = vec![gpu(1), gpu(2)];
         let all = revision(1, &[("vpn", vpn.clone()), ("app", app), ("b", joining("vpn"))]);
         let names: Vec<ServiceName> = ["app", "b"].map(ServiceName::from).into();
-        assert_eq!(whole(&all, &vpn, &names).container.device_requests.len(), 3);
+        assert_eq!(merge_pod(&all, &vpn, &names).container.device_requests.len(), 3);
         let given: Vec<Vec<String>> = ["0", "1", "2"].map(|id| vec![id.to_owned()]).into();
         let own = |service: &str| all.own_devices(&ServiceName::from(service), &names, &given);
         assert_eq!(own("vpn"), Some(&given[..1]));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_placed_by_what_all_of_it_need() {
+    fn pod_placement_combines_member_requirements() {
         let mut app = joining("vpn");
         app.container.mounts = vec![bind("/srv")];
         app.container.resources.memory_reserved = 100;
@@ -195,10 +195,10 @@ mod tests {
         let mut vpn = deployment("vpn", 1);
         vpn.container.resources.memory_reserved = 28;
         let all = revision(1, &[("vpn", vpn.clone()), ("app", app.clone())]);
-        let pod = whole(&all, &vpn, &[ServiceName::from("app")]);
+        let pod = merge_pod(&all, &vpn, &[ServiceName::from("app")]);
         assert_eq!(pod.container.resources.memory_reserved, 128);
         assert_eq!(pod.container.mounts, app.container.mounts);
         assert_eq!(pod.placement.constraints, app.placement.constraints);
-        assert!(matches!(whole(&all, &vpn, &[]), Cow::Borrowed(_)));
+        assert!(matches!(merge_pod(&all, &vpn, &[]), Cow::Borrowed(_)));
     }
 }

@@ -103,10 +103,10 @@ impl Matcher {
     }
 
     /// Returns true if it only tests the host name.
-    pub fn is_about_hosts(&self) -> bool {
+    pub fn is_host_only(&self) -> bool {
         match self {
-            Self::All(parts) | Self::Any(parts) => parts.iter().all(Self::is_about_hosts),
-            Self::Not(inner) => inner.is_about_hosts(),
+            Self::All(parts) | Self::Any(parts) => parts.iter().all(Self::is_host_only),
+            Self::Not(inner) => inner.is_host_only(),
             Self::Host(_) | Self::HostRegex(_) => true,
             Self::Path(_)
             | Self::PathPrefix(_)

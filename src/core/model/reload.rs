@@ -34,13 +34,13 @@ const SIGNALS: [&str; 34] = [
 /// Highest signal number on Linux.
 const SIGNAL_MAX: u8 = 64;
 /// Numbers of `KILL` and `STOP`.
-const UNHANDLED: [u8; 2] = [9, 19];
+const UNCATCHABLE_SIGNALS: [u8; 2] = [9, 19];
 
 /// Returns a signal in Docker's notation: `SIGHUP` for `hup`, `1` for `1`. Returns `None` if it does not exist or
 /// cannot be handled.
 pub fn signal(text: &str) -> Option<String> {
     if let Ok(number) = text.parse::<u8>() {
-        let is_one = (1..=SIGNAL_MAX).contains(&number) && !UNHANDLED.contains(&number);
+        let is_one = (1..=SIGNAL_MAX).contains(&number) && !UNCATCHABLE_SIGNALS.contains(&number);
         return is_one.then(|| number.to_string());
     }
     let upper = text.to_ascii_uppercase();
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signals_are_those_that_docker_knows_and_a_program_can_handle() {
+    fn only_known_catchable_signals_are_accepted() {
         for (text, expected) in [
             ("SIGHUP", Some("SIGHUP")),
             ("hup", Some("SIGHUP")),

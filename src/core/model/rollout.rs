@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_canary_is_one_at_least_and_all_at_most() {
+    fn canary_count_is_between_one_and_all() {
         let cases = [
             (Canary::Percent(10), 10, 1),
             (Canary::Percent(10), 11, 2),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn row_44_a_policy_that_says_nothing_new_is_written_as_ever() {
+    fn row_44_policy_without_new_fields_serializes_unchanged() {
         let text = serde_json::to_string(&UpdatePolicy::default()).unwrap();
         assert_eq!(text, r#"{"parallelism":1,"delay_ms":0,"start_first":null}"#);
         let back: UpdatePolicy = serde_json::from_str(&text).unwrap();

@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_at_a_slash() {
+    fn prefix_ends_at_a_slash() {
         let api = PathMatch::Prefix("/api".to_owned());
         for (path, matches) in
             [("/api", true), ("/api/", true), ("/api/v1", true), ("/apis", false), ("/", false)]
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_route_has_a_short_form() {
+    fn minimal_route_serializes_compactly() {
         let route = Route { hosts: ["a.example".to_owned()].into(), ..Route::default() };
         let json = serde_json::to_value(&route).unwrap();
         assert_eq!(json, serde_json::json!({"hosts": ["a.example"]}));

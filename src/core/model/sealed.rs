@@ -12,7 +12,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::deployment::container_hash;
-use super::pod::{Companions, companions, container_hashes, whole};
+use super::pod::{Companions, companions, container_hashes, merge_pod};
 use super::{Deployment, NetworkName, Revision, RevisionId, ServiceName, sha256_hex};
 
 /// An immutable revision with its id: the SHA-256 of the JSON with which it was created.
@@ -53,7 +53,7 @@ enum Text {
 
 impl Text {
     fn packed(json: &[u8]) -> Self {
-        Self::Packed(compress_to_vec(json, LEVEL).into())
+        Self::Packed(compress_to_vec(json, COMPRESSION_LEVEL).into())
     }
 
     fn get(&self) -> Cow<'_, RawValue> {
@@ -80,7 +80,7 @@ struct Content {
 const PACKED_MAX: usize = 64 * 1024;
 
 /// Level of compression, as in zlib. Higher ones save next to nothing.
-const LEVEL: u8 = 6;
+const COMPRESSION_LEVEL: u8 = 6;
 
 /// The revision has fields that this version does not know and that would be lost in a changed copy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -222,7 +222,7 @@ impl SealedRevision {
         let Some(text) = &self.0.text else { return Ok(revision.clone()) };
         let theirs: Value = parsed(text.get().get());
         let ours: Value = parsed(&String::from_utf8_lossy(&json(revision)));
-        match unknown(&theirs, &ours) {
+        match first_unknown_field(&theirs, &ours) {
             Some(field) => Err(NewerRevision { field }),
             None => Ok(revision.clone()),
         }
@@ -249,7 +249,7 @@ impl SealedRevision {
     /// requirements.
     pub fn pod(&self, service: &ServiceName) -> Option<Cow<'_, Deployment>> {
         let leader = self.deployments.get(service)?;
-        Some(whole(self, leader, self.companions(service)))
+        Some(merge_pod(self, leader, self.companions(service)))
     }
 }
 
@@ -318,10 +318,10 @@ fn parsed(text: &str) -> Value {
 }
 
 /// Returns the first field that exists in `theirs` but is missing or different in `ours`.
-fn unknown(theirs: &Value, ours: &Value) -> Option<String> {
+fn first_unknown_field(theirs: &Value, ours: &Value) -> Option<String> {
     let below = |name: &str, theirs: &Value, ours: Option<&Value>| match ours {
         None => Some(name.to_owned()),
-        Some(ours) => unknown(theirs, ours).map(|rest| match rest.as_str() {
+        Some(ours) => first_unknown_field(theirs, ours).map(|rest| match rest.as_str() {
             "" => name.to_owned(),
             _ => format!("{name}.{rest}"),
         }),
@@ -358,14 +358,14 @@ mod tests {
     }
 
     /// Serializes and parses it, as when it is sent to another host.
-    fn sent(sealed: &SealedRevision) -> SealedRevision {
+    fn round_trip(sealed: &SealedRevision) -> SealedRevision {
         serde_json::from_slice(&json(sealed)).unwrap()
     }
 
     #[test]
-    fn what_is_made_here_needs_no_second_copy() {
+    fn locally_created_revision_stores_no_second_copy() {
         let sealed = SealedRevision::new(ours());
-        let back = sent(&sealed);
+        let back = round_trip(&sealed);
         assert_eq!(back, sealed);
         assert!(back.0.text.is_none());
         assert_eq!(back.open().unwrap(), ours());
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_revision_says_the_same() {
+    fn packing_preserves_the_revision() {
         let mut ours = ours();
         let web = ours.deployments.get_mut(&ServiceName::new("web")).unwrap();
         web.update.drain_ms = Some(500);
@@ -402,12 +402,12 @@ mod tests {
     }
 
     #[test]
-    fn row_44_fields_of_a_newer_muster_keep_the_id_and_survive() {
+    fn row_44_unknown_fields_are_preserved_and_keep_the_id() {
         let text = json(&newer());
         let sealed: SealedRevision = serde_json::from_slice(&text).unwrap();
         assert_eq!(sealed.id(), &id_of(&text));
         assert_eq!(json(&sealed), text, "as it came");
-        assert_eq!(sent(&sealed), sealed);
+        assert_eq!(round_trip(&sealed), sealed);
         assert_eq!(sealed.deployments, ours().deployments, "what is known can be run");
         // Both the newer version and this one detect the change of the new field.
         assert_ne!(sealed.0.container_hashes, SealedRevision::new(ours()).0.container_hashes);
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn row_44_what_an_older_muster_wrote_keeps_its_id_and_its_containers() {
+    fn row_44_older_revision_keeps_its_id_and_container_hashes() {
         let mut older = serde_json::to_value(ours()).unwrap();
         let container = older["deployments"]["web"]["container"].as_object_mut().unwrap();
         // Simulates a version that does not know the field `pid` yet.
@@ -433,7 +433,7 @@ mod tests {
     /// An additional field in every container would change all hashes, and replace all containers at the first change
     /// after an update of muster. So omit new fields while they are unset.
     #[test]
-    fn row_44_a_plain_container_is_written_as_ever() {
+    fn row_44_plain_container_serializes_unchanged() {
         let plain = serde_json::to_string(&deployment("web", 2).container).unwrap();
         assert_eq!(sha256_hex(plain.as_bytes())[..16], *"d3dcc9cae5c0d1e0", "{plain}");
         let network = serde_json::to_string(&super::super::Attachment::default()).unwrap();
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn row_44_a_transport_that_is_not_known_is_refused_and_keeps_nothing_else_back() {
+    fn row_44_unknown_protocol_rejects_only_its_revision() {
         let with = |protocol: &str| {
             let mut json = serde_json::to_value(ours()).unwrap();
             let port = serde_json::json!([{

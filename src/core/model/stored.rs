@@ -200,12 +200,12 @@ impl From<PieceKey> for String {
 /// The text is not a valid [`PieceKey`].
 #[derive(Debug, thiserror::Error)]
 #[error("not the key of a config or secret")]
-pub struct NoPieceKey;
+pub struct InvalidPieceKey;
 
 impl TryFrom<String> for PieceKey {
-    type Error = NoPieceKey;
+    type Error = InvalidPieceKey;
 
-    fn try_from(text: String) -> Result<Self, NoPieceKey> {
+    fn try_from(text: String) -> Result<Self, InvalidPieceKey> {
         let mut parts = text.split('/');
         let (kind, name, index) = (parts.next(), parts.next(), parts.next());
         let kind = match kind {
@@ -222,16 +222,16 @@ impl TryFrom<String> for PieceKey {
             Some("project") => StoredKind::Project,
             Some("git") => StoredKind::Git,
             Some("dashboard") => StoredKind::Dashboard,
-            Some(_) | None => return Err(NoPieceKey),
+            Some(_) | None => return Err(InvalidPieceKey),
         };
         let name = StoredName { kind, name: name.unwrap_or_default().to_owned() };
-        let index = index.and_then(|index| u32::from_str(index).ok()).ok_or(NoPieceKey)?;
+        let index = index.and_then(|index| u32::from_str(index).ok()).ok_or(InvalidPieceKey)?;
         let key = Self { name, index };
         // Only accept the canonical form, so that different texts never refer to the same record.
         if parts.next().is_none() && String::from(key.clone()) == text {
             Ok(key)
         } else {
-            Err(NoPieceKey)
+            Err(InvalidPieceKey)
         }
     }
 }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_that_docker_accepts() {
+    fn name_validation_matches_docker() {
         let longest = "x".repeat(NAME_MAX);
         for name in ["a", "db_password", "site.conf-2", "0", &longest] {
             assert!(secret(name).is_valid(), "{name}");
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_is_named_after_its_registry() {
+    fn login_is_named_after_its_registry() {
         let login = |name: &str| StoredName { kind: StoredKind::Login, name: name.to_owned() };
         assert!(login("registry.example:5000").is_valid() && !login("ghcr.io/me").is_valid());
         let certificate = |name: &str| {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_text_that_older_agents_pass_on() {
+    fn keys_are_strings_that_older_agents_forward() {
         let key = RecordKey::Stored(PieceKey { name: secret("db_password"), index: 3 });
         let json = serde_json::to_value(&key).unwrap();
         assert_eq!(json, serde_json::json!({"stored": "secret/db_password/3"}));

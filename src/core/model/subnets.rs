@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subnets_keep_their_place_in_a_slice_that_moved() {
+    fn blocks_keep_their_offset_when_the_subnet_moves() {
         let net = |text: &str| text.parse::<Ipv4Net>().unwrap();
         let former = vec![net("10.208.0.0/20"), net("10.208.16.0/20")];
         let subnets = Subnets { now: net("10.209.32.0/20"), former };

@@ -90,7 +90,7 @@ impl TemplateValues {
             // They could call one another without end.
             return Err(TemplateError::Exec("`define` and `block` are not supported".to_owned()));
         }
-        let mut filled = Bounded(String::new());
+        let mut filled = BoundedString(String::new());
         template.execute_fmt(&mut filled, &self.data())?;
         Ok(filled.0)
     }
@@ -131,7 +131,7 @@ pub fn placeholders(text: &str) -> Vec<&str> {
         let end = text[start..].find("}}")?;
         Some(&text[start..start + end + 2])
     });
-    parts.filter(|part| part.split(|c: char| !is_path(c)).any(is_of_swarm)).collect()
+    parts.filter(|part| part.split(|c: char| !is_path(c)).any(is_swarm_path)).collect()
 }
 
 fn is_path(c: char) -> bool {
@@ -139,15 +139,15 @@ fn is_path(c: char) -> bool {
 }
 
 /// Returns true for a path such as `.Task.Slot`.
-fn is_of_swarm(word: &str) -> bool {
+fn is_swarm_path(word: &str) -> bool {
     let object = word.strip_prefix('.').and_then(|path| path.split('.').next());
     object.is_some_and(|object| OBJECTS.contains(&object))
 }
 
 /// A text that refuses to become longer than [`TEXT_MAX`].
-struct Bounded(String);
+struct BoundedString(String);
 
-impl fmt::Write for Bounded {
+impl fmt::Write for BoundedString {
     fn write_str(&mut self, more: &str) -> fmt::Result {
         if self.0.len() + more.len() > TEXT_MAX {
             return Err(fmt::Error);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_swarm_would_fill_in_is_told_from_other_templates() {
+    fn swarm_templates_are_distinguished_from_others() {
         let cases: [(&str, &[&str]); 8] = [
             ("web-{{.Task.Slot}}", &["{{.Task.Slot}}"]),
             (
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_have_the_syntax_and_values_of_swarm() {
+    fn template_syntax_and_values_match_swarm() {
         let values = values(&numbered(Replicas::Count(3)));
         let id = &values.task_id;
         for (text, expected) in [
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_of_other_programs_stay_as_they_are() {
+    fn non_swarm_templates_are_left_unchanged() {
         let values = values(&numbered(Replicas::Count(3)));
         for text in [
             "Host(`{{ .Name }}.example.com`)",
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn no_template_grows_without_end() {
+    fn template_expansion_is_bounded() {
         let values = values(&numbered(Replicas::Count(3)));
         let double = r#"{{$x = print $x $x}}"#.repeat(100);
         let stages = r#" | printf "%[1]s%[1]s""#.repeat(90);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_gets_the_texts_of_its_replica() {
+    fn container_templates_expand_per_replica() {
         let mut db = numbered(Replicas::Count(3));
         let slot = "{{.Task.Slot}}".to_owned();
         db.container.hostname = Some(format!("db-{slot}"));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_global_service_has_its_hosts_instead_of_numbers() {
+    fn global_service_uses_hosts_instead_of_slots() {
         assert_eq!(values(&numbered(Replicas::Global)).task_slot, "h1");
         let db = numbered(Replicas::Count(3));
         let unplaced = db.template_values(&"shop".into(), 2, None).expect("it has templates");

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_a_host_a_port_and_a_path() {
+    fn url_parses_into_host_port_and_path() {
         let cases = [
             ("http://queue", ("queue", 80, "/")),
             ("http://queue:9090/metrics?a=b#c", ("queue", 9090, "/metrics?a=b")),

@@ -26,7 +26,7 @@ impl Vertical {
     /// Default window.
     pub const WINDOW: Duration = Duration::from_secs(300);
     /// Maximum interval between decisions.
-    const LOOK: Duration = Duration::from_secs(15);
+    const INTERVAL_MAX: Duration = Duration::from_secs(15);
 
     /// Returns the window.
     pub fn window(&self) -> Duration {
@@ -35,7 +35,7 @@ impl Vertical {
 
     /// Returns the interval between decisions: a fraction of the window.
     pub fn interval(&self) -> Duration {
-        (self.window() / 4).clamp(Duration::from_secs(1), Self::LOOK)
+        (self.window() / 4).clamp(Duration::from_secs(1), Self::INTERVAL_MAX)
     }
 }
 

@@ -13,9 +13,9 @@ pub const RESTIC_IMAGE: &str = "restic/restic:0.18.1";
 const BACKENDS: [&str; 7] = ["azure", "b2", "gs", "rest", "s3", "sftp", "swift"];
 
 /// How an SSH key without a passphrase begins, in OpenSSH's format and base64.
-const OPEN_KEY: &str = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU";
+const UNENCRYPTED_KEY_PREFIX: &str = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU";
 /// How any key begins in this format.
-const ANY_KEY: &str = "b3BlbnNzaC1rZXktdjEA";
+const KEY_PREFIX: &str = "b3BlbnNzaC1rZXktdjEA";
 
 /// Settings of volume backups. Stored like a secret, because they contain credentials.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -81,15 +81,15 @@ impl BackupSettings {
     pub fn check(&self) -> Result<(), (String, &'static str)> {
         let backend = self.repository.split_once(':').map(|(backend, _)| backend);
         if self.folder().is_none() && !backend.is_some_and(|it| BACKENDS.contains(&it)) {
-            let words = format!("`{}` is not a repository", self.shown_repository());
+            let message = format!("`{}` is not a repository", self.shown_repository());
             let hint = "use a folder that every host mounts, such as `/mnt/nas/backups`, or an \
                         address such as `sftp:user@host:/path`, `s3:https://host/bucket` or \
                         `rest:https://host/`";
-            return Err((words, hint));
+            return Err((message, hint));
         }
         if self.folder().is_some_and(|folder| folder.trim_matches('/').is_empty()) {
-            let words = "the root folder cannot be a repository".to_owned();
-            return Err((words, "use a folder in it, such as `/mnt/nas/backups`"));
+            let message = "the root folder cannot be a repository".to_owned();
+            return Err((message, "use a folder in it, such as `/mnt/nas/backups`"));
         }
         if self.password.is_empty() {
             return Err(("the password of the repository is empty".to_owned(), "choose another"));
@@ -100,36 +100,38 @@ impl BackupSettings {
             !name.starts_with(|c: char| c.is_ascii_digit()) && name.chars().all(plain)
         };
         if let Some(name) = self.environment.keys().find(|name| name.is_empty() || !is_name(name)) {
-            let words = format!("`{name}` is not a valid name of a variable");
-            return Err((words, "use letters, digits and `_`"));
+            let message = format!("`{name}` is not a valid name of a variable");
+            return Err((message, "use letters, digits and `_`"));
         }
         if self.keep == Retention::NONE {
-            let words = "no snapshot would be kept".to_owned();
-            return Err((words, "keep at least one, for example with `--keep-daily 7`"));
+            let message = "no snapshot would be kept".to_owned();
+            return Err((message, "keep at least one, for example with `--keep-daily 7`"));
         }
         Ok(())
     }
 
     /// Checks the keys and certificates.
     fn check_keys(&self) -> Result<(), (String, &'static str)> {
-        let no = |words: &str, hint| Err((words.to_owned(), hint));
+        let no = |message: &str, hint| Err((message.to_owned(), hint));
         if !self.is_sftp() && (self.ssh_key.is_some() || self.known_hosts.is_some()) {
-            let words = "only repositories that begin with `sftp:` use SSH keys";
-            return no(words, "remove `--ssh-key` and `--known-hosts`");
+            let message = "only repositories that begin with `sftp:` use SSH keys";
+            return no(message, "remove `--ssh-key` and `--known-hosts`");
         }
         let has_certificate = self.ca_certificate.is_some() || self.client_certificate.is_some();
         if has_certificate && (self.is_sftp() || self.folder().is_some()) {
-            let words = "only repositories on HTTPS servers use certificates";
-            return no(words, "remove `--cacert` and `--tls-client-cert`");
+            let message = "only repositories on HTTPS servers use certificates";
+            return no(message, "remove `--cacert` and `--tls-client-cert`");
         }
         if let Some(key) = &self.ssh_key {
-            if !has_part(key, "PRIVATE KEY") {
+            if !has_pem_block(key, "PRIVATE KEY") {
                 let hint = "use the file without `.pub`, such as `~/.ssh/id_ed25519`";
                 return no("the file for `--ssh-key` has no private key", hint);
             }
             let lines = || key.lines().map(str::trim);
             let is_locked = key.contains("ENCRYPTED")
-                || lines().any(|it| it.starts_with(ANY_KEY) && !it.starts_with(OPEN_KEY));
+                || lines().any(|it| {
+                    it.starts_with(KEY_PREFIX) && !it.starts_with(UNENCRYPTED_KEY_PREFIX)
+                });
             if is_locked {
                 let hint = "create a key for the backups with `ssh-keygen -N '' -f FILE`";
                 return no("the SSH key has a passphrase, which hosts cannot type", hint);
@@ -142,22 +144,23 @@ impl BackupSettings {
                 return no("the file for `--known-hosts` has no keys", hint);
             }
         }
-        let is_certificate = |text: &String| has_part(text, "CERTIFICATE");
+        let is_certificate = |text: &String| has_pem_block(text, "CERTIFICATE");
         if !self.ca_certificate.as_ref().is_none_or(is_certificate) {
-            let words = "the file for `--cacert` has no certificate";
-            return no(words, "use a file that begins with `-----BEGIN CERTIFICATE-----`");
+            let message = "the file for `--cacert` has no certificate";
+            return no(message, "use a file that begins with `-----BEGIN CERTIFICATE-----`");
         }
-        let is_pair = |text: &String| is_certificate(text) && has_part(text, "PRIVATE KEY");
+        let is_pair = |text: &String| is_certificate(text) && has_pem_block(text, "PRIVATE KEY");
         if !self.client_certificate.as_ref().is_none_or(is_pair) {
-            let words = "the file for `--tls-client-cert` needs a certificate and its private key";
-            return no(words, "write both into one file, one after the other");
+            let message =
+                "the file for `--tls-client-cert` needs a certificate and its private key";
+            return no(message, "write both into one file, one after the other");
         }
         Ok(())
     }
 }
 
 /// Returns true if a text in PEM format has a part of this kind.
-fn has_part(text: &str, kind: &str) -> bool {
+fn has_pem_block(text: &str, kind: &str) -> bool {
     text.lines().any(|line| line.starts_with("-----BEGIN ") && line.contains(kind))
 }
 
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_restic_cannot_use_is_refused() {
+    fn settings_unsupported_by_restic_are_rejected() {
         let good = settings("/mnt/nas");
         let name = |name: &str| BTreeMap::from([(name.to_owned(), String::new())]);
         for bad in [
@@ -328,12 +331,12 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_certificates_that_cannot_work_are_refused() {
+    fn unusable_keys_and_certificates_are_rejected() {
         let pem = |kind: &str, text: &str| {
             format!("-----BEGIN {kind}-----\n{text}\n-----END {kind}-----\n")
         };
-        let key = pem("OPENSSH PRIVATE KEY", &format!("{OPEN_KEY}AAAA"));
-        let locked = pem("OPENSSH PRIVATE KEY", &format!("{ANY_KEY}AAAACmFlczI1Ni1jdHI"));
+        let key = pem("OPENSSH PRIVATE KEY", &format!("{UNENCRYPTED_KEY_PREFIX}AAAA"));
+        let locked = pem("OPENSSH PRIVATE KEY", &format!("{KEY_PREFIX}AAAACmFlczI1Ni1jdHI"));
         let (certificate, plain) = (pem("CERTIFICATE", "MIIB"), pem("PRIVATE KEY", "MC4C"));
         let sftp = |key: &str, known: Option<&str>| BackupSettings {
             ssh_key: Some(key.to_owned()),
@@ -363,13 +366,13 @@ mod tests {
             (rest(None, Some(&certificate)), "needs a certificate and its private key"),
             (to("sftp:me@nas:/x", rest(Some(&certificate), None)), "HTTPS"),
         ] {
-            let found = settings.check().err().map(|(words, _)| words).unwrap_or_default();
+            let found = settings.check().err().map(|(message, _)| message).unwrap_or_default();
             assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found}");
         }
     }
 
     #[test]
-    fn no_password_is_shown() {
+    fn repository_password_is_redacted() {
         for (repository, shown) in [
             ("rest:https://me:pa@ss@nas:8000/x", "rest:https://nas:8000/x"),
             ("rest:https://nas/me@x", "rest:https://nas/me@x"),

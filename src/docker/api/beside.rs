@@ -5,38 +5,38 @@ use std::collections::HashMap;
 use bollard::models::NetworkInspect;
 use bollard::query_parameters::ListNetworksOptions;
 
-use super::network_names::{PROJECT, beside};
-use super::networks::{inspect, is_ours, list_actual, not_ours};
-use super::session::{ASK_LIMIT, Link};
+use super::network_names::{PROJECT_LABEL, with_suffix};
+use super::networks::{inspect, is_managed, list_actual, unmanaged_error};
+use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::{CreateContainer, CreateNetwork, EngineError};
 
 /// Returns the name in Docker for a network to create, and the network if it exists.
-pub(super) async fn place(
-    link: &Link,
+pub(super) async fn resolve_name(
+    link: &Daemon,
     network: &CreateNetwork,
 ) -> Result<(String, Option<NetworkInspect>), EngineError> {
     let name = &network.spec.name;
-    if let Some(found) = inspect(link, &beside(name)).await? {
-        return Ok((beside(name), Some(found)));
+    if let Some(found) = inspect(link, &with_suffix(name)).await? {
+        return Ok((with_suffix(name), Some(found)));
     }
     match inspect(link, name).await? {
-        Some(found) if is_ours(found.labels.as_ref()) => Ok((name.clone(), Some(found))),
-        Some(_) if network.beside => Ok((beside(name), None)),
-        Some(_) => Err(not_ours(format!("create network `{name}`"), "network", name)),
+        Some(found) if is_managed(found.labels.as_ref()) => Ok((name.clone(), Some(found))),
+        Some(_) if network.beside => Ok((with_suffix(name), None)),
+        Some(_) => Err(unmanaged_error(format!("create network `{name}`"), "network", name)),
         None => Ok((name.clone(), None)),
     }
 }
 
 /// Returns a container to create with the names of its networks in Docker.
-pub(super) async fn connected(
-    link: &Link,
+pub(super) async fn with_docker_names(
+    link: &Daemon,
     container: &CreateContainer,
 ) -> Result<CreateContainer, EngineError> {
     let mut container = container.clone();
     if !container.networks.is_empty() {
         let all = list_actual(link).await?;
         for name in &mut container.networks {
-            let other = beside(name);
+            let other = with_suffix(name);
             if all.iter().any(|network| network.name == other) {
                 *name = other;
             }
@@ -46,13 +46,13 @@ pub(super) async fn connected(
 }
 
 /// Removes a network of muster by the name in the Compose file. Succeeds if it does not exist.
-pub(super) async fn remove(link: &Link, name: &str) -> Result<(), EngineError> {
-    if inspect(link, &beside(name)).await?.is_some() {
-        return super::networks::remove(link, &beside(name)).await;
+pub(super) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
+    if inspect(link, &with_suffix(name)).await?.is_some() {
+        return super::networks::remove(link, &with_suffix(name)).await;
     }
     match inspect(link, name).await? {
-        Some(found) if !is_ours(found.labels.as_ref()) => {
-            Err(not_ours(format!("remove network `{name}`"), "network", name))
+        Some(found) if !is_managed(found.labels.as_ref()) => {
+            Err(unmanaged_error(format!("remove network `{name}`"), "network", name))
         }
         Some(_) => super::networks::remove(link, name).await,
         None => Ok(()),
@@ -60,17 +60,20 @@ pub(super) async fn remove(link: &Link, name: &str) -> Result<(), EngineError> {
 }
 
 /// Removes the networks of a project of Docker Compose that muster has beside them.
-pub(super) async fn remove_others(link: &Link, project: &str) -> Result<(), EngineError> {
-    let label = format!("{PROJECT}={project}");
+pub(super) async fn remove_compose_networks(
+    link: &Daemon,
+    project: &str,
+) -> Result<(), EngineError> {
+    let label = format!("{PROJECT_LABEL}={project}");
     let filters = HashMap::from([("label".to_owned(), vec![label])]);
     let options = ListNetworksOptions { filters: Some(filters) };
     let networks = link
-        .call("list networks of Docker Compose", ASK_LIMIT, |docker| async move {
+        .call("list networks of Docker Compose", QUERY_TIMEOUT, |docker| async move {
             docker.list_networks(Some(options)).await
         })
         .await?;
     for name in networks.into_iter().filter_map(|network| network.name) {
-        if inspect(link, &beside(&name)).await?.is_none() {
+        if inspect(link, &with_suffix(&name)).await?.is_none() {
             continue;
         }
         if let Err(error) = super::networks::remove(link, &name).await {

@@ -7,18 +7,18 @@ use bollard::query_parameters::BuildImageOptions;
 use bytes::Bytes;
 use ipnet::Ipv4Net;
 
-use super::buildkit::{self, Connections, Events};
+use super::buildkit::{self, Connections, EventSender};
 use super::convert::hash_map;
 use super::hijack;
 use super::images::Progress;
 use super::registries;
-use super::session::{ASK_LIMIT, Link, system_info, uses_containerd_store};
+use super::session::{Daemon, QUERY_TIMEOUT, system_info, uses_containerd_store};
 use crate::stream::generate;
 use crate::{BoxStream, BuildEvent, BuildImage, EngineError};
 use muster_core::model::RegistryLogin;
 
 /// The classic builder's version number.
-const CLASSIC: &str = "1";
+const CLASSIC_BUILDER: &str = "1";
 /// Cache type that stores the cache in the image.
 const INLINE_CACHE: &str = "type=inline";
 /// Placeholder for the host's address in `extra_hosts`.
@@ -26,20 +26,20 @@ const HOST_GATEWAY: &str = "=host-gateway";
 
 /// Builds with BuildKit, or with the classic builder on engines without BuildKit.
 pub(super) fn build(
-    link: Arc<Link>,
+    link: Arc<Daemon>,
     build: BuildImage,
     logins: Vec<RegistryLogin>,
     context: BoxStream<Bytes>,
 ) -> BoxStream<Result<BuildEvent, EngineError>> {
     generate(|events| async move {
         let result = match connect(&link, &build).await {
-            Ok(Some(connections)) => match adapted(&link, build, &events).await {
+            Ok(Some(connections)) => match adapt_options(&link, build, &events).await {
                 Ok(build) => {
                     buildkit::build(&link, connections, &build, logins, context, &events).await
                 }
                 Err(error) => Err(error),
             },
-            Ok(None) => classic(&link, build, logins, context, &events).await,
+            Ok(None) => build_classic(&link, build, logins, context, &events).await,
             Err(error) => Err(error),
         };
         if let Err(error) = result {
@@ -50,8 +50,8 @@ pub(super) fn build(
 }
 
 /// Connects to BuildKit. Returns `None` if the build needs the classic builder.
-async fn connect(link: &Link, build: &BuildImage) -> Result<Option<Connections>, EngineError> {
-    let reason = if hijack::builder_version(link).await?.as_deref() == Some(CLASSIC) {
+async fn connect(link: &Daemon, build: &BuildImage) -> Result<Option<Connections>, EngineError> {
+    let reason = if hijack::builder_version(link).await?.as_deref() == Some(CLASSIC_BUILDER) {
         "the engine on this host is configured to build without BuildKit"
     } else if needs_network(build) {
         "BuildKit supports only `host`, `none` and `default` as `build.network`"
@@ -73,10 +73,10 @@ async fn connect(link: &Link, build: &BuildImage) -> Result<Option<Connections>,
 }
 
 /// Adapts the options to what the engine supports.
-async fn adapted(
-    link: &Link,
+async fn adapt_options(
+    link: &Daemon,
     mut build: BuildImage,
-    events: &Events,
+    events: &EventSender,
 ) -> Result<BuildImage, EngineError> {
     build.kit.cache_from.retain(|cache| !is_local(cache));
     // Classic image stores can only add the cache to the image.
@@ -88,9 +88,10 @@ async fn adapted(
             .partition(|cache| !needs_containerd(cache) || (has_containerd && !is_local(cache)));
         build.kit.cache_to = kept;
         for cache in lost {
-            let words = format!("warning: this host's engine cannot export the cache `{cache}`\n");
+            let message =
+                format!("warning: this host's engine cannot export the cache `{cache}`\n");
             // If the receiver has disconnected, the build is being cancelled.
-            let _ = events.send(Ok(BuildEvent::Output(words))).await;
+            let _ = events.send(Ok(BuildEvent::Output(message))).await;
         }
     }
     with_gateway(link, build).await
@@ -102,14 +103,15 @@ fn is_local(cache: &str) -> bool {
 }
 
 /// Replaces `host-gateway` by the host's address in Docker's default network, as `docker build` does.
-async fn with_gateway(link: &Link, mut build: BuildImage) -> Result<BuildImage, EngineError> {
+async fn with_gateway(link: &Daemon, mut build: BuildImage) -> Result<BuildImage, EngineError> {
     let lines = &mut build.kit.extra_hosts;
     if !lines.iter().any(|line| line.ends_with(HOST_GATEWAY)) {
         return Ok(build);
     }
-    let network = link.call("inspect Docker's default network", ASK_LIMIT, |docker| async move {
-        docker.inspect_network("bridge", None).await
-    });
+    let network =
+        link.call("inspect Docker's default network", QUERY_TIMEOUT, |docker| async move {
+            docker.inspect_network("bridge", None).await
+        });
     let pools = network.await?.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
     let gateway = pools.into_iter().find_map(|pool| {
         // Engine 20.10 may omit the gateway. It is the first address of the subnet then.
@@ -135,12 +137,12 @@ fn needs_network(build: &BuildImage) -> bool {
     !["", "default", "host", "none"].contains(&network)
 }
 
-async fn classic(
-    link: &Link,
+async fn build_classic(
+    link: &Daemon,
     build: BuildImage,
     logins: Vec<RegistryLogin>,
     context: BoxStream<Bytes>,
-    events: &Events,
+    events: &EventSender,
 ) -> Result<(), EngineError> {
     let action = format!("build image `{}`", build.reference);
     let session = link.session().await?;
@@ -149,9 +151,9 @@ async fn classic(
     let credentials = Some(registries::for_build(logins).await);
     let mut told = pin!(session.docker.build_image(build_options(build), credentials, Some(body)));
     while let Some(info) = progress.next(&action, &mut told).await? {
-        let info = info.map_err(|error| link.told(&action, error))?;
-        if let Some(words) = info.stream.or(info.status)
-            && events.send(Ok(BuildEvent::Output(words))).await.is_err()
+        let info = info.map_err(|error| link.map_error(&action, error))?;
+        if let Some(message) = info.stream.or(info.status)
+            && events.send(Ok(BuildEvent::Output(message))).await.is_err()
         {
             // The receiver has disconnected.
             return Ok(());
@@ -194,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cache_in_a_folder_is_recognized() {
+    fn local_cache_is_detected() {
         for (cache, expected) in [
             ("type=local,dest=/cache", true),
             ("mode=max, type=local", true),

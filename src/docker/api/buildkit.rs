@@ -20,12 +20,12 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use self::messages::{Empty, SolveRequest, StatusRequest};
-use self::request::Ids;
+use self::request::BuildIds;
 use self::rpc::Status;
-use self::session::Offer;
+use self::session::SessionData;
 use self::transport::{Connection, SessionConnection};
-use super::error::one_sentence;
-use super::session::{ASK_LIMIT, Link, STALL_LIMIT};
+use super::error::root_cause;
+use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use crate::{BoxStream, BuildEvent, BuildImage, EngineError};
 use muster_core::model::RegistryLogin;
 
@@ -33,10 +33,10 @@ const SOLVE: &str = "/moby.buildkit.v1.Control/Solve";
 const STATUS: &str = "/moby.buildkit.v1.Control/Status";
 
 /// Maximum time to wait for the remaining progress messages after a build.
-const PROGRESS_LIMIT: Duration = Duration::from_secs(5);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Receives the events of a build.
-pub(super) type Events = mpsc::Sender<Result<BuildEvent, EngineError>>;
+pub(super) type EventSender = mpsc::Sender<Result<BuildEvent, EngineError>>;
 
 /// Returns true if the build failed because the engine has no BuildKit. In this case, the context has not been read
 /// yet.
@@ -46,29 +46,29 @@ pub(super) fn is_missing(error: &EngineError) -> bool {
 
 /// The connections for one build.
 pub(super) struct Connections {
-    ids: Ids,
+    ids: BuildIds,
     session: SessionConnection,
     control: Box<dyn Connection>,
 }
 
 /// Connects to BuildKit.
-pub(super) async fn connect(link: &Link) -> Result<Connections, EngineError> {
-    let ids = Ids { build: random_id(), session: random_id() };
+pub(super) async fn connect(link: &Daemon) -> Result<Connections, EngineError> {
+    let ids = BuildIds { build: random_id(), session: random_id() };
     let (session, control) = transport::open(link, &ids.session).await?;
     Ok(Connections { ids, session, control })
 }
 
 /// Builds an image. Sends everything except for the final result.
 pub(super) async fn build(
-    link: &Link,
+    link: &Daemon,
     connections: Connections,
     build: &BuildImage,
     logins: Vec<RegistryLogin>,
     context: BoxStream<Bytes>,
-    events: &Events,
+    events: &EventSender,
 ) -> Result<(), EngineError> {
     let Connections { ids, session, control } = connections;
-    let offer = Offer {
+    let offer = SessionData {
         logins,
         secrets: build.kit.secrets.clone(),
         ssh: build.kit.ssh.clone(),
@@ -81,7 +81,7 @@ pub(super) async fn build(
     let refused = |status: &Status| EngineError::Refused {
         action: action.clone(),
         status: 200,
-        detail: one_sentence(status.message.trim_start_matches("failed to solve: ")),
+        detail: root_cause(status.message.trim_start_matches("failed to solve: ")),
     };
     let request = request::solve(build, &ids);
     let built = async {
@@ -104,7 +104,7 @@ pub(super) async fn build(
     tokio::select! {
         result = built => result.map_err(|status| refused(&status)),
         never = served => never,
-        error = watch(link) => Err(error),
+        error = watch_engine(link) => Err(error),
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn build(
 async fn solve(
     client: &SendRequest<Bytes>,
     request: &SolveRequest,
-    events: &Events,
+    events: &EventSender,
 ) -> Result<(), Status> {
     let mut solved = pin!(async {
         let mut response = rpc::call(client, SOLVE, request).await?;
@@ -131,7 +131,7 @@ async fn solve(
     tokio::select! {
         result = &mut solved => {
             // Missing progress messages do not affect the result.
-            let _ = timeout(PROGRESS_LIMIT, reported).await;
+            let _ = timeout(PROGRESS_TIMEOUT, reported).await;
             result
         }
         Ok(()) | Err(_) = &mut reported => solved.await,
@@ -139,12 +139,12 @@ async fn solve(
 }
 
 /// Returns an error if the engine stops responding. Sends pings, because a build step may be silent for hours.
-async fn watch(link: &Link) -> EngineError {
+async fn watch_engine(link: &Daemon) -> EngineError {
     loop {
-        sleep(STALL_LIMIT).await;
+        sleep(STALL_TIMEOUT).await;
         let action = "respond during a build";
         let answer =
-            link.call(action, ASK_LIMIT, |docker| async move { docker.ping().await }).await;
+            link.call(action, QUERY_TIMEOUT, |docker| async move { docker.ping().await }).await;
         if let Err(error) = answer {
             return error;
         }

@@ -10,9 +10,9 @@ use bollard::query_parameters::{
 };
 
 use super::containers::inspect;
-use super::error::absent_is_none;
-use super::network_names::PROJECT;
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT};
+use super::error::not_found_as_none;
+use super::network_names::PROJECT_LABEL;
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use super::{DockerApi, beside, containers, images};
 use crate::{Alteration, ComposeEngine, CreateContainer, EngineError};
 use muster_core::model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
@@ -28,7 +28,7 @@ impl ComposeEngine for DockerApi {
 
     async fn create(&self, container: &CreateContainer) -> Result<String, EngineError> {
         let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = beside::connected(&self.link, container).await?;
+        let container = beside::with_docker_names(&self.link, container).await?;
         containers::run(&self.link, own, &container, false).await
     }
 
@@ -37,18 +37,18 @@ impl ComposeEngine for DockerApi {
     }
 
     async fn remove_compose_networks(&self, project: &str) -> Result<(), EngineError> {
-        beside::remove_others(&self.link, project).await
+        beside::remove_compose_networks(&self.link, project).await
     }
 }
 
-async fn list(link: &Link) -> Result<Vec<ComposeContainer>, EngineError> {
+async fn list(link: &Daemon) -> Result<Vec<ComposeContainer>, EngineError> {
     let options = ListContainersOptions {
         all: true,
-        filters: Some(HashMap::from([("label".to_owned(), vec![PROJECT.to_owned()])])),
+        filters: Some(HashMap::from([("label".to_owned(), vec![PROJECT_LABEL.to_owned()])])),
         ..ListContainersOptions::default()
     };
     let listed = link
-        .call("list containers of Docker Compose", ASK_LIMIT, |docker| async move {
+        .call("list containers of Docker Compose", QUERY_TIMEOUT, |docker| async move {
             docker.list_containers(Some(options)).await
         })
         .await?;
@@ -118,7 +118,7 @@ fn ports(map: &Option<PortMap>) -> impl Iterator<Item = (u16, Protocol)> {
     all.into_iter()
 }
 
-async fn alter(link: &Link, id: &str, change: &Alteration) -> Result<(), EngineError> {
+async fn alter(link: &Daemon, id: &str, change: &Alteration) -> Result<(), EngineError> {
     let answer = match change {
         Alteration::Restart(policy) => {
             let body = ContainerUpdateBody {
@@ -126,7 +126,7 @@ async fn alter(link: &Link, id: &str, change: &Alteration) -> Result<(), EngineE
                 ..ContainerUpdateBody::default()
             };
             let action = format!("set the restart policy of container `{id}`");
-            link.call(&action, MAKE_LIMIT, |docker| async move {
+            link.call(&action, CREATE_TIMEOUT, |docker| async move {
                 docker.update_container(id, body).await
             })
             .await
@@ -138,20 +138,20 @@ async fn alter(link: &Link, id: &str, change: &Alteration) -> Result<(), EngineE
                 return Ok(());
             }
             let options = RenameContainerOptions { name: name.clone() };
-            link.call(&format!("rename container `{id}`"), MAKE_LIMIT, |docker| async move {
+            link.call(&format!("rename container `{id}`"), CREATE_TIMEOUT, |docker| async move {
                 docker.rename_container(id, options).await
             })
             .await
         }
         Alteration::Remove => {
             let options = RemoveContainerOptions { v: false, force: false, link: false };
-            link.call(&format!("remove container `{id}`"), MAKE_LIMIT, |docker| async move {
+            link.call(&format!("remove container `{id}`"), CREATE_TIMEOUT, |docker| async move {
                 docker.remove_container(id, Some(options)).await
             })
             .await
         }
     };
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
 fn restart_policy(policy: &DockerRestart) -> RestartPolicy {
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_is_read_from_its_labels() {
+    fn container_is_parsed_from_its_labels() {
         let told = |oneoff: &str| {
             serde_json::from_value(serde_json::json!({
                 "Id": "c1", "Name": "/shop-web-2", "Image": "sha256:1", "State": {"Running": true},

@@ -11,12 +11,12 @@ use bollard::query_parameters::{
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::convert::{SEVERAL_NETWORKS, create_body, endpoint, update_body};
-use super::error::{absent_is_none, or_no_image};
-use super::hijack::Held;
-use super::observe::{self, Glance};
+use super::convert::{MULTI_NETWORK_SINCE, create_body, endpoint, update_body};
+use super::error::{not_found_as_none, or_no_image};
+use super::hijack::PendingAttaches;
+use super::observe::{self, ListedState};
 use super::secrets::SecretFolder;
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT, START_LIMIT};
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use super::{consoles, files, images, names};
 use crate::{CreateContainer, EngineError, label};
 use muster_core::model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
@@ -26,47 +26,50 @@ const INSPECTIONS_MAX: usize = 8;
 
 /// Cache of inspected running containers by id, so that a listing does not inspect them again.
 #[derive(Debug, Default)]
-pub(super) struct Seen(Mutex<Known>);
+pub(super) struct InspectCache(Mutex<CacheState>);
 
 #[derive(Debug, Default)]
-struct Known {
-    running: BTreeMap<String, (Glance, Container)>,
+struct CacheState {
+    running: BTreeMap<String, (ListedState, Container)>,
     /// Containers that were started or resized since the last listing began. A listing does not show new limits, nor a
     /// restart without networks.
     changed: BTreeSet<String>,
 }
 
-impl Seen {
-    fn take(&self) -> BTreeMap<String, (Glance, Container)> {
+impl InspectCache {
+    fn take(&self) -> BTreeMap<String, (ListedState, Container)> {
         let known = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         let mut running = known.running;
         running.retain(|id, _| !known.changed.contains(id));
         running
     }
 
-    fn put(&self, running: BTreeMap<String, (Glance, Container)>) {
+    fn put(&self, running: BTreeMap<String, (ListedState, Container)>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).running = running;
     }
 
-    fn note_change(&self, id: &str) {
+    fn invalidate(&self, id: &str) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.changed.insert(id.to_owned());
     }
 }
 
 /// Returns the filter for objects of muster.
-pub(super) fn ours() -> HashMap<String, Vec<String>> {
+pub(super) fn managed_filter() -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), vec![label::APP.to_owned()])])
 }
 
-pub(super) async fn list(link: &Link, seen: &Seen) -> Result<Vec<Container>, EngineError> {
+pub(super) async fn list(
+    link: &Daemon,
+    seen: &InspectCache,
+) -> Result<Vec<Container>, EngineError> {
     let options = ListContainersOptions {
         all: true,
-        filters: Some(ours()),
+        filters: Some(managed_filter()),
         ..ListContainersOptions::default()
     };
     let summaries = link
-        .call("list containers", ASK_LIMIT, |docker| async move {
+        .call("list containers", QUERY_TIMEOUT, |docker| async move {
             docker.list_containers(Some(options)).await
         })
         .await?;
@@ -75,7 +78,7 @@ pub(super) async fn list(link: &Link, seen: &Seen) -> Result<Vec<Container>, Eng
     let mut listed = Vec::new();
     for summary in &summaries {
         let id = summary.id.clone().unwrap_or_default();
-        let glance = observe::glance(summary);
+        let glance = observe::listed_state(summary);
         let cached = known.remove(&id).filter(|(old, _)| Some(old) == glance.as_ref());
         listed.push((id, glance, cached.map(|(_, container)| container)));
     }
@@ -83,7 +86,7 @@ pub(super) async fn list(link: &Link, seen: &Seen) -> Result<Vec<Container>, Eng
         .map(|(id, glance, cached)| async move {
             let container = match cached {
                 Some(container) => Some(container),
-                None => look(link, &id).await?,
+                None => inspect_managed(link, &id).await?,
             };
             Ok::<_, EngineError>((glance, container))
         })
@@ -106,7 +109,7 @@ pub(super) async fn list(link: &Link, seen: &Seen) -> Result<Vec<Container>, Eng
 }
 
 /// Inspects a container. Returns `None` if it was removed or its labels are not valid.
-async fn look(link: &Link, id: &str) -> Result<Option<Container>, EngineError> {
+async fn inspect_managed(link: &Daemon, id: &str) -> Result<Option<Container>, EngineError> {
     let Some(told) = inspect(link, id).await? else { return Ok(None) };
     match observe::container(told) {
         Ok(container) => Ok(Some(container)),
@@ -118,47 +121,47 @@ async fn look(link: &Link, id: &str) -> Result<Option<Container>, EngineError> {
 }
 
 pub(super) async fn inspect(
-    link: &Link,
+    link: &Daemon,
     name: &str,
 ) -> Result<Option<ContainerInspectResponse>, EngineError> {
     let answer = link
-        .call(&format!("inspect container `{name}`"), ASK_LIMIT, |docker| async move {
+        .call(&format!("inspect container `{name}`"), QUERY_TIMEOUT, |docker| async move {
             docker.inspect_container(name, None).await
         })
         .await;
-    absent_is_none(answer)
+    not_found_as_none(answer)
 }
 
 /// Creates a container, and starts it unless `starts` is false.
 pub(super) async fn run(
-    link: &Link,
-    (seen, held, secrets): (&Seen, &Held, &SecretFolder),
+    link: &Daemon,
+    (seen, held, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
     container: &CreateContainer,
     starts: bool,
 ) -> Result<String, EngineError> {
     secrets.write(container)?;
-    let made = make(link, (seen, held, secrets), container, starts).await;
+    let made = provision(link, (seen, held, secrets), container, starts).await;
     // If the container exists anyway, its files are written again before it starts.
     made.inspect_err(|_| secrets.discard(container))
 }
 
-async fn make(
-    link: &Link,
-    (seen, held, secrets): (&Seen, &Held, &SecretFolder),
+async fn provision(
+    link: &Daemon,
+    (seen, held, secrets): (&InspectCache, &PendingAttaches, &SecretFolder),
     container: &CreateContainer,
     starts: bool,
 ) -> Result<String, EngineError> {
-    let id = match obtain(link, secrets, container).await? {
-        Taken::Created(id) => id,
-        Taken::Runs(id) => return Ok(id),
-        Taken::Ended(id) if starts => return start(link, seen, &id).await.map(|()| id),
-        Taken::Ended(id) => return Ok(id),
-        Taken::Removed => {
+    let id = match get_or_create(link, secrets, container).await? {
+        ExistingContainer::Created(id) => id,
+        ExistingContainer::Runs(id) => return Ok(id),
+        ExistingContainer::Ended(id) if starts => return start(link, seen, &id).await.map(|()| id),
+        ExistingContainer::Ended(id) => return Ok(id),
+        ExistingContainer::Removed => {
             secrets.write(container)?;
             create(link, container).await.map_err(names::explain_conflict)?
         }
     };
-    match complete(link, held, container, &id, starts).await {
+    match finish_setup(link, held, container, &id, starts).await {
         Ok(()) => Ok(id),
         Err(error) => {
             // A container that cannot start must not occupy the name. Report the first error.
@@ -174,13 +177,13 @@ async fn make(
 }
 
 /// Creates a container, unless it exists.
-async fn obtain(
-    link: &Link,
+async fn get_or_create(
+    link: &Daemon,
     secrets: &SecretFolder,
     container: &CreateContainer,
-) -> Result<Taken, EngineError> {
+) -> Result<ExistingContainer, EngineError> {
     if container.usual_name.is_some()
-        && let Some(found) = names::existing(link, container).await?
+        && let Some(found) = names::find_existing(link, container).await?
     {
         return reuse(link, secrets, found).await;
     }
@@ -189,11 +192,11 @@ async fn obtain(
             let refusal = EngineError::Refused { action, status: 409, detail };
             take_over(link, secrets, container, refusal).await
         }
-        created => created.map(Taken::Created),
+        created => created.map(ExistingContainer::Created),
     }
 }
 
-async fn create(link: &Link, container: &CreateContainer) -> Result<String, EngineError> {
+async fn create(link: &Daemon, container: &CreateContainer) -> Result<String, EngineError> {
     let mut body = create_body(container, link.session().await?.api)?;
     let image = &container.spec.image;
     // An image that is referenced by digest may have another name on this host.
@@ -207,7 +210,7 @@ async fn create(link: &Link, container: &CreateContainer) -> Result<String, Engi
         ..CreateContainerOptions::default()
     };
     let action = format!("create container `{}`", container.name);
-    link.call(&action, MAKE_LIMIT, |docker| async move {
+    link.call(&action, CREATE_TIMEOUT, |docker| async move {
         docker.create_container(Some(options), body).await
     })
     .await
@@ -216,7 +219,7 @@ async fn create(link: &Link, container: &CreateContainer) -> Result<String, Engi
 }
 
 /// What was there before a container was created.
-enum Taken {
+enum ExistingContainer {
     /// Nothing.
     Created(String),
     /// It is ours and running.
@@ -229,12 +232,14 @@ enum Taken {
 
 /// Inspects the container with the same name. Returns `refusal` if it is not ours or has another generation.
 async fn take_over(
-    link: &Link,
+    link: &Daemon,
     secrets: &SecretFolder,
     container: &CreateContainer,
     refusal: EngineError,
-) -> Result<Taken, EngineError> {
-    let Some(told) = inspect(link, &container.name).await? else { return Ok(Taken::Removed) };
+) -> Result<ExistingContainer, EngineError> {
+    let Some(told) = inspect(link, &container.name).await? else {
+        return Ok(ExistingContainer::Removed);
+    };
     let Ok(found) = observe::container(told) else { return Err(refusal) };
     if found.replica != container.replica || found.generation != container.generation {
         return Err(refusal);
@@ -243,38 +248,38 @@ async fn take_over(
 }
 
 async fn reuse(
-    link: &Link,
+    link: &Daemon,
     secrets: &SecretFolder,
     found: Container,
-) -> Result<Taken, EngineError> {
+) -> Result<ExistingContainer, EngineError> {
     match found.state {
         ContainerState::Running | ContainerState::Paused | ContainerState::Changing => {
-            Ok(Taken::Runs(found.id))
+            Ok(ExistingContainer::Runs(found.id))
         }
-        ContainerState::Exited { .. } => Ok(Taken::Ended(found.id)),
+        ContainerState::Exited { .. } => Ok(ExistingContainer::Ended(found.id)),
         ContainerState::Created | ContainerState::Dead | ContainerState::Lost => {
-            remove(link, secrets, &found.id).await.map(|()| Taken::Removed)
+            remove(link, secrets, &found.id).await.map(|()| ExistingContainer::Removed)
         }
     }
 }
 
 /// Connects networks, copies files, attaches the user, and starts the container.
-async fn complete(
-    link: &Link,
-    held: &Held,
+async fn finish_setup(
+    link: &Daemon,
+    held: &PendingAttaches,
     container: &CreateContainer,
     id: &str,
     starts: bool,
 ) -> Result<(), EngineError> {
-    if link.session().await?.api < SEVERAL_NETWORKS {
+    if link.session().await?.api < MULTI_NETWORK_SINCE {
         for network in container.networks.iter().skip(1) {
             connect(link, id, network, Some(endpoint(container))).await?;
         }
     }
-    if files::of(&container.spec).next().is_some() {
-        put_files(link, (&container.name, &container.spec), id).await?;
+    if files::to_copy(&container.spec).next().is_some() {
+        upload_files(link, (&container.name, &container.spec), id).await?;
     }
-    names::take_usual(link, container, id).await?;
+    names::claim_default_name(link, container, id).await?;
     if !starts {
         return Ok(());
     }
@@ -282,27 +287,27 @@ async fn complete(
         return start_named(link, id, &container.name).await;
     }
     // Attach before the start, so that no output is lost.
-    let way = consoles::sit_down(link, id).await?;
+    let way = consoles::attach_before_start(link, id).await?;
     start_named(link, id, &container.name).await?;
     held.put(id, way, container.spec.tty);
     Ok(())
 }
 
 pub(super) async fn connect(
-    link: &Link,
+    link: &Daemon,
     id: &str,
     network: &str,
     endpoint_config: Option<EndpointSettings>,
 ) -> Result<(), EngineError> {
     let request = NetworkConnectRequest { container: id.to_owned(), endpoint_config };
-    link.call(&format!("connect to network `{network}`"), MAKE_LIMIT, |docker| async move {
+    link.call(&format!("connect to network `{network}`"), CREATE_TIMEOUT, |docker| async move {
         docker.connect_network(network, request).await
     })
     .await
 }
 
-pub(super) async fn put_files(
-    link: &Link,
+pub(super) async fn upload_files(
+    link: &Daemon,
     (name, spec): (&str, &ContainerSpec),
     id: &str,
 ) -> Result<(), EngineError> {
@@ -314,17 +319,17 @@ pub(super) async fn put_files(
         for folder in upload.folders() {
             let options = ContainerArchiveInfoOptions { path: folder.clone() };
             let answer = link
-                .call(&action, ASK_LIMIT, |docker| async move {
+                .call(&action, QUERY_TIMEOUT, |docker| async move {
                     docker.get_container_archive_info(id, Some(options)).await
                 })
                 .await;
-            if absent_is_none(answer)?.is_none() {
+            if not_found_as_none(answer)?.is_none() {
                 missing.insert(folder);
             }
         }
         let tar = upload.archive(&missing).map_err(|error| refused(error.to_string()))?;
         let options = UploadToContainerOptions { path: upload.place.clone(), ..Default::default() };
-        link.call(&action, MAKE_LIMIT, |docker| async move {
+        link.call(&action, CREATE_TIMEOUT, |docker| async move {
             let body = bollard::body_full(Bytes::from(tar));
             docker.upload_to_container(id, Some(options), body).await
         })
@@ -334,7 +339,7 @@ pub(super) async fn put_files(
 }
 
 pub(super) async fn write_secrets(
-    link: &Link,
+    link: &Daemon,
     folder: &SecretFolder,
     id: &str,
     secrets: &[FileSpec],
@@ -348,14 +353,14 @@ pub(super) async fn write_secrets(
     folder.rewrite(name, told.mounts.as_deref().unwrap_or_default(), secrets)
 }
 
-pub(super) async fn start(link: &Link, seen: &Seen, id: &str) -> Result<(), EngineError> {
+pub(super) async fn start(link: &Daemon, seen: &InspectCache, id: &str) -> Result<(), EngineError> {
     let answer = start_named(link, id, id).await;
-    seen.note_change(id);
+    seen.invalidate(id);
     answer
 }
 
-async fn start_named(link: &Link, id: &str, name: &str) -> Result<(), EngineError> {
-    link.call(&format!("start container `{name}`"), START_LIMIT, |docker| async move {
+async fn start_named(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
+    link.call(&format!("start container `{name}`"), START_TIMEOUT, |docker| async move {
         docker.start_container(id, None).await
     })
     .await
@@ -363,8 +368,8 @@ async fn start_named(link: &Link, id: &str, name: &str) -> Result<(), EngineErro
 
 /// Fields that are not set stay unchanged.
 pub(super) async fn resize(
-    link: &Link,
-    seen: &Seen,
+    link: &Daemon,
+    seen: &InspectCache,
     id: &str,
     to: &Resize,
 ) -> Result<(), EngineError> {
@@ -374,16 +379,16 @@ pub(super) async fn resize(
     let answer = link
         .call(
             &format!("change the limits of container `{short}`"),
-            MAKE_LIMIT,
+            CREATE_TIMEOUT,
             |docker| async move { docker.update_container(id, body).await },
         )
         .await;
-    seen.note_change(id);
-    absent_is_none(answer).map(|_| ())
+    seen.invalidate(id);
+    not_found_as_none(answer).map(|_| ())
 }
 
 pub(super) async fn remove(
-    link: &Link,
+    link: &Daemon,
     secrets: &SecretFolder,
     id: &str,
 ) -> Result<(), EngineError> {
@@ -391,11 +396,11 @@ pub(super) async fn remove(
     // Delete the files before the name becomes available for another container of the same generation.
     secrets.remove(told.mounts.as_deref().unwrap_or_default());
     if let Ok(container) = observe::container(told) {
-        secrets.forget(&container);
+        secrets.remove_spec(&container);
     }
     let options = RemoveContainerOptions { v: true, force: true, link: false };
     let answer = link
-        .call(&format!("remove container `{id}`"), MAKE_LIMIT, |docker| async move {
+        .call(&format!("remove container `{id}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_container(id, Some(options)).await
         })
         .await;
@@ -406,6 +411,6 @@ pub(super) async fn remove(
         {
             Ok(())
         }
-        answer => absent_is_none(answer).map(|_| ()),
+        answer => not_found_as_none(answer).map(|_| ()),
     }
 }

@@ -12,16 +12,18 @@ use bollard::models::{
 use super::session::ApiVersion;
 use super::{devices, mounts};
 use crate::{CreateContainer, EngineError, label};
-use muster_core::model::{BlockIo, ContainerSpec, Farewell, HealthSpec, Resize, Resources, Tuning};
+use muster_core::model::{
+    BlockIo, ContainerSpec, HealthSpec, PreStopHooks, Resize, Resources, Tuning,
+};
 
 /// First version that accepts several networks in one create call. Older ones connect them individually afterwards.
-pub(super) const SEVERAL_NETWORKS: ApiVersion = ApiVersion::minor(44);
+pub(super) const MULTI_NETWORK_SINCE: ApiVersion = ApiVersion::minor(44);
 /// First version with a separate health check interval during startup.
-const START_INTERVAL: ApiVersion = ApiVersion::minor(44);
+const START_INTERVAL_SINCE: ApiVersion = ApiVersion::minor(44);
 /// First version with annotations for the runtime.
-const ANNOTATIONS: ApiVersion = ApiVersion::minor(43);
+const ANNOTATIONS_SINCE: ApiVersion = ApiVersion::minor(43);
 /// Disables masked and read-only paths in `/proc` and `/sys`.
-const OPEN_PATHS: &str = "systempaths=unconfined";
+const UNCONFINED_PATHS: &str = "systempaths=unconfined";
 
 /// Returns the body of the create call for version `api`.
 pub(super) fn create_body(
@@ -31,9 +33,9 @@ pub(super) fn create_body(
     let spec = &container.spec;
     Ok(ContainerCreateBody {
         hostname: hostname(container),
-        domainname: spec.domainname.clone().filter(|_| own_network(container)),
+        domainname: spec.domainname.clone().filter(|_| has_own_network(container)),
         user: spec.user.clone(),
-        exposed_ports: own_network(container)
+        exposed_ports: has_own_network(container)
             .then(|| spec.expose.clone())
             .filter(|e| !e.is_empty()),
         tty: Some(spec.tty),
@@ -62,7 +64,7 @@ pub(super) fn create_body(
 pub(super) fn update_body(to: &Resize) -> ContainerUpdateBody {
     let Resize { cpu_millis, memory } = to;
     ContainerUpdateBody {
-        nano_cpus: cpu_millis.map(nanos),
+        nano_cpus: cpu_millis.map(to_nano_cpus),
         memory: memory.map(|memory| signed(memory.limit)),
         memory_swap: memory.map(|memory| memory.with_swap),
         memory_reservation: memory
@@ -73,7 +75,7 @@ pub(super) fn update_body(to: &Resize) -> ContainerUpdateBody {
 }
 
 /// Converts thousandths of a CPU to Docker's unit.
-fn nanos(millis: u64) -> i64 {
+fn to_nano_cpus(millis: u64) -> i64 {
     signed(millis.saturating_mul(1_000_000))
 }
 
@@ -92,10 +94,10 @@ fn labels(container: &CreateContainer) -> HashMap<String, String> {
     let devices = (!ids.is_empty()).then(|| (label::DEVICES, ids.join(",")));
     let step = container.step.map(|step| (label::STEP, step.to_string()));
     // Init containers have no pre-stop hook: they exit on their own or are no longer needed.
-    let farewell = Farewell::of(&container.spec).filter(|_| container.step.is_none());
+    let farewell = PreStopHooks::of(&container.spec).filter(|_| container.step.is_none());
     // Always set: containers inherit the labels of their image, which could otherwise add a privileged hook.
-    let farewell = farewell.unwrap_or(Farewell { hooks: Vec::new(), limit_ms: 0 });
-    let farewell = serde_json::to_string(&farewell).ok().map(|text| (label::FAREWELL, text));
+    let farewell = farewell.unwrap_or(PreStopHooks { hooks: Vec::new(), limit_ms: 0 });
+    let farewell = serde_json::to_string(&farewell).ok().map(|text| (label::PRE_STOP, text));
     let given = container.spec.labels.iter().map(|(key, value)| (key.clone(), value.clone()));
     let own = own.into_iter().chain(devices).chain(step).chain(farewell);
     given.chain(own.map(|(key, value)| (key.to_owned(), value))).collect()
@@ -103,14 +105,14 @@ fn labels(container: &CreateContainer) -> HashMap<String, String> {
 
 /// Returns true if the container does not use the network of another one. If it does, Docker rejects all network
 /// options.
-fn own_network(container: &CreateContainer) -> bool {
+fn has_own_network(container: &CreateContainer) -> bool {
     container.joins.is_none()
 }
 
 /// Returns the hostname in the spec, or else that of the replica. With the network of the host or of another container,
 /// their hostname applies.
 fn hostname(container: &CreateContainer) -> Option<String> {
-    if !own_network(container) {
+    if !has_own_network(container) {
         return None;
     }
     if container.spec.hostname.is_some() {
@@ -130,8 +132,8 @@ fn host_config(container: &CreateContainer, api: ApiVersion) -> Result<HostConfi
     let spec = &container.spec;
     let mounted = mounts::convert(container, api)?;
     let mut config = HostConfig {
-        binds: some_list(&mounted.binds),
-        mounts: some_list(&mounted.mounts),
+        binds: non_empty(&mounted.binds),
+        mounts: non_empty(&mounted.mounts),
         tmpfs: (!mounted.tmpfs.is_empty()).then_some(mounted.tmpfs),
         log_config: spec.logging.as_ref().map(|(driver, options)| HostConfigLogConfig {
             typ: Some(driver.clone()),
@@ -144,15 +146,15 @@ fn host_config(container: &CreateContainer, api: ApiVersion) -> Result<HostConfi
             maximum_retry_count: None,
         }),
         dns: dns(container),
-        dns_options: some_list(&spec.dns_opt).filter(|_| own_network(container)),
-        dns_search: some_list(&spec.dns_search).filter(|_| own_network(container)),
-        extra_hosts: some_list(&spec.extra_hosts).filter(|_| own_network(container)),
+        dns_options: non_empty(&spec.dns_opt).filter(|_| has_own_network(container)),
+        dns_search: non_empty(&spec.dns_search).filter(|_| has_own_network(container)),
+        extra_hosts: non_empty(&spec.extra_hosts).filter(|_| has_own_network(container)),
         ..HostConfig::default()
     };
     set_limits(&mut config, spec);
-    set_rights(&mut config, spec);
+    set_privileges(&mut config, spec);
     set_tuning(&mut config, container, api);
-    devices::hand_over(&mut config, &container.devices);
+    devices::add_devices(&mut config, &container.devices);
     Ok(config)
 }
 
@@ -167,7 +169,7 @@ fn network_mode(container: &CreateContainer) -> String {
 }
 
 fn dns(container: &CreateContainer) -> Option<Vec<String>> {
-    if !own_network(container) {
+    if !has_own_network(container) {
         return None;
     }
     if !container.spec.dns.is_empty() {
@@ -189,7 +191,7 @@ fn set_limits(config: &mut HostConfig, spec: &ContainerSpec) {
         memory_reserved,
         cpu_shares,
     } = spec.resources;
-    config.nano_cpus = cpu_limit_millis.map(nanos);
+    config.nano_cpus = cpu_limit_millis.map(to_nano_cpus);
     config.memory = memory_limit.map(signed);
     config.memory_reservation = (memory_reserved > 0).then(|| signed(memory_reserved));
     config.pids_limit = pids_limit;
@@ -201,23 +203,23 @@ fn set_limits(config: &mut HostConfig, spec: &ContainerSpec) {
         soft: Some(*soft),
         hard: Some(*hard),
     });
-    config.ulimits = some_list(&ulimits.collect::<Vec<_>>());
+    config.ulimits = non_empty(&ulimits.collect::<Vec<_>>());
 }
 
-fn set_rights(config: &mut HostConfig, spec: &ContainerSpec) {
+fn set_privileges(config: &mut HostConfig, spec: &ContainerSpec) {
     config.init = spec.init;
     config.privileged = Some(spec.privileged);
     config.readonly_rootfs = Some(spec.read_only);
-    config.cap_add = some_list(&spec.cap_add);
-    config.cap_drop = some_list(&spec.cap_drop);
+    config.cap_add = non_empty(&spec.cap_add);
+    config.cap_drop = non_empty(&spec.cap_drop);
     // The daemon does not support this option; Docker's command line translates it too.
     let (open, options): (Vec<String>, Vec<String>) =
-        spec.security_opt.iter().cloned().partition(|option| option == OPEN_PATHS);
-    config.security_opt = some_list(&options);
+        spec.security_opt.iter().cloned().partition(|option| option == UNCONFINED_PATHS);
+    config.security_opt = non_empty(&options);
     config.masked_paths = (!open.is_empty()).then(Vec::new);
     config.readonly_paths = (!open.is_empty()).then(Vec::new);
     config.sysctls = (!spec.sysctls.is_empty()).then(|| hash_map(&spec.sysctls));
-    config.group_add = some_list(&spec.group_add);
+    config.group_add = non_empty(&spec.group_add);
     config.pid_mode = spec.pid.clone();
     config.ipc_mode = spec.ipc.clone();
     config.userns_mode = spec.userns.clone();
@@ -227,7 +229,7 @@ fn set_rights(config: &mut HostConfig, spec: &ContainerSpec) {
         path_in_container: Some(inside.clone()),
         cgroup_permissions: Some(rights.clone()),
     });
-    config.devices = some_list(&devices.collect::<Vec<_>>());
+    config.devices = non_empty(&devices.collect::<Vec<_>>());
 }
 
 fn set_tuning(config: &mut HostConfig, container: &CreateContainer, api: ApiVersion) {
@@ -248,11 +250,11 @@ fn set_tuning(config: &mut HostConfig, container: &CreateContainer, api: ApiVers
         uts,
         block_io,
     } = &container.spec.tuning;
-    if !annotations.is_empty() && api < ANNOTATIONS {
+    if !annotations.is_empty() && api < ANNOTATIONS_SINCE {
         tracing::warn!(container = container.name, %api, "`annotations` need Docker API 1.43");
     }
     config.annotations =
-        (!annotations.is_empty() && api >= ANNOTATIONS).then(|| hash_map(annotations));
+        (!annotations.is_empty() && api >= ANNOTATIONS_SINCE).then(|| hash_map(annotations));
     config.cgroupns_mode = cgroup.as_deref().map(|mode| match mode {
         "host" => HostConfigCgroupnsModeEnum::HOST,
         _ => HostConfigCgroupnsModeEnum::PRIVATE,
@@ -263,7 +265,7 @@ fn set_tuning(config: &mut HostConfig, container: &CreateContainer, api: ApiVers
     config.cpu_realtime_period = *cpu_rt_period;
     config.cpu_realtime_runtime = *cpu_rt_runtime;
     config.cpuset_cpus = cpuset.clone();
-    config.device_cgroup_rules = some_list(device_cgroup_rules);
+    config.device_cgroup_rules = non_empty(device_cgroup_rules);
     config.memory_swap = *memory_swap;
     config.memory_swappiness = *memory_swappiness;
     config.oom_kill_disable = oom_kill_disable.then_some(true);
@@ -278,7 +280,7 @@ fn set_block_io(config: &mut HostConfig, block_io: &BlockIo) {
             path: Some(path.clone()),
             rate: Some(signed(*rate)),
         };
-        some_list(&devices.iter().map(device).collect::<Vec<_>>())
+        non_empty(&devices.iter().map(device).collect::<Vec<_>>())
     };
     let BlockIo { weight, weight_device, read_bps, read_iops, write_bps, write_iops } = block_io;
     let weights = weight_device.iter().map(|(path, weight)| ResourcesBlkioWeightDevice {
@@ -286,7 +288,7 @@ fn set_block_io(config: &mut HostConfig, block_io: &BlockIo) {
         weight: Some(usize::from(*weight)),
     });
     config.blkio_weight = *weight;
-    config.blkio_weight_device = some_list(&weights.collect::<Vec<_>>());
+    config.blkio_weight_device = non_empty(&weights.collect::<Vec<_>>());
     config.blkio_device_read_bps = rates(read_bps);
     config.blkio_device_read_iops = rates(read_iops);
     config.blkio_device_write_bps = rates(write_bps);
@@ -294,7 +296,7 @@ fn set_block_io(config: &mut HostConfig, block_io: &BlockIo) {
 }
 
 /// A name that no container can have.
-const NOBODY: &str = "~";
+const PLACEHOLDER_NAME: &str = "~";
 
 /// Returns the settings for each network of a container.
 ///
@@ -303,14 +305,14 @@ const NOBODY: &str = "~";
 /// the query to muster's DNS server, which returns the stable address of the service.
 pub(super) fn endpoint(container: &CreateContainer) -> EndpointSettings {
     let links: Vec<String> =
-        container.service_names.iter().map(|name| format!("{NOBODY}:{name}")).collect();
-    EndpointSettings { links: some_list(&links), ..EndpointSettings::default() }
+        container.service_names.iter().map(|name| format!("{PLACEHOLDER_NAME}:{name}")).collect();
+    EndpointSettings { links: non_empty(&links), ..EndpointSettings::default() }
 }
 
 /// Returns the networks for the create call of version `api`.
 fn networking(container: &CreateContainer, api: ApiVersion) -> Option<NetworkingConfig> {
     let networks = &container.networks;
-    let n_at_once = if api >= SEVERAL_NETWORKS { networks.len() } else { 1 };
+    let n_at_once = if api >= MULTI_NETWORK_SINCE { networks.len() } else { 1 };
     let endpoints: HashMap<_, _> =
         networks.iter().take(n_at_once).map(|name| (name.clone(), endpoint(container))).collect();
     (!endpoints.is_empty()).then_some(NetworkingConfig { endpoints_config: Some(endpoints) })
@@ -321,7 +323,7 @@ fn health_config(health: &HealthSpec, api: ApiVersion, name: &str) -> HealthConf
     let nanos = |millis: Option<u64>| millis.map(|millis| signed(millis.saturating_mul(1_000_000)));
     let HealthSpec { test, interval_ms, timeout_ms, retries, start_period_ms, start_interval_ms } =
         health;
-    if start_interval_ms.is_some() && api < START_INTERVAL {
+    if start_interval_ms.is_some() && api < START_INTERVAL_SINCE {
         tracing::warn!(container = name, %api, "healthcheck `start_interval` needs Docker API 1.44");
     }
     HealthConfig {
@@ -330,11 +332,11 @@ fn health_config(health: &HealthSpec, api: ApiVersion, name: &str) -> HealthConf
         timeout: nanos(*timeout_ms),
         retries: retries.map(i64::from),
         start_period: nanos(*start_period_ms),
-        start_interval: nanos(*start_interval_ms).filter(|_| api >= START_INTERVAL),
+        start_interval: nanos(*start_interval_ms).filter(|_| api >= START_INTERVAL_SINCE),
     }
 }
 
-fn some_list<T: Clone>(items: &[T]) -> Option<Vec<T>> {
+fn non_empty<T: Clone>(items: &[T]) -> Option<Vec<T>> {
     (!items.is_empty()).then(|| items.to_vec())
 }
 

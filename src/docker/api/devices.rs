@@ -9,13 +9,15 @@ use muster_core::model::{DeviceRequest, Handover, HostDevice};
 const CDI: &str = "cdi";
 
 /// Adds the assigned devices to `config`, by the request that they fulfil.
-pub(super) fn hand_over(config: &mut HostConfig, devices: &[(DeviceRequest, Vec<HostDevice>)]) {
+pub(super) fn add_devices(config: &mut HostConfig, devices: &[(DeviceRequest, Vec<HostDevice>)]) {
     for (request, devices) in devices {
         let mut wanted: Vec<Wanted> = Vec::new();
         for device in devices {
             match &device.by {
-                Handover::Driver(driver) => ask(&mut wanted, driver, &device.id, request),
-                Handover::Cdi(name) => ask(&mut wanted, CDI, name, request),
+                Handover::Driver(driver) => {
+                    request_device(&mut wanted, driver, &device.id, request)
+                }
+                Handover::Cdi(name) => request_device(&mut wanted, CDI, name, request),
                 Handover::Nodes { paths, groups } => {
                     let node = |path: &String| DeviceMapping {
                         path_on_host: Some(path.clone()),
@@ -43,7 +45,7 @@ pub(super) fn hand_over(config: &mut HostConfig, devices: &[(DeviceRequest, Vec<
 }
 
 /// Adds a device to the request for a driver.
-fn ask(wanted: &mut Vec<Wanted>, driver: &str, id: &str, request: &DeviceRequest) {
+fn request_device(wanted: &mut Vec<Wanted>, driver: &str, id: &str, request: &DeviceRequest) {
     let known = wanted.iter_mut().find(|one| one.driver.as_deref() == Some(driver));
     if let Some(ids) = known.and_then(|one| one.device_ids.as_mut()) {
         ids.push(id.to_owned());

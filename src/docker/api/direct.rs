@@ -15,13 +15,13 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::exec::is_in;
+use super::exec::is_in_container;
 
 /// Maximum size of an archive in bytes.
 pub(super) const SIZE_MAX: usize = 1 << 20;
 
 /// Ids that are the same inside and outside of a container.
-const SAME_IDS: [&str; 3] = ["0", "0", "4294967295"];
+const IDENTITY_ID_MAP: [&str; 3] = ["0", "0", "4294967295"];
 
 /// Writes the files of an archive below a folder of a container. Blocks on the disk.
 ///
@@ -32,7 +32,7 @@ pub(super) fn write(pid: i32, container: &str, folder: &str, tar: &[u8]) -> io::
     let process = PathBuf::from(format!("/proc/{pid}"));
     let root = open_folder(&process.join("root"))?;
     // Only check this now: the container may have exited, and its process id may have been reused.
-    if !is_in(pid, container) || !has_same_ids(&process)? {
+    if !is_in_container(pid, container) || !has_same_ids(&process)? {
         return Err(io::ErrorKind::Unsupported.into());
     }
     extract(&root, Path::new(folder), tar)
@@ -45,7 +45,7 @@ fn open_folder(path: &Path) -> io::Result<File> {
 
 /// Returns true if a process is not in a user namespace with other ids.
 fn has_same_ids(process: &Path) -> io::Result<bool> {
-    let is_same = |map: String| map.split_whitespace().eq(SAME_IDS);
+    let is_same = |map: String| map.split_whitespace().eq(IDENTITY_ID_MAP);
     let maps = ["uid_map", "gid_map"].map(|name| std::fs::read_to_string(process.join(name)));
     maps.into_iter().try_fold(true, |all, map| Ok(all && is_same(map?)))
 }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn links_lead_nowhere_outside_of_the_container() {
+    fn symlinks_cannot_escape_the_container() {
         let outside = tempfile::tempdir().unwrap();
         let root = outside.path().join("root");
         fs::create_dir_all(root.join("srv/app")).unwrap();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_replaced_and_everything_else_left_to_docker() {
+    fn file_is_replaced_and_other_entries_fall_back_to_docker() {
         let root = tempfile::tempdir().unwrap();
         let folder = open_folder(root.path()).unwrap();
         let put =
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_outside_of_the_container_is_left_alone() {
+    fn process_outside_the_container_is_ignored() {
         let own = i32::try_from(std::process::id()).unwrap();
         let tar = archive("never", tar::EntryType::Regular, "");
         let error = write(own, &"0123456789ab".repeat(5), "/tmp", &tar).unwrap_err();

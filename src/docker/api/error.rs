@@ -7,7 +7,7 @@ use crate::EngineError;
 use muster_runtime::telemetry::chain;
 
 /// Prefixes that the daemon and runtime add to the actual error, outermost first.
-const WRAPPERS: [&str; 10] = [
+const ERROR_PREFIXES: [&str; 10] = [
     "Error response from daemon: ",
     "Cannot start service: ",
     "failed to create task for container: ",
@@ -24,7 +24,9 @@ const WRAPPERS: [&str; 10] = [
 const DETAIL_MAX: usize = 400;
 
 /// Converts "not found" into `None`.
-pub(super) fn absent_is_none<T>(answer: Result<T, EngineError>) -> Result<Option<T>, EngineError> {
+pub(super) fn not_found_as_none<T>(
+    answer: Result<T, EngineError>,
+) -> Result<Option<T>, EngineError> {
     match answer {
         Ok(value) => Ok(Some(value)),
         Err(EngineError::Refused { status: 404, .. }) => Ok(None),
@@ -39,14 +41,14 @@ pub(super) fn engine_error(socket: &str, action: &str, error: Error) -> EngineEr
     let refused = |status, detail: &str| EngineError::Refused {
         action: action.to_owned(),
         status,
-        detail: one_sentence(detail),
+        detail: root_cause(detail),
     };
     match error {
         Error::DockerResponseServerError { status_code, message }
-            if status_code == 400 && is_about_version(&message) =>
+            if status_code == 400 && is_version_error(&message) =>
         {
             EngineError::Version {
-                found: one_sentence(&message),
+                found: root_cause(&message),
                 supported: "the API version has to be negotiated again".into(),
             }
         }
@@ -62,15 +64,15 @@ pub(super) fn engine_error(socket: &str, action: &str, error: Error) -> EngineEr
 }
 
 /// The daemon was replaced by one that does not support the negotiated version.
-fn is_about_version(message: &str) -> bool {
+fn is_version_error(message: &str) -> bool {
     message.contains("client version")
         && (message.contains("too old") || message.contains("too new"))
 }
 
 /// Returns the actual error without the prefixes.
-pub(super) fn one_sentence(words: &str) -> String {
-    let mut text = words.trim().lines().next().unwrap_or_default();
-    for wrapper in WRAPPERS {
+pub(super) fn root_cause(message: &str) -> String {
+    let mut text = message.trim().lines().next().unwrap_or_default();
+    for wrapper in ERROR_PREFIXES {
         if let Some(at) = text.find(wrapper) {
             text = &text[at + wrapper.len()..];
         }
@@ -94,7 +96,7 @@ impl FloorCharBoundary for str {
 /// Converts "not found" for `reference` into [`EngineError::NoImage`].
 pub(super) fn or_no_image(error: EngineError, reference: &str) -> EngineError {
     match error {
-        EngineError::Refused { status, detail, .. } if says_no_image(status, &detail) => {
+        EngineError::Refused { status, detail, .. } if is_image_not_found(status, &detail) => {
             EngineError::NoImage { reference: reference.to_owned(), detail }
         }
         other => other,
@@ -102,7 +104,7 @@ pub(super) fn or_no_image(error: EngineError, reference: &str) -> EngineError {
 }
 
 /// 200 means that the error was reported within a stream.
-fn says_no_image(status: u16, detail: &str) -> bool {
+fn is_image_not_found(status: u16, detail: &str) -> bool {
     let detail = detail.to_ascii_lowercase();
     let said = [
         "no such image",

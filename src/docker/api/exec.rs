@@ -9,21 +9,21 @@ use futures_util::StreamExt;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::session::{ASK_LIMIT, Link};
+use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::{EngineError, Exec, ExecEnd, OUTPUT_MAX};
 use muster_core::model::Hook;
 
 /// Polling interval for a command that is starting, or has closed its outputs but has not exited.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn run(link: &Link, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
+pub(super) async fn run(link: &Daemon, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError> {
     let program = exec.hook.command.first().map(String::as_str).unwrap_or_default();
     let action = format!("run `{program}` in container `{id}`");
     let made = create(link, &action, id, options(&exec.hook)).await?;
     let deadline = Instant::now() + exec.limit;
     let output = match timeout_at(deadline, read(link, &action, &made)).await {
         Ok(output) => output?,
-        Err(_) => return Err(too_late(link, &action, (id, &made), exec.limit).await),
+        Err(_) => return Err(kill_timed_out(link, &action, (id, &made), exec.limit).await),
     };
     // The command may close its outputs before it exits.
     loop {
@@ -33,21 +33,21 @@ pub(super) async fn run(link: &Link, id: &str, exec: &Exec) -> Result<ExecEnd, E
             return Ok(ExecEnd { code, output: String::from_utf8_lossy(&output).into_owned() });
         }
         if Instant::now() >= deadline {
-            return Err(too_late(link, &action, (id, &made), exec.limit).await);
+            return Err(kill_timed_out(link, &action, (id, &made), exec.limit).await);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Creates a command without starting it. Returns its id.
 pub(super) async fn create(
-    link: &Link,
+    link: &Daemon,
     action: &str,
     id: &str,
     options: CreateExecOptions<String>,
 ) -> Result<String, EngineError> {
     let made = link
-        .call(action, ASK_LIMIT, |docker| async move { docker.create_exec(id, options).await })
+        .call(action, QUERY_TIMEOUT, |docker| async move { docker.create_exec(id, options).await })
         .await?;
     Ok(made.id)
 }
@@ -67,15 +67,15 @@ pub(super) fn options(hook: &Hook) -> CreateExecOptions<String> {
 }
 
 /// Starts the command and reads its output. Only keeps the end of it.
-async fn read(link: &Link, action: &str, exec: &str) -> Result<Vec<u8>, EngineError> {
+async fn read(link: &Daemon, action: &str, exec: &str) -> Result<Vec<u8>, EngineError> {
     let session = link.session().await?;
     let started = session.docker.start_exec(exec, None).await;
     let mut kept = Vec::new();
-    match started.map_err(|error| link.told(action, error))? {
+    match started.map_err(|error| link.map_error(action, error))? {
         StartExecResults::Detached => {}
         StartExecResults::Attached { mut output, input: _input } => {
             while let Some(chunk) = output.next().await {
-                let chunk = chunk.map_err(|error| link.told(action, error))?;
+                let chunk = chunk.map_err(|error| link.map_error(action, error))?;
                 kept.extend_from_slice(&chunk.into_bytes());
                 if kept.len() > 2 * OUTPUT_MAX {
                     kept.drain(..kept.len() - OUTPUT_MAX);
@@ -88,33 +88,33 @@ async fn read(link: &Link, action: &str, exec: &str) -> Result<Vec<u8>, EngineEr
 }
 
 pub(super) async fn inspect_exec(
-    link: &Link,
+    link: &Daemon,
     action: &str,
     exec: &str,
 ) -> Result<ExecInspectResponse, EngineError> {
-    link.call(action, ASK_LIMIT, |docker| async move { docker.inspect_exec(exec).await }).await
+    link.call(action, QUERY_TIMEOUT, |docker| async move { docker.inspect_exec(exec).await }).await
 }
 
 /// Waits until a command has a process or an exit code. Returns `None` if the engine does not tell in time.
 pub(super) async fn await_start(
-    link: &Link,
+    link: &Daemon,
     action: &str,
     exec: &str,
 ) -> Option<ExecInspectResponse> {
-    let deadline = Instant::now() + ASK_LIMIT;
+    let deadline = Instant::now() + QUERY_TIMEOUT;
     while Instant::now() < deadline {
         let told = inspect_exec(link, action, exec).await.ok()?;
         if told.exit_code.is_some() || told.pid.is_some_and(|pid| pid != 0) {
             return Some(told);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     None
 }
 
 /// Kills a command that has timed out.
-async fn too_late(
-    link: &Link,
+async fn kill_timed_out(
+    link: &Daemon,
     action: &str,
     (id, exec): (&str, &str),
     limit: Duration,
@@ -130,7 +130,7 @@ async fn too_late(
 pub(super) fn signal(told: &ExecInspectResponse, container: &str, signals: &[Signal]) {
     let pid = told.pid.filter(|_| told.running == Some(true));
     if let Some(pid) = pid.and_then(|pid| i32::try_from(pid).ok())
-        && is_in(pid, container)
+        && is_in_container(pid, container)
         && let Some(pid) = Pid::from_raw(pid)
     {
         for signal in signals {
@@ -142,7 +142,7 @@ pub(super) fn signal(told: &ExecInspectResponse, container: &str, signals: &[Sig
 }
 
 /// Returns true if a process of this host belongs to the container. The daemon may use another PID namespace.
-pub(super) fn is_in(pid: i32, container: &str) -> bool {
+pub(super) fn is_in_container(pid: i32, container: &str) -> bool {
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
     container.len() >= 12 && groups.is_ok_and(|groups| groups.contains(container))
 }

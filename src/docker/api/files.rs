@@ -16,7 +16,7 @@ use muster_core::model::{ContainerSpec, FileSpec, Mount, MountSource, is_within}
 const FOLDER_MODE: u32 = 0o755;
 
 /// Returns the files to copy into the container.
-pub(super) fn of(spec: &ContainerSpec) -> impl Iterator<Item = &FileSpec> {
+pub(super) fn to_copy(spec: &ContainerSpec) -> impl Iterator<Item = &FileSpec> {
     spec.files.iter().filter(|file| !file.secret)
 }
 
@@ -44,9 +44,9 @@ fn ancestors(path: &str) -> Vec<&str> {
 ///
 /// # Errors
 /// An error message if a file's folder cannot be a volume.
-pub(super) fn carriers(spec: &ContainerSpec) -> Result<BTreeSet<String>, String> {
+pub(super) fn volume_folders(spec: &ContainerSpec) -> Result<BTreeSet<String>, String> {
     let mut folders = BTreeSet::new();
-    for file in of(spec) {
+    for file in to_copy(spec) {
         let mount = innermost_mount(spec, &file.target);
         let needed = match mount.map(|mount| &mount.source) {
             None => spec.read_only,
@@ -89,10 +89,10 @@ pub(super) struct Upload<'a> {
 
 /// Groups the files by target folder.
 pub(super) fn uploads(spec: &ContainerSpec) -> Result<Vec<Upload<'_>>, String> {
-    let mut places: BTreeSet<String> = carriers(spec)?;
+    let mut places: BTreeSet<String> = volume_folders(spec)?;
     places.extend(spec.mounts.iter().map(|mount| mount.target.trim_end_matches('/').to_owned()));
     let mut uploads: Vec<Upload<'_>> = Vec::new();
-    for file in of(spec) {
+    for file in to_copy(spec) {
         let around = places.iter().filter(|place| is_within(parent(&file.target), place));
         let place = around.max_by_key(|place| place.len()).map_or("/", String::as_str);
         match uploads.iter_mut().find(|upload| upload.place == place) {

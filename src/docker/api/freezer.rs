@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Where cgroups are mounted.
-const ROOT: &str = "/sys/fs/cgroup";
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 /// Maximum time until all processes have stopped. Only those that wait for a disk take a moment.
-const FREEZE_MAX: Duration = Duration::from_secs(10);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The cgroup of a container, in the hierarchy with the freezer.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) enum Freezer {
 impl Freezer {
     /// Finds the freezer of a container by its full id. Returns `None` if none of its processes is visible.
     /// Tries `pid` first, and scans all processes only if it is unknown or from another PID namespace.
-    pub(super) fn of(container: &str, pid: Option<i64>) -> Option<Self> {
+    pub(super) fn find(container: &str, pid: Option<i64>) -> Option<Self> {
         let all = fs::read_dir("/proc").ok()?.flatten().map(|one| one.path());
         let processes = pid.map(|pid| PathBuf::from(format!("/proc/{pid}"))).into_iter().chain(all);
         let mut groups = processes.filter_map(|one| fs::read_to_string(one.join("cgroup")).ok());
@@ -41,7 +41,7 @@ impl Freezer {
                 lines.find(|(names, _)| names.split(',').any(|one| one == controller))?;
             let start = path.find(container)?;
             let end = path[start..].find('/').map_or(path.len(), |length| start + length);
-            Some(Path::new(ROOT).join(controller).join(path[..end].trim_start_matches('/')))
+            Some(Path::new(CGROUP_ROOT).join(controller).join(path[..end].trim_start_matches('/')))
         };
         group("freezer").map(Self::V1).or_else(|| group("").map(Self::V2))
     }
@@ -56,7 +56,7 @@ impl Freezer {
 
     /// Stops all processes, and waits until they have stopped. Does nothing if they are frozen already.
     pub(super) async fn freeze(&self) -> io::Result<()> {
-        let deadline = Instant::now() + FREEZE_MAX;
+        let deadline = Instant::now() + FREEZE_TIMEOUT;
         while !self.is_frozen()? {
             if Instant::now() >= deadline {
                 return Err(io::ErrorKind::TimedOut.into());
@@ -65,7 +65,7 @@ impl Freezer {
                 Self::V1(group) => fs::write(group.join("freezer.state"), "FROZEN")?,
                 Self::V2(group) => fs::write(group.join("cgroup.freeze"), "1")?,
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_group_of_a_container_is_found_in_both_versions() {
+    fn freezer_is_found_in_cgroup_v1_and_v2() {
         let parse = |groups| Freezer::parse(groups, "c0ffee");
         assert_eq!(
             parse("7:cpu,cpuacct:/docker/c0ffee\n6:freezer:/docker/c0ffee\n0::/docker/c0ffee\n"),

@@ -15,8 +15,8 @@ use futures_util::{Stream, StreamExt};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::error::{absent_is_none, or_no_image};
-use super::session::{ASK_LIMIT, Link, STALL_LIMIT};
+use super::error::{not_found_as_none, or_no_image};
+use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use super::{hijack, registries};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageInfo, RegistryImage};
@@ -25,7 +25,7 @@ use muster_core::model::{
 };
 
 pub(super) async fn inspect(
-    link: &Link,
+    link: &Daemon,
     reference: &str,
 ) -> Result<Option<ImageInfo>, EngineError> {
     Ok(find(link, reference).await?.map(|(_, image)| ImageInfo {
@@ -43,13 +43,13 @@ pub(super) fn platform(image: &ImageInspect) -> String {
 /// Returns an image and its reference on this host. An image that was copied from another host may only have the tag of
 /// [`digest_tag`].
 pub(super) async fn find(
-    link: &Link,
+    link: &Daemon,
     reference: &str,
 ) -> Result<Option<(String, ImageInspect)>, EngineError> {
     for known in [Some(reference.to_owned()), digest_tag(reference)].into_iter().flatten() {
         let name = &known;
         let answer = link
-            .call(&format!("inspect image `{reference}`"), ASK_LIMIT, |docker| async move {
+            .call(&format!("inspect image `{reference}`"), QUERY_TIMEOUT, |docker| async move {
                 match docker.inspect_image(name).await {
                     // Docker 28 sends an empty `RootFS` for an incomplete image, which bollard rejects.
                     Err(JsonDataError { message, .. }) if message.contains("field `Type`") => {
@@ -59,7 +59,7 @@ pub(super) async fn find(
                 }
             })
             .await;
-        if let Some(image) = absent_is_none(answer)?
+        if let Some(image) = not_found_as_none(answer)?
             && is_complete(link, &image).await?
         {
             return Ok(Some((known, image)));
@@ -69,7 +69,7 @@ pub(super) async fn find(
 }
 
 /// The containerd image store also lists images whose layers or configuration are missing.
-async fn is_complete(link: &Link, image: &ImageInspect) -> Result<bool, EngineError> {
+async fn is_complete(link: &Daemon, image: &ImageInspect) -> Result<bool, EngineError> {
     let Some(architecture) = image.architecture.as_deref().filter(|name| !name.is_empty()) else {
         return Ok(false);
     };
@@ -86,9 +86,9 @@ async fn is_complete(link: &Link, image: &ImageInspect) -> Result<bool, EngineEr
     Ok(details["Manifests"].as_array().is_none_or(|all| all.iter().any(is_usable)))
 }
 
-pub(super) async fn list(link: &Link) -> Result<BTreeSet<String>, EngineError> {
+pub(super) async fn list(link: &Daemon) -> Result<BTreeSet<String>, EngineError> {
     let images = link
-        .call("list images", ASK_LIMIT, |docker| async move {
+        .call("list images", QUERY_TIMEOUT, |docker| async move {
             docker.list_images(Some(ListImagesOptions::default())).await
         })
         .await?;
@@ -101,7 +101,7 @@ pub(super) async fn list(link: &Link) -> Result<BTreeSet<String>, EngineError> {
 
 /// Returns a tag for saving the image. Without a tag, Docker would save all tags of that name, and archives cannot
 /// contain digest references.
-async fn tagged(link: &Link, reference: &str) -> Result<String, EngineError> {
+async fn tagged(link: &Daemon, reference: &str) -> Result<String, EngineError> {
     let Some(tag) = digest_tag(reference) else { return Ok(normal_reference(reference)) };
     let (name, _) = find(link, reference).await?.ok_or_else(|| no_image(reference))?;
     if name != tag {
@@ -111,15 +111,13 @@ async fn tagged(link: &Link, reference: &str) -> Result<String, EngineError> {
 }
 
 /// Adds a reference to an image.
-pub(super) async fn add_tag(link: &Link, name: &str, reference: &str) -> Result<(), EngineError> {
+pub(super) async fn add_tag(link: &Daemon, name: &str, reference: &str) -> Result<(), EngineError> {
     let (repository, tag) = split_tag(reference);
     let options = TagImageOptions { repo: Some(repository.to_owned()), tag: Some(tag.to_owned()) };
     let action = format!("tag image `{name}` as `{reference}`");
-    link.call(
-        &action,
-        ASK_LIMIT,
-        |docker| async move { docker.tag_image(name, Some(options)).await },
-    )
+    link.call(&action, QUERY_TIMEOUT, |docker| async move {
+        docker.tag_image(name, Some(options)).await
+    })
     .await
 }
 
@@ -129,7 +127,7 @@ pub(super) fn no_image(reference: &str) -> EngineError {
 }
 
 pub(super) async fn pull(
-    link: &Link,
+    link: &Daemon,
     reference: &str,
     login: Option<&RegistryLogin>,
 ) -> Result<(), EngineError> {
@@ -150,14 +148,16 @@ pub(super) async fn pull(
 
 /// Asks the registry for the image's manifest without downloading the image.
 pub(super) async fn registry_image(
-    link: &Link,
+    link: &Daemon,
     reference: &str,
     login: Option<&RegistryLogin>,
 ) -> Result<RegistryImage, EngineError> {
     let credentials = registries::credentials(reference, login).await;
-    link.call(&format!("look up `{reference}` in its registry"), ASK_LIMIT, |docker| async move {
-        docker.inspect_registry_image(reference, credentials).await
-    })
+    link.call(
+        &format!("look up `{reference}` in its registry"),
+        QUERY_TIMEOUT,
+        |docker| async move { docker.inspect_registry_image(reference, credentials).await },
+    )
     .await
     .map(|told| {
         let platforms = told.platforms.into_iter().filter_map(|platform| {
@@ -180,7 +180,7 @@ pub(super) async fn registry_image(
     })
 }
 
-pub(super) fn save(link: Arc<Link>, reference: String) -> BoxStream<Result<Bytes, EngineError>> {
+pub(super) fn save(link: Arc<Daemon>, reference: String) -> BoxStream<Result<Bytes, EngineError>> {
     generate(|sender| async move {
         let action = format!("save image `{reference}`");
         let session = match link.session().await {
@@ -196,11 +196,13 @@ pub(super) fn save(link: Arc<Link>, reference: String) -> BoxStream<Result<Bytes
         };
         let mut chunks = pin!(session.docker.export_image(&saved));
         loop {
-            let item = match timeout(STALL_LIMIT, chunks.next()).await {
+            let item = match timeout(STALL_TIMEOUT, chunks.next()).await {
                 Err(_) => Err(stalled(&action)),
                 Ok(None) => return,
                 Ok(Some(Ok(bytes))) => Ok(bytes),
-                Ok(Some(Err(error))) => Err(or_no_image(link.told(&action, error), &reference)),
+                Ok(Some(Err(error))) => {
+                    Err(or_no_image(link.map_error(&action, error), &reference))
+                }
             };
             let is_last = item.is_err();
             // The reader is gone, so stop.
@@ -211,7 +213,7 @@ pub(super) fn save(link: Arc<Link>, reference: String) -> BoxStream<Result<Bytes
     })
 }
 
-pub(super) async fn load(link: &Link, tar: BoxStream<Bytes>) -> Result<(), EngineError> {
+pub(super) async fn load(link: &Daemon, tar: BoxStream<Bytes>) -> Result<(), EngineError> {
     let session = link.session().await?;
     let progress = Progress::default();
     let body = bollard::body_stream(progress.watch(tar));
@@ -221,20 +223,20 @@ pub(super) async fn load(link: &Link, tar: BoxStream<Bytes>) -> Result<(), Engin
 
 /// Reads a progress stream to its end.
 pub(super) async fn drain<T>(
-    link: &Link,
+    link: &Daemon,
     action: &str,
     told: impl Stream<Item = Result<T, bollard::errors::Error>>,
     progress: &Progress,
 ) -> Result<(), EngineError> {
     let mut told = pin!(told);
     while let Some(item) = progress.next(action, &mut told).await? {
-        item.map_err(|error| link.told(action, error))?;
+        item.map_err(|error| link.map_error(action, error))?;
     }
     Ok(())
 }
 
 pub(super) fn stalled(action: &str) -> EngineError {
-    EngineError::TimedOut { action: action.to_owned(), limit: STALL_LIMIT }
+    EngineError::TimedOut { action: action.to_owned(), limit: STALL_TIMEOUT }
 }
 
 /// Counts the bytes sent, so that a long upload without a response is not considered stalled.
@@ -252,7 +254,7 @@ impl Progress {
         })
     }
 
-    /// Returns the next item, or an error if nothing was received or sent for [`STALL_LIMIT`].
+    /// Returns the next item, or an error if nothing was received or sent for [`STALL_TIMEOUT`].
     pub(super) async fn next<S: Stream + Unpin>(
         &self,
         action: &str,
@@ -260,7 +262,7 @@ impl Progress {
     ) -> Result<Option<S::Item>, EngineError> {
         loop {
             let before = self.0.load(Ordering::Relaxed);
-            match timeout(STALL_LIMIT, told.next()).await {
+            match timeout(STALL_TIMEOUT, told.next()).await {
                 Ok(item) => return Ok(item),
                 Err(_) if self.0.load(Ordering::Relaxed) == before => return Err(stalled(action)),
                 Err(_) => {}

@@ -9,26 +9,26 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 
 use super::images;
-use super::session::{Link, system_info, uses_containerd_store};
-use crate::store::{self, Known, Store, StoredImage};
+use super::session::{Daemon, system_info, uses_containerd_store};
+use crate::store::{self, ImageDetails, Store, StoredImage};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageExport, ImageOutline, Layer, SaveLayers};
 use muster_core::model::{digest_tag, normal_reference};
 
 /// Size of the chunks of an archive in bytes.
-const CHUNK: usize = 256 * 1024;
+const CHUNK_SIZE: usize = 256 * 1024;
 
 /// Returns the daemon's image store, or `None` if it cannot be read.
-async fn store(link: &Link, root: PathBuf) -> Result<Option<Store>, EngineError> {
+async fn store(link: &Daemon, root: PathBuf) -> Result<Option<Store>, EngineError> {
     let info = system_info(link).await?;
     let is_containerd = uses_containerd_store(&info);
     let folder = info.docker_root_dir.unwrap_or_default();
-    Ok(Store::of(&root, &folder, &info.driver.unwrap_or_default(), is_containerd))
+    Ok(Store::detect(&root, &folder, &info.driver.unwrap_or_default(), is_containerd))
 }
 
 /// Opens an image in the store. `None` if the store cannot be read.
 async fn open(
-    link: &Link,
+    link: &Daemon,
     root: PathBuf,
     reference: &str,
 ) -> Result<(String, Option<StoredImage>), EngineError> {
@@ -36,7 +36,7 @@ async fn open(
         return Err(images::no_image(reference));
     };
     let platform = images::platform(&image);
-    let known = Known {
+    let known = ImageDetails {
         id: image.id.unwrap_or_default(),
         diff_ids: image.root_fs.and_then(|files| files.layers).unwrap_or_default(),
     };
@@ -50,7 +50,7 @@ async fn open(
 }
 
 pub(super) async fn export(
-    link: &Arc<Link>,
+    link: &Arc<Daemon>,
     root: PathBuf,
     reference: &str,
 ) -> Result<ImageExport, EngineError> {
@@ -65,7 +65,7 @@ pub(super) async fn export(
 }
 
 pub(super) async fn missing(
-    link: &Link,
+    link: &Daemon,
     root: PathBuf,
     layers: Vec<Layer>,
 ) -> Result<BTreeSet<usize>, EngineError> {
@@ -82,7 +82,8 @@ fn save(
 ) -> BoxStream<Result<Bytes, EngineError>> {
     generate(|sender| async move {
         let tag = digest_tag(&reference).unwrap_or_else(|| normal_reference(&reference));
-        let out = Chunks { sender: sender.clone(), chunk: BytesMut::with_capacity(CHUNK) };
+        let out =
+            ChunkWriter { sender: sender.clone(), chunk: BytesMut::with_capacity(CHUNK_SIZE) };
         let write = move || store::write(out, &image, &tag, &layers);
         let written = tokio::task::spawn_blocking(write).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
@@ -95,16 +96,16 @@ fn save(
 }
 
 /// Sends the written bytes in chunks.
-struct Chunks {
+struct ChunkWriter {
     sender: mpsc::Sender<Result<Bytes, EngineError>>,
     chunk: BytesMut,
 }
 
-impl Write for Chunks {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(CHUNK - self.chunk.len());
+        let length = bytes.len().min(CHUNK_SIZE - self.chunk.len());
         self.chunk.extend_from_slice(&bytes[..length]);
-        if self.chunk.len() == CHUNK {
+        if self.chunk.len() == CHUNK_SIZE {
             self.flush()?;
         }
         Ok(length)
@@ -114,7 +115,7 @@ impl Write for Chunks {
         if self.chunk.is_empty() {
             return Ok(());
         }
-        let full = std::mem::replace(&mut self.chunk, BytesMut::with_capacity(CHUNK)).freeze();
+        let full = std::mem::replace(&mut self.chunk, BytesMut::with_capacity(CHUNK_SIZE)).freeze();
         let sent = self.sender.blocking_send(Ok(full));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }

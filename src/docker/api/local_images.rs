@@ -8,10 +8,10 @@ use bollard::query_parameters::{
 };
 use serde::Deserialize;
 
-use super::error::absent_is_none;
+use super::error::not_found_as_none;
 use super::images::{self, Progress, drain};
 use super::registries;
-use super::session::{ApiVersion, Link, MAKE_LIMIT};
+use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon};
 use super::{hijack, images::no_image};
 use crate::EngineError;
 use muster_core::model::{
@@ -19,7 +19,7 @@ use muster_core::model::{
 };
 
 /// The first API version that can include the size of shared layers when listing images.
-const SHARED_SIZES: ApiVersion = ApiVersion::minor(42);
+const SHARED_SIZE_SINCE: ApiVersion = ApiVersion::minor(42);
 
 /// Type of objects that `/system/df` returns, for older versions.
 #[derive(Deserialize)]
@@ -28,9 +28,12 @@ struct DiskUsage {
     images: Option<Vec<ImageSummary>>,
 }
 
-pub(super) async fn list(link: &Link, with_own_size: bool) -> Result<Vec<LocalImage>, EngineError> {
+pub(super) async fn list(
+    link: &Daemon,
+    with_own_size: bool,
+) -> Result<Vec<LocalImage>, EngineError> {
     let containers = link
-        .call("list containers", MAKE_LIMIT, |docker| async move {
+        .call("list containers", CREATE_TIMEOUT, |docker| async move {
             let options = ListContainersOptions { all: true, ..ListContainersOptions::default() };
             docker.list_containers(Some(options)).await
         })
@@ -48,17 +51,15 @@ pub(super) async fn list(link: &Link, with_own_size: bool) -> Result<Vec<LocalIm
     Ok(images.collect())
 }
 
-async fn summaries(link: &Link, with_own_size: bool) -> Result<Vec<ImageSummary>, EngineError> {
+async fn summaries(link: &Daemon, with_own_size: bool) -> Result<Vec<ImageSummary>, EngineError> {
     let action = "list images";
-    if !with_own_size || link.session().await?.api >= SHARED_SIZES {
+    if !with_own_size || link.session().await?.api >= SHARED_SIZE_SINCE {
         let options =
             ListImagesOptions { shared_size: with_own_size, ..ListImagesOptions::default() };
         return link
-            .call(
-                action,
-                MAKE_LIMIT,
-                |docker| async move { docker.list_images(Some(options)).await },
-            )
+            .call(action, CREATE_TIMEOUT, |docker| async move {
+                docker.list_images(Some(options)).await
+            })
             .await;
     }
     let usage: DiskUsage = hijack::get_json(link, action, "/system/df").await?;
@@ -82,22 +83,22 @@ fn local_image(image: ImageSummary) -> LocalImage {
     }
 }
 
-pub(super) async fn remove(link: &Link, name: &str) -> Result<(), EngineError> {
+pub(super) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
     // On this host, the image may only have the tag that replaces its digest.
     let known = match images::find(link, name).await? {
         Some((known, _)) => known,
         None => name.to_owned(),
     };
     let answer = link
-        .call(&format!("remove image `{name}`"), MAKE_LIMIT, |docker| async move {
+        .call(&format!("remove image `{name}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_image(&known, None::<RemoveImageOptions>, None).await
         })
         .await;
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
 pub(super) async fn push(
-    link: &Link,
+    link: &Daemon,
     (image, target): (&str, &str),
     login: Option<&RegistryLogin>,
 ) -> Result<(), EngineError> {

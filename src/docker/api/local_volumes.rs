@@ -7,13 +7,13 @@ use bollard::query_parameters::{ListContainersOptions, ListVolumesOptions};
 use serde::Deserialize;
 
 use super::hijack;
-use super::session::{Link, MAKE_LIMIT};
+use super::session::{CREATE_TIMEOUT, Daemon};
 use crate::EngineError;
 use crate::label::{APP, KEY};
 use muster_core::model::LocalVolume;
 
 /// Filter for containers that are not stopped.
-const ALIVE: [&str; 3] = ["running", "paused", "restarting"];
+const ACTIVE_STATES: [&str; 3] = ["running", "paused", "restarting"];
 
 /// Response of `/system/df`.
 #[derive(Deserialize)]
@@ -30,11 +30,11 @@ struct VolumeUsage {
     items: Option<Vec<Volume>>,
 }
 
-pub(super) async fn list(link: &Link, with_size: bool) -> Result<Vec<LocalVolume>, EngineError> {
+pub(super) async fn list(link: &Daemon, with_size: bool) -> Result<Vec<LocalVolume>, EngineError> {
     let (all, containers) = tokio::try_join!(
         async {
             let options = None::<ListVolumesOptions>;
-            link.call("list volumes", MAKE_LIMIT, |docker| async move {
+            link.call("list volumes", CREATE_TIMEOUT, |docker| async move {
                 docker.list_volumes(options).await
             })
             .await
@@ -59,14 +59,14 @@ pub(super) async fn list(link: &Link, with_size: bool) -> Result<Vec<LocalVolume
     Ok(all)
 }
 
-pub(super) async fn users(link: &Link, volume: &str) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(link, with_volume(volume, &ALIVE)).await?;
+pub(super) async fn users(link: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
+    let containers = containers(link, volume_filter(volume, &ACTIVE_STATES)).await?;
     // The filter also matches paths in containers.
     Ok(containers.iter().filter(|container| mounts(container, volume)).filter_map(name).collect())
 }
 
-pub(super) async fn writers(link: &Link, volume: &str) -> Result<BTreeSet<String>, EngineError> {
-    let containers = containers(link, with_volume(volume, &["running"])).await?;
+pub(super) async fn writers(link: &Daemon, volume: &str) -> Result<BTreeSet<String>, EngineError> {
+    let containers = containers(link, volume_filter(volume, &["running"])).await?;
     let writes = |container: &&ContainerSummary| {
         let mut mounts = container.mounts.iter().flatten();
         mounts.any(|mount| mount.name.as_deref() == Some(volume) && mount.rw != Some(false))
@@ -75,13 +75,13 @@ pub(super) async fn writers(link: &Link, volume: &str) -> Result<BTreeSet<String
 }
 
 /// Returns the filter for containers that mount a volume and have one of these states.
-fn with_volume(volume: &str, states: &[&str]) -> HashMap<String, Vec<String>> {
+fn volume_filter(volume: &str, states: &[&str]) -> HashMap<String, Vec<String>> {
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     HashMap::from([("volume".to_owned(), texts(&[volume])), ("status".to_owned(), texts(states))])
 }
 
 async fn containers(
-    link: &Link,
+    link: &Daemon,
     filters: HashMap<String, Vec<String>>,
 ) -> Result<Vec<ContainerSummary>, EngineError> {
     let options = ListContainersOptions {
@@ -89,7 +89,7 @@ async fn containers(
         filters: Some(filters),
         ..ListContainersOptions::default()
     };
-    link.call("list containers", MAKE_LIMIT, |docker| async move {
+    link.call("list containers", CREATE_TIMEOUT, |docker| async move {
         docker.list_containers(Some(options)).await
     })
     .await
@@ -106,7 +106,7 @@ fn name(container: &ContainerSummary) -> Option<String> {
 }
 
 /// Returns the sizes of volumes. Older versions also compute those of images, which takes longer.
-async fn sizes(link: &Link) -> Result<BTreeMap<String, u64>, EngineError> {
+async fn sizes(link: &Daemon) -> Result<BTreeMap<String, u64>, EngineError> {
     let action = "determine the sizes of volumes";
     let usage: DiskUsage =
         hijack::get_json(link, action, "/system/df?type=volume&verbose=1").await?;

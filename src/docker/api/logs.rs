@@ -13,25 +13,25 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::containers::ours;
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT, Session};
-use super::stops::Stops;
+use super::containers::managed_filter;
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, Session};
+use super::stops::StopRequests;
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, LogChunk, LogOptions, leading_time};
 
-/// Initial backoff before reconnecting to the event stream; doubles up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Initial backoff before reconnecting to the event stream; doubles up to [`BACKOFF_MAX`].
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Maximum backoff, within which a restarted daemon is noticed.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Time after which the daemon has registered the subscription. Earlier changes are found by the listing that the first
 /// hint triggers; later ones cause events.
-const SETTLE: Duration = Duration::from_millis(200);
+const SUBSCRIBE_DELAY: Duration = Duration::from_millis(200);
 /// Size of the parts into which Docker splits long lines.
-const PART: usize = 16 * 1024;
+const PARTIAL_LINE_SIZE: usize = 16 * 1024;
 
 /// Reads a container's log. With a terminal, the two outputs cannot be distinguished, and bollard returns whole lines.
 pub(super) fn logs(
-    link: Arc<Link>,
+    link: Arc<Daemon>,
     id: String,
     options: LogOptions,
 ) -> BoxStream<Result<LogChunk, EngineError>> {
@@ -47,10 +47,10 @@ pub(super) fn logs(
             let next = if options.follow {
                 told.next().await
             } else {
-                match timeout(MAKE_LIMIT, told.next()).await {
+                match timeout(CREATE_TIMEOUT, told.next()).await {
                     Ok(next) => next,
                     Err(_) => {
-                        let error = EngineError::TimedOut { action, limit: MAKE_LIMIT };
+                        let error = EngineError::TimedOut { action, limit: CREATE_TIMEOUT };
                         return drop(sender.send(Err(error)).await);
                     }
                 }
@@ -58,7 +58,7 @@ pub(super) fn logs(
             let item = match next {
                 None => return,
                 Some(Ok(output)) => Ok(chunk(output, options.timestamps)),
-                Some(Err(error)) => Err(link.told(&action, error)),
+                Some(Err(error)) => Err(link.map_error(&action, error)),
             };
             let is_last = item.is_err();
             if sender.send(item).await.is_err() || is_last {
@@ -87,18 +87,18 @@ pub(super) fn chunk(output: LogOutput, is_timed: bool) -> LogChunk {
     let (mut time, mut bytes) = (String::new(), output.into_bytes());
     if is_timed && let Some((_, length)) = leading_time(&bytes) {
         time = String::from_utf8_lossy(&bytes.split_to(length)[..length - 1]).into_owned();
-        bytes = in_one_piece(bytes);
+        bytes = join_partial_lines(bytes);
     }
     LogChunk { stderr, time, bytes }
 }
 
 /// Docker stores long lines in parts, each with a timestamp. With a TTY, it sends all parts at once.
-fn in_one_piece(mut bytes: Bytes) -> Bytes {
+fn join_partial_lines(mut bytes: Bytes) -> Bytes {
     let mut line = BytesMut::new();
-    while bytes.len() > PART
-        && let Some((_, length)) = leading_time(&bytes[PART..])
+    while bytes.len() > PARTIAL_LINE_SIZE
+        && let Some((_, length)) = leading_time(&bytes[PARTIAL_LINE_SIZE..])
     {
-        line.extend_from_slice(&bytes.split_to(PART));
+        line.extend_from_slice(&bytes.split_to(PARTIAL_LINE_SIZE));
         bytes.advance(length);
     }
     if line.is_empty() {
@@ -110,33 +110,33 @@ fn in_one_piece(mut bytes: Bytes) -> Bytes {
 
 /// Sends hints forever: one at each start and end of a connection, and one per event or group of events. Keeps `stops` up
 /// to date.
-pub(super) fn changes(link: Arc<Link>, stops: Arc<Stops>) -> BoxStream<()> {
+pub(super) fn changes(link: Arc<Daemon>, stops: Arc<StopRequests>) -> BoxStream<()> {
     generate(|sender| async move {
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF_MIN;
         loop {
             if follow_events(&link, &stops, &sender).await {
-                pause = PAUSE_MIN;
+                pause = BACKOFF_MIN;
                 stops.clear();
                 // The daemon is stopping, and possibly its containers too.
                 hint(&sender);
             }
             // It may return with another version.
-            link.forget();
+            link.reset();
             sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(BACKOFF_MAX);
         }
     })
 }
 
 /// Forwards events until the connection ends. Returns whether it was established.
-async fn follow_events(link: &Link, stops: &Stops, sender: &mpsc::Sender<()>) -> bool {
+async fn follow_events(link: &Daemon, stops: &StopRequests, sender: &mpsc::Sender<()>) -> bool {
     let Ok(session) = link.session().await else { return false };
-    let mut filters: HashMap<_, _> = ours();
+    let mut filters: HashMap<_, _> = managed_filter();
     filters.insert("type".to_owned(), vec!["container".to_owned()]);
     // Earlier events would include those of a daemon that stops all containers when it starts after a crash.
     let options = EventsOptions { filters: Some(filters), ..EventsOptions::default() };
     let mut events = pin!(session.docker.events(Some(options)));
-    let first = timeout(SETTLE, events.next()).await;
+    let first = timeout(SUBSCRIBE_DELAY, events.next()).await;
     let mut next = match first {
         Ok(Some(Ok(event))) => Some(Ok(event)),
         Ok(Some(Err(_)) | None) => return false,
@@ -148,14 +148,14 @@ async fn follow_events(link: &Link, stops: &Stops, sender: &mpsc::Sender<()>) ->
     let mut ends = FuturesUnordered::new();
     loop {
         let Some(Ok(event)) = next else { return true };
-        stops.note(&event);
+        stops.record(&event);
         let action = event.action.as_deref().unwrap_or_default();
         if is_change(action) {
             hint(sender);
         }
         if action == "die" {
             let id = event.actor.and_then(|actor| actor.id).unwrap_or_default();
-            ends.push(settled(&session, id));
+            ends.push(wait_for_exit(&session, id));
         }
         next = loop {
             // Both branches are cancel-safe.
@@ -170,9 +170,9 @@ async fn follow_events(link: &Link, stops: &Stops, sender: &mpsc::Sender<()>) ->
 /// Waits until listings show that a container has exited. The daemon sends the event first, removes the container's
 /// network, and only then updates its state. It holds the container's lock in the meantime, which blocks this request
 /// but not a listing.
-async fn settled(session: &Session, id: String) {
+async fn wait_for_exit(session: &Session, id: String) {
     let asked = session.docker.inspect_container(&id, None);
-    if let Ok(Err(error)) = timeout(ASK_LIMIT, asked).await {
+    if let Ok(Err(error)) = timeout(QUERY_TIMEOUT, asked).await {
         tracing::trace!(%error, id, "an exited container is removed automatically");
     }
 }

@@ -14,15 +14,15 @@ use crate::{CreateContainer, EngineError};
 use muster_core::model::{self, MountSource};
 
 /// First version with `BindOptions.CreateMountpoint`.
-const CREATE_MOUNTPOINT: ApiVersion = ApiVersion::minor(42);
+const CREATE_MOUNTPOINT_SINCE: ApiVersion = ApiVersion::minor(42);
 /// First version with `BindOptions.ReadOnlyNonRecursive` and `ReadOnlyForceRecursive`.
-const READ_ONLY_BELOW: ApiVersion = ApiVersion::minor(44);
+const RECURSIVE_READ_ONLY_SINCE: ApiVersion = ApiVersion::minor(44);
 /// First version with `VolumeOptions.Subpath`.
-const SUBPATH: ApiVersion = ApiVersion::minor(45);
+const SUBPATH_SINCE: ApiVersion = ApiVersion::minor(45);
 
 /// Mounts, by the format that supports their options.
 #[derive(Debug, Default)]
-pub(super) struct Mounted {
+pub(super) struct DockerMounts {
     pub(super) mounts: Vec<Mount>,
     /// `source:target:options`. This format creates missing sources, which [`Mount`] only supports since 1.42.
     pub(super) binds: Vec<String>,
@@ -34,8 +34,8 @@ pub(super) struct Mounted {
 pub(super) fn convert(
     container: &CreateContainer,
     api: ApiVersion,
-) -> Result<Mounted, EngineError> {
-    let mut mounted = Mounted::default();
+) -> Result<DockerMounts, EngineError> {
+    let mut mounted = DockerMounts::default();
     for mount in &container.spec.mounts {
         match &mount.source {
             // SELinux labels are only available in the older format.
@@ -55,7 +55,7 @@ pub(super) fn convert(
                 propagation,
                 recursive: None,
                 selinux: None,
-            } if api < CREATE_MOUNTPOINT => {
+            } if api < CREATE_MOUNTPOINT_SINCE => {
                 let words = [propagation.as_deref(), None];
                 mounted.binds.push(bind_line(mount, path, words, container)?);
             }
@@ -72,7 +72,9 @@ pub(super) fn convert(
     let secrets = secrets::mounts(container);
     mounted.binds.extend(secrets.binds);
     mounted.mounts.extend(secrets.mounts);
-    for folder in files::carriers(&container.spec).map_err(|detail| refused(container, detail))? {
+    for folder in
+        files::volume_folders(&container.spec).map_err(|detail| bad_request(container, detail))?
+    {
         mounted.mounts.push(Mount {
             target: Some(folder),
             typ: Some(MountType::VOLUME),
@@ -94,15 +96,15 @@ fn convert_mount(
     };
     match &mount.source {
         MountSource::Volume { name, nocopy, subpath } => {
-            if subpath.is_some() && api < SUBPATH {
+            if subpath.is_some() && api < SUBPATH_SINCE {
                 let detail = format!(
-                    "`subpath` of a volume requires Docker API {SUBPATH}, but this host has {api}"
+                    "`subpath` of a volume requires Docker API {SUBPATH_SINCE}, but this host has {api}"
                 );
-                return Err(refused(container, detail));
+                return Err(bad_request(container, detail));
             }
             let known = container.volumes.get(name);
             let source = known.ok_or_else(|| {
-                refused(container, format!("bug: the volume `{name}` has no Docker name"))
+                bad_request(container, format!("bug: the volume `{name}` has no Docker name"))
             })?;
             made.typ = Some(MountType::VOLUME);
             made.source = Some(source.clone());
@@ -120,13 +122,14 @@ fn convert_mount(
                 .map(|word| parse_propagation(word, container))
                 .transpose()?;
             let recursive = recursive.as_deref();
-            if matches!(recursive, Some("writable" | "readonly")) && api < READ_ONLY_BELOW {
+            if matches!(recursive, Some("writable" | "readonly")) && api < RECURSIVE_READ_ONLY_SINCE
+            {
                 let word = recursive.unwrap_or_default();
                 let detail = format!(
-                    "a bind mount with `recursive: {word}` requires Docker API {READ_ONLY_BELOW}, \
+                    "a bind mount with `recursive: {word}` requires Docker API {RECURSIVE_READ_ONLY_SINCE}, \
                      but this host has {api}"
                 );
-                return Err(refused(container, detail));
+                return Err(bad_request(container, detail));
             }
             let options = MountBindOptions {
                 propagation,
@@ -174,7 +177,7 @@ fn bind_line(
 ) -> Result<String, EngineError> {
     if path.contains(':') || mount.target.contains(':') {
         let detail = format!("cannot create and mount a folder with a colon in its path: `{path}`");
-        return Err(refused(container, detail));
+        return Err(bad_request(container, detail));
     }
     let access = if mount.read_only { "ro" } else { "rw" };
     let options: Vec<&str> = std::iter::once(access).chain(words.into_iter().flatten()).collect();
@@ -189,12 +192,12 @@ fn parse_propagation(word: &str, container: &CreateContainer) -> Result<Propagat
         "rshared" => Ok(Propagation::RSHARED),
         "slave" => Ok(Propagation::SLAVE),
         "rslave" => Ok(Propagation::RSLAVE),
-        _ => Err(refused(container, format!("unknown bind propagation `{word}`"))),
+        _ => Err(bad_request(container, format!("unknown bind propagation `{word}`"))),
     }
 }
 
 /// Returns the error that Docker reports for an invalid request (HTTP 400).
-fn refused(container: &CreateContainer, detail: String) -> EngineError {
+fn bad_request(container: &CreateContainer, detail: String) -> EngineError {
     let action = format!("create container `{}`", container.name);
     EngineError::Refused { action, status: 400, detail }
 }

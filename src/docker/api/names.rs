@@ -5,25 +5,25 @@ use std::collections::HashMap;
 use bollard::query_parameters::{ListContainersOptions, RenameContainerOptions};
 
 use super::containers::inspect;
-use super::error::absent_is_none;
+use super::error::not_found_as_none;
 use super::observe;
-use super::session::{ASK_LIMIT, Link};
+use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::{CreateContainer, EngineError, label};
 use muster_core::model::Container;
 
-pub(super) async fn rename(link: &Link, id: &str, name: &str) -> Result<(), EngineError> {
+pub(super) async fn rename(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
     let options = RenameContainerOptions { name: name.to_owned() };
     let answer = link
-        .call(&format!("rename a container to `{name}`"), ASK_LIMIT, |docker| async move {
+        .call(&format!("rename a container to `{name}`"), QUERY_TIMEOUT, |docker| async move {
             docker.rename_container(id, options).await
         })
         .await;
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
 /// Gives a new container its usual name. If another one has that name, it keeps its own.
-pub(super) async fn take_usual(
-    link: &Link,
+pub(super) async fn claim_default_name(
+    link: &Daemon,
     container: &CreateContainer,
     id: &str,
 ) -> Result<(), EngineError> {
@@ -39,8 +39,8 @@ pub(super) async fn take_usual(
 
 /// Returns the existing container of a replica with the same generation. It may have been renamed, so that its name does
 /// not prevent another one.
-pub(super) async fn existing(
-    link: &Link,
+pub(super) async fn find_existing(
+    link: &Daemon,
     made: &CreateContainer,
 ) -> Result<Option<Container>, EngineError> {
     let own = [
@@ -56,7 +56,7 @@ pub(super) async fn existing(
         ..ListContainersOptions::default()
     };
     let found = link
-        .call("list containers", ASK_LIMIT, |docker| async move {
+        .call("list containers", QUERY_TIMEOUT, |docker| async move {
             docker.list_containers(Some(options)).await
         })
         .await?;

@@ -2,17 +2,17 @@
 //! name in the Compose file. Docker accepts each name only once, so muster's has a suffix.
 
 /// Label of Docker Compose with the name of the project.
-pub(super) const PROJECT: &str = "com.docker.compose.project";
+pub(super) const PROJECT_LABEL: &str = "com.docker.compose.project";
 /// Suffix of the names of such networks in Docker.
 const SUFFIX: &str = ".muster";
 
 /// Returns the name in Docker for a network beside one of Docker Compose.
-pub(super) fn beside(name: &str) -> String {
+pub(super) fn with_suffix(name: &str) -> String {
     format!("{name}{SUFFIX}")
 }
 
 /// Returns a network's name without the suffix, as in the Compose file.
-pub(super) fn asked(actual: &str) -> &str {
+pub(super) fn without_suffix(actual: &str) -> &str {
     actual.strip_suffix(SUFFIX).unwrap_or(actual)
 }
 
@@ -21,8 +21,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_suffix_is_only_seen_by_docker() {
-        assert_eq!(asked(&beside("shop_default")), "shop_default");
-        assert_eq!(asked("shop_default"), "shop_default");
+    fn suffix_is_only_visible_to_docker() {
+        assert_eq!(without_suffix(&with_suffix("shop_default")), "shop_default");
+        assert_eq!(without_suffix("shop_default"), "shop_default");
     }
 }

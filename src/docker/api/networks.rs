@@ -17,11 +17,11 @@ use bollard::query_parameters::{
 use ipnet::Ipv4Net;
 
 use super::beside;
-use super::containers::{self, ours};
+use super::containers::{self, managed_filter};
 use super::convert::hash_map;
-use super::error::absent_is_none;
-use super::network_names::asked;
-use super::session::{ASK_LIMIT, ApiVersion, Link, MAKE_LIMIT};
+use super::error::not_found_as_none;
+use super::network_names::without_suffix;
+use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::{CreateNetwork, CreateVolume, EngineError, Labelled, VolumeInfo, label};
 use muster_core::model::{Subnets, ipv6_address, ipv6_subnet};
 
@@ -34,16 +34,17 @@ const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
 /// Bridge driver option: whether packets from other hosts may be sent directly to a container's address. By default,
 /// Docker drops them before our rules apply. This mode accepts them from anywhere, so only our rules keep out machines
 /// that are not in the cluster (`network::guard`).
-const GATEWAY: (&str, &str) = ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
+const GATEWAY_MODE: (&str, &str) =
+    ("com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected");
 /// The same for IPv6.
-const GATEWAY_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
+const GATEWAY_MODE_IPV6: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 /// Engine 28.0, the first version that drops them. Earlier ones do not support this mode.
-const DROPS_ROUTED: ApiVersion = ApiVersion::minor(48);
+const DROPS_ROUTED_SINCE: ApiVersion = ApiVersion::minor(48);
 
 /// Engine 25.0: since then, containers on internal networks have no default route, so they could not reach the DNS
 /// server, service addresses or other hosts. Our own rules prevent them from leaving the cluster, so the network is not
 /// declared internal to Docker.
-const NO_DEFAULT_ROUTE: ApiVersion = ApiVersion::minor(44);
+const NO_DEFAULT_ROUTE_SINCE: ApiVersion = ApiVersion::minor(44);
 
 /// Returns the body of the create call.
 pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> NetworkCreateRequest {
@@ -58,26 +59,26 @@ pub(super) fn create_request(network: &CreateNetwork, api: ApiVersion) -> Networ
         enable_ipv6: network.spec.ipv6.then_some(true),
         ipam: Some(Ipam {
             driver: Some("default".to_owned()),
-            config: Some(configs(network.subnet, network.spec.ipv6)),
+            config: Some(ipam_configs(network.subnet, network.spec.ipv6)),
             options: None,
         }),
         options: Some(options),
         labels: Some(labels(&network.spec.labels, &network.app, &network.key)),
         ..NetworkCreateRequest::default()
     };
-    adapted(request, api)
+    adapt_request(request, api)
 }
 
 /// Adapts the request to the version of the engine.
-fn adapted(mut request: NetworkCreateRequest, api: ApiVersion) -> NetworkCreateRequest {
-    if api >= NO_DEFAULT_ROUTE {
+fn adapt_request(mut request: NetworkCreateRequest, api: ApiVersion) -> NetworkCreateRequest {
+    if api >= NO_DEFAULT_ROUTE_SINCE {
         request.internal = Some(false);
     }
-    if api >= DROPS_ROUTED {
+    if api >= DROPS_ROUTED_SINCE {
         let options = request.options.get_or_insert_default();
-        options.insert(GATEWAY.0.to_owned(), GATEWAY.1.to_owned());
+        options.insert(GATEWAY_MODE.0.to_owned(), GATEWAY_MODE.1.to_owned());
         if request.enable_ipv6 == Some(true) {
-            options.insert(GATEWAY_IPV6.to_owned(), GATEWAY.1.to_owned());
+            options.insert(GATEWAY_MODE_IPV6.to_owned(), GATEWAY_MODE.1.to_owned());
         }
     }
     request
@@ -95,7 +96,7 @@ pub(super) fn request_like(found: &NetworkInspect, api: ApiVersion) -> NetworkCr
         labels: found.labels.clone(),
         ..NetworkCreateRequest::default()
     };
-    adapted(request, api)
+    adapt_request(request, api)
 }
 
 /// Returns the labels from the Compose file and muster's own, which take precedence.
@@ -123,7 +124,7 @@ pub(super) fn difference(found: &NetworkInspect, asked: &NetworkCreateRequest) -
         let asked = asked.options.as_ref().and_then(|options| options.get(key));
         told.is_none_or(|told| told.get(key) == asked)
     };
-    if block(&found.ipam) != block(&asked.ipam) || !has(BRIDGE_NAME) {
+    if ipv4_subnet(&found.ipam) != ipv4_subnet(&asked.ipam) || !has(BRIDGE_NAME) {
         return Difference::Place;
     }
     let mut options = asked.options.iter().flatten();
@@ -138,26 +139,26 @@ pub(super) fn difference(found: &NetworkInspect, asked: &NetworkCreateRequest) -
 }
 
 /// Returns the IPv4 subnet of a network.
-fn block(ipam: &Option<Ipam>) -> Option<Ipv4Net> {
+fn ipv4_subnet(ipam: &Option<Ipam>) -> Option<Ipv4Net> {
     let mut configs = ipam.iter().flat_map(|ipam| &ipam.config).flatten();
     configs.find_map(|config| config.subnet.as_ref()?.parse().ok())
 }
 
-pub(super) fn is_ours(labels: Option<&HashMap<String, String>>) -> bool {
+pub(super) fn is_managed(labels: Option<&HashMap<String, String>>) -> bool {
     labels.is_some_and(|labels| labels.contains_key(label::APP))
 }
 
 /// Rejects the operation, because the object belongs to somebody else.
-pub(super) fn not_ours(action: String, kind: &str, name: &str) -> EngineError {
+pub(super) fn unmanaged_error(action: String, kind: &str, name: &str) -> EngineError {
     let detail = format!("a {kind} `{name}` exists that was not created by muster");
     EngineError::Refused { action, status: 409, detail }
 }
 
-pub(super) async fn ensure(link: &Link, network: &CreateNetwork) -> Result<(), EngineError> {
+pub(super) async fn ensure(link: &Daemon, network: &CreateNetwork) -> Result<(), EngineError> {
     // One at a time: replicas that start concurrently would all find the network missing, and Docker rejects the second
     // request.
-    let _turn = link.network_turn().await;
-    let (name, found) = beside::place(link, network).await?;
+    let _turn = link.lock_networks().await;
+    let (name, found) = beside::resolve_name(link, network).await?;
     let request = create_request(network, link.session().await?.api);
     let request = NetworkCreateRequest { name, ..request };
     if let Some(found) = found {
@@ -170,26 +171,26 @@ pub(super) async fn ensure(link: &Link, network: &CreateNetwork) -> Result<(), E
     create(link, request).await
 }
 
-async fn create(link: &Link, request: NetworkCreateRequest) -> Result<(), EngineError> {
+async fn create(link: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let action = format!("create network `{}`", request.name);
     let made = link
-        .call(&action, MAKE_LIMIT, |docker| async move { docker.create_network(request).await })
+        .call(&action, CREATE_TIMEOUT, |docker| async move { docker.create_network(request).await })
         .await;
     made.map(|_| ())
 }
 
 /// Returns the request with an address block in the current subnet of this host.
-fn moved(mut request: NetworkCreateRequest, subnets: &Subnets) -> NetworkCreateRequest {
-    let place = block(&request.ipam).map(|block| subnets.place(block));
-    let place = place.filter(|place| Some(*place) != block(&request.ipam));
+fn renumbered(mut request: NetworkCreateRequest, subnets: &Subnets) -> NetworkCreateRequest {
+    let place = ipv4_subnet(&request.ipam).map(|block| subnets.place(block));
+    let place = place.filter(|place| Some(*place) != ipv4_subnet(&request.ipam));
     if let (Some(place), Some(ipam)) = (place, &mut request.ipam) {
-        ipam.config = Some(configs(place, request.enable_ipv6 == Some(true)));
+        ipam.config = Some(ipam_configs(place, request.enable_ipv6 == Some(true)));
     }
     request
 }
 
 /// Returns the subnets and gateways of a network with this block.
-fn configs(block: Ipv4Net, has_ipv6: bool) -> Vec<IpamConfig> {
+fn ipam_configs(block: Ipv4Net, has_ipv6: bool) -> Vec<IpamConfig> {
     let config = |subnet: String, gateway| IpamConfig {
         subnet: Some(subnet),
         gateway,
@@ -201,14 +202,14 @@ fn configs(block: Ipv4Net, has_ipv6: bool) -> Vec<IpamConfig> {
     std::iter::once(ipv4).chain(ipv6).collect()
 }
 
-pub(super) async fn adapt(link: &Link, subnets: &Subnets) -> Result<(), EngineError> {
+pub(super) async fn adapt(link: &Daemon, subnets: &Subnets) -> Result<(), EngineError> {
     // The session may have survived an upgrade of the daemon.
-    link.forget();
+    link.reset();
     let api = link.session().await?.api;
-    let _turn = link.network_turn().await;
+    let _turn = link.lock_networks().await;
     for Labelled { name, .. } in list_actual(link).await? {
         let Some(found) = inspect(link, &name).await? else { continue };
-        let request = moved(request_like(&found, api), subnets);
+        let request = renumbered(request_like(&found, api), subnets);
         if difference(&found, &request) != Difference::None {
             replace(link, request).await?;
         }
@@ -218,7 +219,7 @@ pub(super) async fn adapt(link: &Link, subnets: &Subnets) -> Result<(), EngineEr
 
 /// Replaces a network by one with other options. Its containers are kept, but running ones are disconnected for a
 /// moment.
-async fn replace(link: &Link, request: NetworkCreateRequest) -> Result<(), EngineError> {
+async fn replace(link: &Daemon, request: NetworkCreateRequest) -> Result<(), EngineError> {
     let name = request.name.clone();
     let members = members(link, &name).await?;
     tracing::info!(
@@ -246,7 +247,7 @@ async fn replace(link: &Link, request: NetworkCreateRequest) -> Result<(), Engin
 /// Docker assigns the lowest free address, so most of them keep theirs. A static address would prevent a container from
 /// starting once another one uses it.
 async fn members(
-    link: &Link,
+    link: &Daemon,
     network: &str,
 ) -> Result<Vec<(String, EndpointSettings)>, EngineError> {
     let options = ListContainersOptions {
@@ -255,8 +256,8 @@ async fn members(
         ..ListContainersOptions::default()
     };
     let action = format!("list containers on network `{network}`");
-    let listed =
-        link.call(&action, ASK_LIMIT, |docker| async move {
+    let listed = link
+        .call(&action, QUERY_TIMEOUT, |docker| async move {
             docker.list_containers(Some(options)).await
         })
         .await?;
@@ -280,47 +281,49 @@ async fn members(
     Ok(members.into_iter().map(|(_, id, asked)| (id, asked)).collect())
 }
 
-async fn disconnect(link: &Link, id: &str, network: &str) -> Result<(), EngineError> {
+async fn disconnect(link: &Daemon, id: &str, network: &str) -> Result<(), EngineError> {
     let request = NetworkDisconnectRequest { container: id.to_owned(), force: None };
-    link.call(&format!("disconnect from network `{network}`"), MAKE_LIMIT, |docker| async move {
-        docker.disconnect_network(network, request).await
-    })
+    link.call(
+        &format!("disconnect from network `{network}`"),
+        CREATE_TIMEOUT,
+        |docker| async move { docker.disconnect_network(network, request).await },
+    )
     .await
 }
 
 /// Returns the network with exactly this name. Docker also matches prefixes of ids.
 pub(super) async fn inspect(
-    link: &Link,
+    link: &Daemon,
     name: &str,
 ) -> Result<Option<NetworkInspect>, EngineError> {
     let answer = link
-        .call(&format!("inspect network `{name}`"), ASK_LIMIT, |docker| async move {
+        .call(&format!("inspect network `{name}`"), QUERY_TIMEOUT, |docker| async move {
             docker.inspect_network(name, None).await
         })
         .await;
-    Ok(absent_is_none(answer)?.filter(|found| found.name.as_deref() == Some(name)))
+    Ok(not_found_as_none(answer)?.filter(|found| found.name.as_deref() == Some(name)))
 }
 
 /// Removes the network with this name in Docker.
-pub(super) async fn remove(link: &Link, name: &str) -> Result<(), EngineError> {
+pub(super) async fn remove(link: &Daemon, name: &str) -> Result<(), EngineError> {
     let answer = link
-        .call(&format!("remove network `{name}`"), MAKE_LIMIT, |docker| async move {
+        .call(&format!("remove network `{name}`"), CREATE_TIMEOUT, |docker| async move {
             docker.remove_network(name).await
         })
         .await;
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
-pub(super) async fn list(link: &Link) -> Result<Vec<Labelled>, EngineError> {
+pub(super) async fn list(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
     let all = list_actual(link).await?.into_iter();
-    Ok(all.map(|one| Labelled { name: asked(&one.name).to_owned(), ..one }).collect())
+    Ok(all.map(|one| Labelled { name: without_suffix(&one.name).to_owned(), ..one }).collect())
 }
 
 /// Returns muster's networks with their names in Docker.
-pub(super) async fn list_actual(link: &Link) -> Result<Vec<Labelled>, EngineError> {
-    let options = ListNetworksOptions { filters: Some(ours()) };
+pub(super) async fn list_actual(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
+    let options = ListNetworksOptions { filters: Some(managed_filter()) };
     let networks = link
-        .call("list networks", ASK_LIMIT, |docker| async move {
+        .call("list networks", QUERY_TIMEOUT, |docker| async move {
             docker.list_networks(Some(options)).await
         })
         .await?;
@@ -338,18 +341,18 @@ fn labelled(name: String, labels: Option<HashMap<String, String>>) -> Labelled {
 }
 
 async fn inspect_volume(
-    link: &Link,
+    link: &Daemon,
     name: &str,
 ) -> Result<Option<bollard::models::Volume>, EngineError> {
     let answer = link
-        .call(&format!("inspect volume `{name}`"), ASK_LIMIT, |docker| async move {
+        .call(&format!("inspect volume `{name}`"), QUERY_TIMEOUT, |docker| async move {
             docker.inspect_volume(name).await
         })
         .await;
-    absent_is_none(answer)
+    not_found_as_none(answer)
 }
 
-pub(super) async fn volume(link: &Link, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
+pub(super) async fn volume(link: &Daemon, name: &str) -> Result<Option<VolumeInfo>, EngineError> {
     let found = inspect_volume(link, name).await?;
     Ok(found.map(|found| VolumeInfo {
         driver: found.driver,
@@ -358,14 +361,14 @@ pub(super) async fn volume(link: &Link, name: &str) -> Result<Option<VolumeInfo>
     }))
 }
 
-pub(super) async fn ensure_volume(link: &Link, volume: &CreateVolume) -> Result<(), EngineError> {
+pub(super) async fn ensure_volume(link: &Daemon, volume: &CreateVolume) -> Result<(), EngineError> {
     let name = volume.spec.name.as_str();
     let action = format!("create volume `{name}`");
     match inspect_volume(link, name).await? {
         Some(_) if volume.spec.external => Ok(()),
         // Like Compose, use an existing volume with this name.
         Some(found) => {
-            if !is_ours(Some(&found.labels)) {
+            if !is_managed(Some(&found.labels)) {
                 tracing::warn!(volume = name, "using a volume that was not created by muster");
             }
             Ok(())
@@ -382,39 +385,37 @@ pub(super) async fn ensure_volume(link: &Link, volume: &CreateVolume) -> Result<
                 labels: Some(labels(&volume.spec.labels, &volume.app, &volume.key)),
                 cluster_volume_spec: None,
             };
-            link.call(
-                &action,
-                MAKE_LIMIT,
-                |docker| async move { docker.create_volume(request).await },
-            )
+            link.call(&action, CREATE_TIMEOUT, |docker| async move {
+                docker.create_volume(request).await
+            })
             .await
             .map(|_| ())
         }
     }
 }
 
-pub(super) async fn remove_volume(link: &Link, name: &str) -> Result<(), EngineError> {
+pub(super) async fn remove_volume(link: &Daemon, name: &str) -> Result<(), EngineError> {
     let Some(found) = inspect_volume(link, name).await? else { return Ok(()) };
-    if !is_ours(Some(&found.labels)) {
-        return Err(not_ours(format!("remove volume `{name}`"), "volume", name));
+    if !is_managed(Some(&found.labels)) {
+        return Err(unmanaged_error(format!("remove volume `{name}`"), "volume", name));
     }
     discard_volume(link, name).await
 }
 
-pub(super) async fn discard_volume(link: &Link, name: &str) -> Result<(), EngineError> {
+pub(super) async fn discard_volume(link: &Daemon, name: &str) -> Result<(), EngineError> {
     let action = format!("remove volume `{name}`");
     let answer = link
-        .call(&action, MAKE_LIMIT, |docker| async move {
+        .call(&action, CREATE_TIMEOUT, |docker| async move {
             docker.remove_volume(name, None::<RemoveVolumeOptions>).await
         })
         .await;
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
-pub(super) async fn list_volumes(link: &Link) -> Result<Vec<Labelled>, EngineError> {
-    let options = ListVolumesOptions { filters: Some(ours()) };
+pub(super) async fn list_volumes(link: &Daemon) -> Result<Vec<Labelled>, EngineError> {
+    let options = ListVolumesOptions { filters: Some(managed_filter()) };
     let listed = link
-        .call("list volumes", ASK_LIMIT, |docker| async move {
+        .call("list volumes", QUERY_TIMEOUT, |docker| async move {
             docker.list_volumes(Some(options)).await
         })
         .await?;

@@ -8,15 +8,15 @@ use bollard::models::{
     ContainerSummary, ContainerSummaryStateEnum, EndpointSettings, HealthStatusEnum, HostConfig,
 };
 
-use super::network_names::asked;
+use super::network_names::without_suffix;
 use crate::label;
 use muster_core::model::{
-    Container, ContainerState, Farewell, Generation, Health, Limits, ReplicaId,
+    Container, ContainerState, Generation, Health, Limits, PreStopHooks, ReplicaId,
 };
 
 /// State of a running container in a listing. While it is unchanged, the container need not be inspected again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Glance {
+pub(super) struct ListedState {
     name: Vec<String>,
     health: String,
     addresses: BTreeMap<String, Ipv4Addr>,
@@ -25,7 +25,7 @@ pub(super) struct Glance {
 }
 
 /// Returns the state of a running container, or `None` for others, as a listing does not contain exit codes.
-pub(super) fn glance(summary: &ContainerSummary) -> Option<Glance> {
+pub(super) fn listed_state(summary: &ContainerSummary) -> Option<ListedState> {
     if summary.state != Some(ContainerSummaryStateEnum::RUNNING) {
         return None;
     }
@@ -33,18 +33,18 @@ pub(super) fn glance(summary: &ContainerSummary) -> Option<Glance> {
     let status = summary.status.as_deref().unwrap_or_default();
     let health = status.split_once('(').map_or("", |(_, health)| health).to_owned();
     let networks = summary.network_settings.as_ref().and_then(|network| network.networks.as_ref());
-    Some(Glance {
+    Some(ListedState {
         name: summary.names.clone().unwrap_or_default(),
         health,
         addresses: networks.map(addresses).unwrap_or_default(),
-        places: networks.map(places).unwrap_or_default(),
+        places: networks.map(endpoint_ids).unwrap_or_default(),
     })
 }
 
 /// Returns the container, or an error if its labels are invalid.
 pub(super) fn container(told: ContainerInspectResponse) -> Result<Container, String> {
     let config = told.config.unwrap_or_default();
-    let exposes = exposed(config.exposed_ports.into_iter().flatten());
+    let exposes = lowest_tcp_port(config.exposed_ports.into_iter().flatten());
     let labels = config.labels.unwrap_or_default();
     let state = told.state.unwrap_or_default();
     let limits = told.host_config.as_ref().map(limits).unwrap_or_default();
@@ -63,21 +63,21 @@ pub(super) fn container(told: ContainerInspectResponse) -> Result<Container, Str
         addresses: networks.as_ref().map(addresses).unwrap_or_default(),
         ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
         image: config.image.unwrap_or_default(),
-        started: nanos(state.started_at.as_deref()),
-        created: nanos(told.created.as_deref()),
-        ended: nanos(state.finished_at.as_deref()),
+        started: parse_nanos(state.started_at.as_deref()),
+        created: parse_nanos(told.created.as_deref()),
+        ended: parse_nanos(state.finished_at.as_deref()),
         was_stopped: false,
         joins,
         devices: devices(&labels),
         step: step(&labels)?,
-        farewell: labels.get(label::FAREWELL).and_then(|text| farewell(text)),
+        farewell: labels.get(label::PRE_STOP).and_then(|text| pre_stop_hooks(text)),
         limits,
         exposes,
     })
 }
 
 /// Returns the lowest TCP port of a list such as `443/tcp`, `80/tcp`.
-fn exposed(ports: impl Iterator<Item = String>) -> Option<u16> {
+fn lowest_tcp_port(ports: impl Iterator<Item = String>) -> Option<u16> {
     ports.filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).min()
 }
 
@@ -130,11 +130,11 @@ fn step(labels: &HashMap<String, String>) -> Result<Option<u32>, String> {
 }
 
 /// Returns the pre-stop hooks. An invalid value is treated like a missing one.
-fn farewell(text: &str) -> Option<Farewell> {
-    match serde_json::from_str::<Farewell>(text) {
+fn pre_stop_hooks(text: &str) -> Option<PreStopHooks> {
+    match serde_json::from_str::<PreStopHooks>(text) {
         Ok(farewell) => (!farewell.hooks.is_empty()).then_some(farewell),
         Err(error) => {
-            tracing::warn!(%error, "cannot parse the label `{}`", label::FAREWELL);
+            tracing::warn!(%error, "cannot parse the label `{}`", label::PRE_STOP);
             None
         }
     }
@@ -145,7 +145,7 @@ fn addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, I
         .iter()
         .filter_map(|(name, endpoint)| {
             // Empty while the container is not running.
-            Some((asked(name).to_owned(), endpoint.ip_address.as_deref()?.parse().ok()?))
+            Some((without_suffix(name).to_owned(), endpoint.ip_address.as_deref()?.parse().ok()?))
         })
         .collect()
 }
@@ -158,13 +158,13 @@ fn ipv6_addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<Ipv4
     networks.values().filter_map(both).collect()
 }
 
-fn places(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, String> {
+fn endpoint_ids(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, String> {
     let places = networks.iter();
     places.filter_map(|(name, place)| Some((name.clone(), place.endpoint_id.clone()?))).collect()
 }
 
 /// Parses a time. Docker returns the year 1 for what has not happened.
-fn nanos(time: Option<&str>) -> i64 {
+fn parse_nanos(time: Option<&str>) -> i64 {
     let time = time.unwrap_or_default().parse::<jiff::Timestamp>();
     let nanos = time.map_or(0, jiff::Timestamp::as_nanosecond);
     i64::try_from(nanos).unwrap_or_default().max(0)

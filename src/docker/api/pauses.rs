@@ -11,42 +11,43 @@ use bollard::query_parameters::ListContainersOptions;
 use tokio::time::timeout;
 
 use super::containers::inspect;
-use super::error::absent_is_none;
+use super::error::not_found_as_none;
 use super::freezer::Freezer;
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT};
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::EngineError;
 
 /// Docker counts as blocked if inspecting takes longer than this. A false alarm is harmless: the container runs
 /// briefly, either before the pause is confirmed or while it is being unpaused anyway.
-const BLOCKED: Duration = Duration::from_millis(500);
+const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Pauses or unpauses a container, given by name or id.
-pub(super) async fn set(link: &Link, id: &str, paused: bool) -> Result<(), EngineError> {
-    let state = settle(link, id).await?;
+pub(super) async fn set(link: &Daemon, id: &str, paused: bool) -> Result<(), EngineError> {
+    let state = inspect_and_repair(link, id).await?;
     if state.running != Some(true) || state.paused == Some(paused) {
         return Ok(());
     }
     let action = if paused { "pause" } else { "unpause" };
     let answer = link
-        .call(&format!("{action} container `{id}`"), MAKE_LIMIT, |docker| async move {
+        .call(&format!("{action} container `{id}`"), CREATE_TIMEOUT, |docker| async move {
             match paused {
                 true => docker.pause_container(id).await,
                 false => docker.unpause_container(id).await,
             }
         })
         .await;
-    if absent_is_none(answer)?.is_some() && paused {
-        settle(link, id).await?;
+    if not_found_as_none(answer)?.is_some() && paused {
+        inspect_and_repair(link, id).await?;
     }
     Ok(())
 }
 
 /// Inspects a container, unblocking Docker if needed. If it is paused, ensures that its cgroup is frozen.
-async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
-    let told = match timeout(BLOCKED, inspect(link, id)).await {
+async fn inspect_and_repair(link: &Daemon, id: &str) -> Result<ContainerState, EngineError> {
+    let told = match timeout(INSPECT_TIMEOUT, inspect(link, id)).await {
         Ok(told) => told,
         Err(_) => {
-            if let Some(freezer) = paused_id(link, id).await?.and_then(|id| Freezer::of(&id, None))
+            if let Some(freezer) =
+                paused_id(link, id).await?.and_then(|id| Freezer::find(&id, None))
             {
                 tracing::info!(container = id, "thawing a paused container that blocks Docker");
                 if let Err(error) = freezer.thaw() {
@@ -60,7 +61,7 @@ async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
     let state = told.state.unwrap_or_default();
     // Also after an earlier attempt that ended halfway: Docker cannot unpause a container that is not frozen.
     if state.paused == Some(true)
-        && let Some(freezer) = told.id.and_then(|id| Freezer::of(&id, state.pid))
+        && let Some(freezer) = told.id.and_then(|id| Freezer::find(&id, state.pid))
     {
         freezer.freeze().await.map_err(|error| EngineError::Refused {
             action: format!("freeze container `{id}`"),
@@ -72,11 +73,11 @@ async fn settle(link: &Link, id: &str) -> Result<ContainerState, EngineError> {
 }
 
 /// Returns the full id of a container if it is paused. Listings do not need its lock.
-async fn paused_id(link: &Link, id: &str) -> Result<Option<String>, EngineError> {
+async fn paused_id(link: &Daemon, id: &str) -> Result<Option<String>, EngineError> {
     let filters = [("status".to_owned(), vec!["paused".to_owned()])].into();
     let options = ListContainersOptions { filters: Some(filters), ..Default::default() };
     let paused = link
-        .call("list paused containers", ASK_LIMIT, |docker| async move {
+        .call("list paused containers", QUERY_TIMEOUT, |docker| async move {
             docker.list_containers(Some(options)).await
         })
         .await?;

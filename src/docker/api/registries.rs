@@ -6,7 +6,7 @@ use bollard::auth::DockerCredentials;
 use bytes::Bytes;
 
 use super::hijack::post;
-use super::session::Link;
+use super::session::Daemon;
 use crate::EngineError;
 use crate::logins::{self, HUB_ADDRESS};
 use muster_core::model::{DOCKER_HUB, RegistryLogin, registry_of_image};
@@ -30,7 +30,7 @@ pub(super) async fn credentials(
 
 /// Returns the credentials for base images, by address of the registry.
 pub(super) async fn for_build(logins: Vec<RegistryLogin>) -> HashMap<String, DockerCredentials> {
-    let all = logins::plain().await.into_iter().chain(logins);
+    let all = logins::inline_logins().await.into_iter().chain(logins);
     all.map(|login| (address(&login.registry).to_owned(), to_docker(login))).collect()
 }
 
@@ -50,7 +50,7 @@ fn to_docker(login: RegistryLogin) -> DockerCredentials {
     }
 }
 
-pub(super) async fn check_login(link: &Link, login: &RegistryLogin) -> Result<(), EngineError> {
+pub(super) async fn check_login(link: &Daemon, login: &RegistryLogin) -> Result<(), EngineError> {
     let body = serde_json::json!({
         "username": login.username,
         "password": login.password,
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_login_is_no_missing_image() {
+    fn missing_login_is_not_reported_as_a_missing_image() {
         for detail in [
             "Head \"https://registry.example/v2/web/manifests/1\": no basic auth credentials",
             "errors: denied: requested access to the resource is denied",

@@ -7,16 +7,16 @@ use bollard::query_parameters::{DownloadFromContainerOptions, KillContainerOptio
 use data_encoding::BASE64;
 use futures_util::TryStreamExt;
 
-use super::containers::{inspect, put_files};
-use super::error::absent_is_none;
+use super::containers::{inspect, upload_files};
+use super::error::not_found_as_none;
 use super::observe;
 use super::secrets::{self, SecretFolder};
-use super::session::{ASK_LIMIT, Link, MAKE_LIMIT};
+use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::EngineError;
 use muster_core::model::{ContainerSpec, FileSpec, NewFiles};
 
 pub(super) async fn reload(
-    link: &Link,
+    link: &Daemon,
     folder: &SecretFolder,
     id: &str,
     new: &NewFiles,
@@ -26,8 +26,8 @@ pub(super) async fn reload(
     let Ok(container) = observe::container(told) else { return Ok(()) };
     let name = &container.name;
     // Clear the recorded spec first: if this is interrupted, it starts over.
-    folder.note_spec(&container, "")?;
-    let of_spec: Vec<FileSpec> = secrets::of(&new.spec).cloned().collect();
+    folder.record_spec(&container, "")?;
+    let of_spec: Vec<FileSpec> = secrets::secret_files(&new.spec).cloned().collect();
     folder.rewrite(name, &mounts, &of_spec)?;
     let mut inside = Vec::new();
     for file in &new.spec.files {
@@ -35,40 +35,44 @@ pub(super) async fn reload(
         let is_mounted = mounts.iter().any(|mount| mount.destination.as_ref() == target);
         // Older versions also copied secrets into the container.
         let is_in_memory = file.secret && is_mounted;
-        if !is_in_memory && !has(link, (id, name), file).await? {
+        if !is_in_memory && !has_content(link, (id, name), file).await? {
             inside.push(FileSpec { secret: false, ..file.clone() });
         }
     }
     if !inside.is_empty() {
         let spec = ContainerSpec { files: inside, ..new.spec.clone() };
-        put_files(link, (name, &spec), id).await?;
+        upload_files(link, (name, &spec), id).await?;
     }
     if let Some(signal) = &new.signal {
         let options = KillContainerOptions { signal: signal.clone() };
         let action = format!("send `{signal}` to container `{name}`");
-        link.call(&action, ASK_LIMIT, |docker| async move {
+        link.call(&action, QUERY_TIMEOUT, |docker| async move {
             docker.kill_container(id, Some(options)).await
         })
         .await?;
     }
-    folder.note_spec(&container, &new.spec_hash)
+    folder.record_spec(&container, &new.spec_hash)
 }
 
 /// Returns true if a container has a file with this content. Docker does not replace files atomically, so unchanged
 /// ones are left alone.
-async fn has(link: &Link, (id, name): (&str, &str), file: &FileSpec) -> Result<bool, EngineError> {
+async fn has_content(
+    link: &Daemon,
+    (id, name): (&str, &str),
+    file: &FileSpec,
+) -> Result<bool, EngineError> {
     let options = DownloadFromContainerOptions { path: file.target.clone() };
     let answer = link
         .call(
             &format!("read a config file of container `{name}`"),
-            MAKE_LIMIT,
+            CREATE_TIMEOUT,
             |docker| async move {
                 let pieces = docker.download_from_container(id, Some(options));
                 pieces.map_ok(|piece| piece.to_vec()).try_concat().await
             },
         )
         .await;
-    let Some(archive) = absent_is_none(answer)? else { return Ok(false) };
+    let Some(archive) = not_found_as_none(answer)? else { return Ok(false) };
     Ok(content(&archive).is_some_and(|content| BASE64.encode(&content) == file.content))
 }
 

@@ -18,12 +18,12 @@ use muster_core::model::{Container, ContainerSpec, FileSpec, Generation, Replica
 /// Path as seen by Docker, with a subfolder for each container.
 const FOLDER: &str = "/run/muster/secrets";
 /// The same for mounts that contain programs.
-const PROGRAMS: &str = "/var/lib/muster/programs";
+const EXEC_FOLDER: &str = "/var/lib/muster/programs";
 /// `f_type` of memory file systems: `tmpfs` and `ramfs`.
-const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
+const MEMORY_FS_TYPES: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Returns the secret files of a container.
-pub(super) fn of(spec: &ContainerSpec) -> impl Iterator<Item = &FileSpec> {
+pub(super) fn secret_files(spec: &ContainerSpec) -> impl Iterator<Item = &FileSpec> {
     spec.files.iter().filter(|file| file.secret)
 }
 
@@ -44,7 +44,7 @@ fn name_from(container: &Container) -> String {
 
 /// A mount for one or more secret files.
 #[derive(Debug)]
-struct Mounted<'f> {
+struct SecretMount<'f> {
     /// Path of the file or folder, as seen by Docker.
     source: PathBuf,
     /// Path in the container.
@@ -52,11 +52,11 @@ struct Mounted<'f> {
     files: Vec<&'f FileSpec>,
 }
 
-impl<'f> Mounted<'f> {
+impl<'f> SecretMount<'f> {
     /// Returns all mounts for the secret files of a container.
-    fn all(container: &'f CreateContainer) -> Vec<Self> {
+    fn plan_mounts(container: &'f CreateContainer) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
-        for file in of(&container.spec) {
+        for file in secret_files(&container.spec) {
             let target = file.mounted_at();
             match all.iter_mut().find(|one| one.target == target && file.mount.is_some()) {
                 Some(one) => one.files.push(file),
@@ -66,7 +66,7 @@ impl<'f> Mounted<'f> {
         let name = name_for(container);
         for (index, one) in all.iter_mut().enumerate() {
             let is_program = |file: &&FileSpec| file.mount.is_some() && file.mode & 0o111 != 0;
-            let place = if one.files.iter().any(is_program) { PROGRAMS } else { FOLDER };
+            let place = if one.files.iter().any(is_program) { EXEC_FOLDER } else { FOLDER };
             one.source = Path::new(place).join(&name).join(index.to_string());
         }
         all
@@ -82,7 +82,7 @@ fn path_in(source: &Path, file: &FileSpec) -> PathBuf {
 }
 
 /// Name of the file that records the spec of the current files, if they were updated after the container was created.
-const SPEC: &str = "spec";
+const SPEC_FILE: &str = "spec";
 
 /// Mounts for a container's secret files.
 #[derive(Debug, Default)]
@@ -96,7 +96,7 @@ pub(super) struct SecretMounts {
 /// Returns the mounts of the secret files of `container`.
 pub(super) fn mounts(container: &CreateContainer) -> SecretMounts {
     let mut made = SecretMounts::default();
-    for Mounted { source, target, .. } in Mounted::all(container) {
+    for SecretMount { source, target, .. } in SecretMount::plan_mounts(container) {
         let source = source.to_string_lossy().into_owned();
         if target.contains(':') {
             made.mounts.push(Mount {
@@ -132,7 +132,7 @@ impl SecretFolder {
         // A user may have removed a container of the same generation manually.
         let name = name_for(container);
         let _ = std::fs::remove_file(self.spec_path(&name));
-        let mounts = Mounted::all(container);
+        let mounts = SecretMount::plan_mounts(container);
         let files = mounts
             .iter()
             .flat_map(|one| one.files.iter().map(|file| (path_in(&one.source, file), *file)));
@@ -156,13 +156,13 @@ impl SecretFolder {
             let target = file.mounted_at();
             let is_it = |mount: &&MountPoint| mount.destination.as_ref() == Some(target);
             let source = PathBuf::from(mounts.iter().find(is_it)?.source.as_ref()?);
-            is_ours(&source).then(|| (path_in(&source, file), file))
+            is_secret_path(&source).then(|| (path_in(&source, file), file))
         });
         self.write_all(found).map_err(|error| refused(name, &error))
     }
 
     /// Records the spec of a container's current files. Lost when the host restarts, like the secrets.
-    pub(super) fn note_spec(&self, container: &Container, spec: &str) -> Result<(), EngineError> {
+    pub(super) fn record_spec(&self, container: &Container, spec: &str) -> Result<(), EngineError> {
         let noted = self.prepare().and_then(|()| {
             let path = self.spec_path(&name_from(container));
             if let Some(folder) = path.parent() {
@@ -179,20 +179,20 @@ impl SecretFolder {
         std::fs::read_to_string(self.spec_path(&name)).ok()
     }
 
-    /// Returns the path of [`SPEC`] in the subfolder of a container.
+    /// Returns the path of [`SPEC_FILE`] in the subfolder of a container.
     fn spec_path(&self, name: &str) -> PathBuf {
-        self.here(&Path::new(FOLDER).join(name).join(SPEC))
+        self.local_path(&Path::new(FOLDER).join(name).join(SPEC_FILE))
     }
 
     /// Deletes the record of a container, and its folder.
-    pub(super) fn forget(&self, container: &Container) {
+    pub(super) fn remove_spec(&self, container: &Container) {
         self.delete(&name_from(container));
     }
 
     /// Deletes the secret files of a container with these `mounts`.
     pub(super) fn remove(&self, mounts: &[MountPoint]) {
         let sources = mounts.iter().filter_map(|mount| mount.source.as_ref());
-        let ours = sources.map(Path::new).find(|source| is_ours(source));
+        let ours = sources.map(Path::new).find(|source| is_secret_path(source));
         let name = ours.and_then(Path::parent).and_then(Path::file_name);
         if let Some(name) = name.and_then(|name| name.to_str()) {
             self.delete(name);
@@ -201,8 +201,8 @@ impl SecretFolder {
 
     /// Deletes the subfolders of a container.
     fn delete(&self, name: &str) {
-        for folder in [FOLDER, PROGRAMS].map(|place| Path::new(place).join(name)) {
-            if let Err(error) = std::fs::remove_dir_all(self.here(&folder))
+        for folder in [FOLDER, EXEC_FOLDER].map(|place| Path::new(place).join(name)) {
+            if let Err(error) = std::fs::remove_dir_all(self.local_path(&folder))
                 && error.kind() != io::ErrorKind::NotFound
             {
                 tracing::warn!(folder = %folder.display(), %error, "cannot delete secret files");
@@ -219,22 +219,22 @@ impl SecretFolder {
             self.prepare()?;
         }
         for (source, file) in files {
-            if source.starts_with(PROGRAMS) {
-                let folder = self.here(Path::new(PROGRAMS));
+            if source.starts_with(EXEC_FOLDER) {
+                let folder = self.local_path(Path::new(EXEC_FOLDER));
                 DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
             }
-            write(&self.here(&source), file)?;
+            write(&self.local_path(&source), file)?;
         }
         Ok(())
     }
 
     /// Ensures that the folder is in memory and only accessible to root.
     fn prepare(&self) -> io::Result<()> {
-        let folder = self.here(Path::new(FOLDER));
+        let folder = self.local_path(Path::new(FOLDER));
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         // The width and sign of this field depend on the platform.
         let kind = rustix::fs::statfs(&folder)?.f_type as u64 & 0xffff_ffff;
-        if !IN_MEMORY.contains(&kind) {
+        if !MEMORY_FS_TYPES.contains(&kind) {
             let flags = MountFlags::NODEV | MountFlags::NOSUID | MountFlags::NOEXEC;
             mount("tmpfs", &folder, "tmpfs", flags, c"mode=0700")?;
         }
@@ -242,14 +242,14 @@ impl SecretFolder {
     }
 
     /// Converts a path as seen by Docker to one for this process.
-    fn here(&self, path: &Path) -> PathBuf {
+    fn local_path(&self, path: &Path) -> PathBuf {
         self.root.join(path.strip_prefix("/").unwrap_or(path))
     }
 }
 
 /// Returns true for the path of a secret file.
-fn is_ours(source: &Path) -> bool {
-    [FOLDER, PROGRAMS].iter().any(|place| {
+fn is_secret_path(source: &Path) -> bool {
+    [FOLDER, EXEC_FOLDER].iter().any(|place| {
         let below = source.strip_prefix(place).map(|below| below.components().collect::<Vec<_>>());
         matches!(below.as_deref(), Ok([Component::Normal(_), Component::Normal(_)]))
     })
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_changed_in_place() {
+    fn file_is_overwritten_in_place() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("web/0");
         let file = |content| FileSpec { uid: id().0, gid: id().1, ..secret(content) };
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_of_containers_are_written() {
+    fn only_container_secret_paths_are_written() {
         for (source, expected) in [
             ("/run/muster/secrets/web/0", true),
             ("/run/muster/secrets/web", false),
@@ -320,13 +320,13 @@ mod tests {
             ("/run/muster/secrets/web/0/x", false),
             ("/srv/token", false),
         ] {
-            assert_eq!(is_ours(Path::new(source)), expected, "{source}");
+            assert_eq!(is_secret_path(Path::new(source)), expected, "{source}");
         }
     }
 
     /// Runs itself again in a separate mount namespace, where the folder is initially on disk.
     #[test]
-    fn row_55_secrets_are_in_memory_where_run_is_on_a_disk() {
+    fn row_55_secrets_stay_in_memory_when_run_is_on_disk() {
         const ROOT: &str = "MUSTER_SECRET_ROOT";
         if let Some(root) = std::env::var_os(ROOT) {
             let folder = SecretFolder::new(Path::new(&root));
@@ -335,7 +335,7 @@ mod tests {
                 folder.write_all([(Path::new(FOLDER).join("web/0"), file)].into_iter()).unwrap();
             }
             let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-            let place = folder.here(Path::new(FOLDER));
+            let place = folder.local_path(Path::new(FOLDER));
             let ours = mounts.lines().filter(|line| line.contains(place.to_str().unwrap()));
             let [line] = ours.collect::<Vec<_>>()[..] else {
                 panic!("it is mounted once: {mounts}")
@@ -346,8 +346,7 @@ mod tests {
         }
         let root = rustix::process::geteuid().is_root();
         assert!(root, "only root can mount");
-        let (_, module) = module_path!().split_once("::").unwrap();
-        let test = format!("{module}::row_55_secrets_are_in_memory_where_run_is_on_a_disk");
+        let test = std::thread::current().name().unwrap().to_owned();
         // The machine's temporary folder may be in memory itself.
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let status = std::process::Command::new("unshare")

@@ -20,24 +20,24 @@ use crate::{EngineError, EngineInfo, Offers, Unsupported};
 use muster_runtime::telemetry::chain;
 
 /// Timeout for queries. A daemon that is busy starting containers on a small board still responds within seconds.
-pub(super) const ASK_LIMIT: Duration = Duration::from_secs(20);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for creating and removing objects without a process. Storage drivers are slow on an SD card.
-pub(super) const MAKE_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for starting containers. Mounts, network setup and process creation take long under load.
-pub(super) const START_LIMIT: Duration = Duration::from_secs(120);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Added to a container's grace period, for killing it and removing its network.
-pub(super) const STOP_MARGIN: Duration = Duration::from_secs(30);
+pub(super) const STOP_EXTRA_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time without progress while transferring an image or running a build step.
-pub(super) const STALL_LIMIT: Duration = Duration::from_secs(600);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// bollard's own timeout for response headers. Ours are shorter where this makes sense; the headers of a followed log
 /// only arrive with the first line, which may take days.
-const HEAD_LIMIT_SECONDS: u64 = 365 * 24 * 3600;
+const HEADER_TIMEOUT_SECONDS: u64 = 365 * 24 * 3600;
 
 /// Engine 20.10, the first version with everything that muster needs (`platform` when creating containers, log
 /// drivers).
-const OLDEST: ApiVersion = ApiVersion { major: 1, minor: 41 };
+const API_VERSION_MIN: ApiVersion = ApiVersion { major: 1, minor: 41 };
 /// The version for which bollard's types were generated.
-const NEWEST: ApiVersion = ApiVersion { major: 1, minor: 53 };
+const API_VERSION_MAX: ApiVersion = ApiVersion { major: 1, minor: 53 };
 
 /// A version of the Docker Engine API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,20 +65,20 @@ impl fmt::Display for ApiVersion {
 }
 
 /// Returns the version to use with a daemon that supports `minimum` to `maximum`.
-pub(super) fn agree(minimum: &str, maximum: &str) -> Result<ApiVersion, EngineError> {
+pub(super) fn select_version(minimum: &str, maximum: &str) -> Result<ApiVersion, EngineError> {
     let refusal = || EngineError::Version {
         found: if minimum.is_empty() {
             maximum.to_owned()
         } else {
             format!("{minimum} to {maximum}")
         },
-        supported: format!("{OLDEST} to {NEWEST}"),
+        supported: format!("{API_VERSION_MIN} to {API_VERSION_MAX}"),
     };
     let offered = ApiVersion::parse(maximum).ok_or_else(refusal)?;
     // Podman before version 5 reports no minimum, and accepts any version prefix.
-    let oldest = ApiVersion::parse(minimum).unwrap_or(OLDEST);
-    let agreed = offered.min(NEWEST);
-    if agreed < OLDEST || agreed < oldest { Err(refusal()) } else { Ok(agreed) }
+    let oldest = ApiVersion::parse(minimum).unwrap_or(API_VERSION_MIN);
+    let agreed = offered.min(API_VERSION_MAX);
+    if agreed < API_VERSION_MIN || agreed < oldest { Err(refusal()) } else { Ok(agreed) }
 }
 
 /// A connection to the current daemon.
@@ -94,14 +94,14 @@ pub(super) struct Session {
 
 /// Connects to a daemon, and negotiates the version again after each outage.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct Daemon {
     socket: String,
     session: RwLock<Option<Arc<Session>>>,
     /// A single permit, held while a network is created.
     network_turn: Semaphore,
 }
 
-impl Link {
+impl Daemon {
     pub(super) fn new(path: &str) -> Self {
         let network_turn = Semaphore::new(1);
         Self { socket: path.to_owned(), session: RwLock::new(None), network_turn }
@@ -113,7 +113,7 @@ impl Link {
     }
 
     /// Waits for exclusive permission to create a network.
-    pub(super) async fn network_turn(&self) -> SemaphorePermit<'_> {
+    pub(super) async fn lock_networks(&self) -> SemaphorePermit<'_> {
         self.network_turn.acquire().await.expect("the semaphore is never closed")
     }
 
@@ -130,23 +130,24 @@ impl Link {
 
     /// Ends the session after a connection has failed, and returns the error to report.
     pub(super) fn unreachable(&self, cause: &(dyn std::error::Error + 'static)) -> EngineError {
-        self.forget();
+        self.reset();
         EngineError::Unreachable { socket: self.socket.clone(), detail: chain(cause) }
     }
 
     /// The daemon may return with another version.
-    pub(super) fn forget(&self) {
+    pub(super) fn reset(&self) {
         *self.session.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     async fn negotiate(&self) -> Result<Session, EngineError> {
         let action = "negotiate an API version";
-        let bare = Docker::connect_with_unix(&self.socket, HEAD_LIMIT_SECONDS, API_DEFAULT_VERSION)
-            .map_err(|error| engine_error(&self.socket, action, error))?;
-        let version = bounded(action, ASK_LIMIT, bare.version())
+        let bare =
+            Docker::connect_with_unix(&self.socket, HEADER_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
+                .map_err(|error| engine_error(&self.socket, action, error))?;
+        let version = with_timeout(action, QUERY_TIMEOUT, bare.version())
             .await?
             .map_err(|error| engine_error(&self.socket, action, error))?;
-        let api = agree(
+        let api = select_version(
             version.min_api_version.as_deref().unwrap_or_default(),
             version.api_version.as_deref().unwrap_or_default(),
         )?;
@@ -170,22 +171,22 @@ impl Link {
         F: Future<Output = Result<T, bollard::errors::Error>>,
     {
         let session = self.session().await?;
-        let answer = bounded(action, limit, request(session.docker.clone())).await?;
-        answer.map_err(|error| self.told(action, error))
+        let answer = with_timeout(action, limit, request(session.docker.clone())).await?;
+        answer.map_err(|error| self.map_error(action, error))
     }
 
     /// Converts an error, and ends the session if necessary.
-    pub(super) fn told(&self, action: &str, error: bollard::errors::Error) -> EngineError {
+    pub(super) fn map_error(&self, action: &str, error: bollard::errors::Error) -> EngineError {
         let error = engine_error(&self.socket, action, error);
         if matches!(error, EngineError::Unreachable { .. } | EngineError::Version { .. }) {
-            self.forget();
+            self.reset();
         }
         error
     }
 }
 
 /// Returns the result of `future`, or [`EngineError::TimedOut`].
-pub(super) async fn bounded<F: Future>(
+pub(super) async fn with_timeout<F: Future>(
     action: &str,
     limit: Duration,
     future: F,
@@ -195,9 +196,9 @@ pub(super) async fn bounded<F: Future>(
         .map_err(|_| EngineError::TimedOut { action: action.to_owned(), limit })
 }
 
-pub(super) async fn system_info(link: &Link) -> Result<SystemInfo, EngineError> {
+pub(super) async fn system_info(link: &Daemon) -> Result<SystemInfo, EngineError> {
     let action = "query Docker's system information";
-    link.call(action, ASK_LIMIT, |docker| async move { docker.info().await }).await
+    link.call(action, QUERY_TIMEOUT, |docker| async move { docker.info().await }).await
 }
 
 /// Returns true if the daemon keeps its images in containerd's image store.
@@ -207,10 +208,10 @@ pub(super) fn uses_containerd_store(info: &SystemInfo) -> bool {
 }
 
 /// Returns version, platform, CPUs and memory.
-pub(super) async fn info(link: &Link) -> Result<EngineInfo, EngineError> {
+pub(super) async fn info(link: &Daemon) -> Result<EngineInfo, EngineError> {
     let info = system_info(link).await?;
     let session = link.session().await?;
-    let offers = offers(&info);
+    let offers = engine_features(&info);
     Ok(EngineInfo {
         // Use the version in the response, as the session may have survived an upgrade of the daemon.
         version: info.server_version.unwrap_or_else(|| session.engine.clone()),
@@ -228,7 +229,7 @@ fn containerd_folder(info: &SystemInfo) -> Option<PathBuf> {
     containerd_root(containerd.address.as_ref()?)
 }
 
-fn offers(info: &SystemInfo) -> Offers {
+fn engine_features(info: &SystemInfo) -> Offers {
     let cdi = info.discovered_devices.iter().flatten();
     let cdi = cdi.filter(|device| device.source.as_deref() == Some("cdi"));
     let mut resources: BTreeMap<String, u64> = BTreeMap::new();
@@ -264,7 +265,7 @@ fn offers(info: &SystemInfo) -> Offers {
 }
 
 /// Returns additional information for diagnostics.
-pub(super) async fn report(link: &Link) -> Result<EngineReport, EngineError> {
+pub(super) async fn report(link: &Daemon) -> Result<EngineReport, EngineError> {
     let info = system_info(link).await?;
     let session = link.session().await?;
     Ok(EngineReport {

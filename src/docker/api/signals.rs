@@ -5,20 +5,20 @@ use std::time::Duration;
 use bollard::query_parameters::{KillContainerOptions, StopContainerOptions};
 
 use super::containers::inspect;
-use super::error::absent_is_none;
-use super::session::{ASK_LIMIT, Link, STOP_MARGIN};
+use super::error::not_found_as_none;
+use super::session::{Daemon, QUERY_TIMEOUT, STOP_EXTRA_TIMEOUT};
 use crate::EngineError;
 
 /// Docker's default grace period.
-const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-pub(super) async fn stop(link: &Link, id: &str, timeout: Option<u32>) -> Result<(), EngineError> {
+pub(super) async fn stop(link: &Daemon, id: &str, timeout: Option<u32>) -> Result<(), EngineError> {
     let Some(told) = inspect(link, id).await? else { return Ok(()) };
     let of_spec = told.config.and_then(|config| config.stop_timeout);
     let grace = timeout.map(i64::from).or(of_spec);
     let grace = grace.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
     // The daemon enforces the grace period. The request timeout only has to be longer.
-    let limit = grace.unwrap_or(DEFAULT_GRACE).saturating_add(STOP_MARGIN);
+    let limit = grace.unwrap_or(DEFAULT_GRACE_PERIOD).saturating_add(STOP_EXTRA_TIMEOUT);
     let options = timeout.map(|seconds| StopContainerOptions {
         t: Some(i32::try_from(seconds).unwrap_or(i32::MAX)),
         ..StopContainerOptions::default()
@@ -28,19 +28,19 @@ pub(super) async fn stop(link: &Link, id: &str, timeout: Option<u32>) -> Result<
             docker.stop_container(id, options).await
         })
         .await;
-    absent_is_none(answer).map(|_| ())
+    not_found_as_none(answer).map(|_| ())
 }
 
-pub(super) async fn send(link: &Link, id: &str, signal: &str) -> Result<(), EngineError> {
+pub(super) async fn send(link: &Daemon, id: &str, signal: &str) -> Result<(), EngineError> {
     let options = KillContainerOptions { signal: signal.to_owned() };
     let answer = link
-        .call(&format!("send `{signal}` to container `{id}`"), ASK_LIMIT, |docker| async move {
+        .call(&format!("send `{signal}` to container `{id}`"), QUERY_TIMEOUT, |docker| async move {
             docker.kill_container(id, Some(options)).await
         })
         .await;
     match answer {
         // The container is not running.
         Err(EngineError::Refused { status: 409, .. }) => Ok(()),
-        answer => absent_is_none(answer).map(|_| ()),
+        answer => not_found_as_none(answer).map(|_| ()),
     }
 }

@@ -7,26 +7,26 @@ use bollard::models::EventMessage;
 
 /// SIGTERM. Other signals may have another purpose, and `docker kill` is how people test whether a service recovers. If
 /// another signal is the stop signal of the container, a `stop` event follows.
-const ENDING: &str = "15";
+const SIGTERM: &str = "15";
 
 /// Time of the last request to stop each container, in nanoseconds since 1970.
 #[derive(Debug, Default)]
-pub(super) struct Stops(Mutex<BTreeMap<String, i64>>);
+pub(super) struct StopRequests(Mutex<BTreeMap<String, i64>>);
 
-impl Stops {
+impl StopRequests {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, i64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes in an event.
-    pub(super) fn note(&self, event: &EventMessage) {
+    pub(super) fn record(&self, event: &EventMessage) {
         let Some(actor) = &event.actor else { return };
         let Some(id) = actor.id.clone() else { return };
         let signal = actor.attributes.as_ref().and_then(|all| all.get("signal"));
         let mut stops = self.lock();
         match event.action.as_deref() {
             Some("stop") => {}
-            Some("kill") if signal.is_some_and(|signal| signal == ENDING) => {}
+            Some("kill") if signal.is_some_and(|signal| signal == SIGTERM) => {}
             Some("destroy") => {
                 stops.remove(&id);
                 return;
@@ -42,7 +42,7 @@ impl Stops {
     }
 
     /// Returns true if Docker was asked to stop a container since this time, in nanoseconds since 1970.
-    pub(super) fn is_asked_since(&self, id: &str, time: i64) -> bool {
+    pub(super) fn requested_since(&self, id: &str, time: i64) -> bool {
         self.lock().get(id).is_some_and(|at| *at >= time)
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_request_to_stop_since_the_last_start_counts() {
+    fn stop_request_before_the_last_start_is_ignored() {
         for (events, expected) in [
             (vec![], false),
             (vec![event("kill", Some("15"), 200)], true),
@@ -76,11 +76,11 @@ mod tests {
             (vec![event("kill", Some("15"), 50)], false),
             (vec![event("stop", None, 200), event("destroy", None, 300)], false),
         ] {
-            let stops = Stops::default();
-            events.iter().for_each(|event| stops.note(event));
-            assert_eq!(stops.is_asked_since("c", 100), expected, "{events:?}");
+            let stops = StopRequests::default();
+            events.iter().for_each(|event| stops.record(event));
+            assert_eq!(stops.requested_since("c", 100), expected, "{events:?}");
             stops.clear();
-            assert!(!stops.is_asked_since("c", 0));
+            assert!(!stops.requested_since("c", 0));
         }
     }
 }

@@ -13,7 +13,7 @@ use muster_core::model::{
 };
 
 /// API version of a recent daemon.
-pub(super) const NEW: ApiVersion = ApiVersion::minor(53);
+pub(super) const RECENT_API: ApiVersion = ApiVersion::minor(53);
 
 /// Returns the spec of a container with the image `web:1`.
 pub(super) fn spec() -> ContainerSpec {
@@ -21,7 +21,7 @@ pub(super) fn spec() -> ContainerSpec {
 }
 
 /// Returns a request for replica 2 of `web`.
-pub(super) fn made(spec: ContainerSpec) -> CreateContainer {
+pub(super) fn replica_request(spec: ContainerSpec) -> CreateContainer {
     CreateContainer {
         name: "shop-web-2".to_owned(),
         usual_name: None,
@@ -49,7 +49,7 @@ pub(super) fn body(container: &CreateContainer, api: ApiVersion) -> Value {
 
 /// Returns the device options sent to Docker.
 pub fn devices_of(devices: Vec<(DeviceRequest, Vec<HostDevice>)>) -> Value {
-    let mut body = body(&CreateContainer { devices, ..made(spec()) }, NEW);
+    let mut body = body(&CreateContainer { devices, ..replica_request(spec()) }, RECENT_API);
     body["HostConfig"].take()
 }
 
@@ -70,5 +70,8 @@ pub fn body_of(spec: ContainerSpec) -> Value {
     };
     let requests = spec.device_requests.iter();
     let devices = requests.map(|request| (request.clone(), vec![gpu.clone()])).collect();
-    body(&CreateContainer { networks: Vec::new(), volumes, devices, ..made(spec) }, NEW)
+    body(
+        &CreateContainer { networks: Vec::new(), volumes, devices, ..replica_request(spec) },
+        RECENT_API,
+    )
 }

@@ -8,24 +8,24 @@ use bollard::models::{ContainerInspectResponse, ContainerSummary, NetworkInspect
 use serde_json::{Value, json};
 
 use super::convert::create_body;
-use super::error::{engine_error, one_sentence, or_no_image};
+use super::error::{engine_error, or_no_image, root_cause};
 use super::networks::Difference;
-use super::session::{ApiVersion, agree, versioned};
-use super::testing::{NEW, body, made, spec};
+use super::session::{ApiVersion, select_version, versioned};
+use super::testing::{RECENT_API, body, replica_request, spec};
 use super::{DockerApi, files, logs, networks, observe};
-use crate::logins::{self, Place};
+use crate::logins::{self, LoginSource};
 use crate::{CreateNetwork, Engine, EngineError};
 use muster_core::model::{
     BlockIo, ContainerSpec, ContainerState, FileSpec, Generation, Health, HealthSpec, Mount,
     MountSource, NetworkSpec, RegistryLogin, Tuning, split_reference,
 };
 
-const OLD: ApiVersion = ApiVersion::minor(41);
+const OLD_API: ApiVersion = ApiVersion::minor(41);
 
 /// Checks a part of the body, identified by a JSON pointer.
 #[track_caller]
 fn check_part(spec: ContainerSpec, api: ApiVersion, pointer: &str, expected: Value) {
-    let body = body(&made(spec), api);
+    let body = body(&replica_request(spec), api);
     assert_eq!(body.pointer(pointer).unwrap_or(&Value::Null), &expected, "{body:#}");
 }
 
@@ -35,7 +35,7 @@ fn mounted(source: MountSource) -> ContainerSpec {
 }
 
 #[test]
-fn a_bare_spec_sets_only_what_muster_decides() {
+fn minimal_spec_sets_only_muster_defaults() {
     let expected = json!({
         "Hostname": "web-2",
         "Tty": false,
@@ -57,38 +57,39 @@ fn a_bare_spec_sets_only_what_muster_decides() {
         },
         "NetworkingConfig": { "EndpointsConfig": { "shop_front": {} } },
     });
-    assert_eq!(body(&made(spec()), OLD), expected);
+    assert_eq!(body(&replica_request(spec()), OLD_API), expected);
 }
 
 #[test]
-fn all_networks_are_named_at_once_since_1_44() {
+fn create_includes_all_networks_since_api_1_44() {
     let expected = json!({ "shop_front": {}, "shop_back": {} });
-    check_part(spec(), NEW, "/NetworkingConfig/EndpointsConfig", expected);
+    check_part(spec(), RECENT_API, "/NetworkingConfig/EndpointsConfig", expected);
 }
 
 #[test]
-fn an_empty_entrypoint_clears_the_images() {
+fn empty_entrypoint_clears_the_image_entrypoint() {
     let spec = ContainerSpec { entrypoint: Some(vec![]), ..spec() };
-    check_part(spec, OLD, "/Entrypoint", json!([""]));
+    check_part(spec, OLD_API, "/Entrypoint", json!([""]));
 }
 
 #[test]
-fn labels_of_the_file_do_not_hide_musters() {
+fn compose_labels_cannot_override_muster_labels() {
     let labels = BTreeMap::from([("muster.app".to_owned(), "other".to_owned())]);
-    check_part(ContainerSpec { labels, ..spec() }, OLD, "/Labels/muster.app", json!("shop"));
+    check_part(ContainerSpec { labels, ..spec() }, OLD_API, "/Labels/muster.app", json!("shop"));
 }
 
 #[test]
-fn name_servers_of_the_file_win() {
+fn compose_dns_servers_take_precedence() {
     let spec = ContainerSpec { dns: vec!["192.0.2.1".to_owned()], ..spec() };
-    check_part(spec, OLD, "/HostConfig/Dns", json!(["192.0.2.1"]));
+    check_part(spec, OLD_API, "/HostConfig/Dns", json!(["192.0.2.1"]));
 }
 
 #[test]
-fn the_hosts_network_brings_its_own_names() {
-    let mut container = made(ContainerSpec { network_mode: Some("host".to_owned()), ..spec() });
+fn host_network_sets_no_dns_or_hostname() {
+    let mut container =
+        replica_request(ContainerSpec { network_mode: Some("host".to_owned()), ..spec() });
     container.networks.clear();
-    let body = body(&container, OLD);
+    let body = body(&container, OLD_API);
     assert_eq!(body.pointer("/HostConfig/NetworkMode"), Some(&json!("host")));
     assert_eq!(body.pointer("/HostConfig/Dns"), None);
     assert_eq!(body.pointer("/Hostname"), None);
@@ -96,22 +97,22 @@ fn the_hosts_network_brings_its_own_names() {
 }
 
 #[test]
-fn without_any_network_there_is_none() {
-    let mut container = made(spec());
+fn network_mode_is_none_without_networks() {
+    let mut container = replica_request(spec());
     container.networks.clear();
-    assert_eq!(body(&container, OLD).pointer("/HostConfig/NetworkMode"), Some(&json!("none")));
+    assert_eq!(body(&container, OLD_API).pointer("/HostConfig/NetworkMode"), Some(&json!("none")));
 }
 
 #[test]
-fn a_long_service_name_is_cut_to_a_host_name() {
-    let mut container = made(spec());
+fn long_service_name_is_truncated_in_the_hostname() {
+    let mut container = replica_request(spec());
     container.replica.service = "a".repeat(80).as_str().into();
     let name = "a".repeat(61) + "-2";
-    assert_eq!(body(&container, OLD).pointer("/Hostname"), Some(&json!(name)));
+    assert_eq!(body(&container, OLD_API).pointer("/Hostname"), Some(&json!(name)));
 }
 
 #[test]
-fn a_health_check_is_counted_in_nanoseconds() {
+fn health_check_durations_are_in_nanoseconds() {
     let health = HealthSpec {
         test: Some(vec!["CMD".to_owned(), "true".to_owned()]),
         interval_ms: Some(1500),
@@ -120,20 +121,25 @@ fn a_health_check_is_counted_in_nanoseconds() {
         ..HealthSpec::default()
     };
     let old = json!({ "Test": ["CMD", "true"], "Interval": 1_500_000_000_i64, "Retries": 4 });
-    check_part(ContainerSpec { health: Some(health.clone()), ..spec() }, OLD, "/Healthcheck", old);
+    check_part(
+        ContainerSpec { health: Some(health.clone()), ..spec() },
+        OLD_API,
+        "/Healthcheck",
+        old,
+    );
     let spec = ContainerSpec { health: Some(health), ..spec() };
-    check_part(spec, NEW, "/Healthcheck/StartInterval", json!(250_000_000));
+    check_part(spec, RECENT_API, "/Healthcheck/StartInterval", json!(250_000_000));
 }
 
 #[test]
-fn limits_are_counted_as_docker_counts() {
+fn limits_are_converted_to_docker_units() {
     let mut limited = spec();
     limited.resources.cpu_limit_millis = Some(1500);
     limited.resources.memory_limit = Some(1 << 29);
     limited.resources.memory_reserved = 1 << 28;
     limited.ulimits = BTreeMap::from([("nofile".to_owned(), (10, 20))]);
     limited.stop_grace_ms = Some(1500);
-    let body = body(&made(limited), OLD);
+    let body = body(&replica_request(limited), OLD_API);
     let part = |pointer| body.pointer(pointer).cloned().unwrap_or_default();
     assert_eq!(part("/HostConfig/NanoCpus"), json!(1_500_000_000_i64));
     assert_eq!(part("/HostConfig/Memory"), json!(1 << 29));
@@ -143,17 +149,17 @@ fn limits_are_counted_as_docker_counts() {
 }
 
 #[test]
-fn a_volume_is_mounted_by_its_name_in_docker() {
+fn volume_is_mounted_by_its_docker_name() {
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: true, subpath: None };
     let expected = json!([{
         "Target": "/data", "Source": "shop_data", "Type": "volume", "ReadOnly": true,
         "VolumeOptions": { "NoCopy": true },
     }]);
-    check_part(mounted(source), OLD, "/HostConfig/Mounts", expected);
+    check_part(mounted(source), OLD_API, "/HostConfig/Mounts", expected);
 }
 
 #[test]
-fn a_missing_folder_is_made_in_the_way_the_version_knows() {
+fn bind_source_creation_depends_on_the_api_version() {
     let source = MountSource::Bind {
         path: "/srv/x".to_owned(),
         create: true,
@@ -162,16 +168,16 @@ fn a_missing_folder_is_made_in_the_way_the_version_knows() {
         selinux: None,
     };
     let old = json!(["/srv/x:/data:ro,rshared"]);
-    check_part(mounted(source.clone()), OLD, "/HostConfig/Binds", old);
+    check_part(mounted(source.clone()), OLD_API, "/HostConfig/Binds", old);
     let new = json!([{
         "Target": "/data", "Source": "/srv/x", "Type": "bind", "ReadOnly": true,
         "BindOptions": { "Propagation": "rshared", "CreateMountpoint": true },
     }]);
-    check_part(mounted(source), NEW, "/HostConfig/Mounts", new);
+    check_part(mounted(source), RECENT_API, "/HostConfig/Mounts", new);
 }
 
 #[test]
-fn a_bind_has_its_label_and_says_what_is_below() {
+fn bind_mount_sets_selinux_and_recursive_options() {
     let bind = |recursive: Option<&str>, selinux: Option<&str>| MountSource::Bind {
         path: "/srv".to_owned(),
         create: false,
@@ -180,7 +186,7 @@ fn a_bind_has_its_label_and_says_what_is_below() {
         selinux: selinux.map(str::to_owned),
     };
     let labelled = json!(["/srv:/data:ro,z"]);
-    for api in [OLD, NEW] {
+    for api in [OLD_API, RECENT_API] {
         check_part(mounted(bind(None, Some("z"))), api, "/HostConfig/Binds", labelled.clone());
     }
     for (word, option) in [
@@ -189,7 +195,7 @@ fn a_bind_has_its_label_and_says_what_is_below() {
         ("readonly", "ReadOnlyForceRecursive"),
     ] {
         let pointer = "/HostConfig/Mounts/0/BindOptions";
-        check_part(mounted(bind(Some(word), None)), NEW, pointer, json!({option: true}));
+        check_part(mounted(bind(Some(word), None)), RECENT_API, pointer, json!({option: true}));
     }
     let old = "a bind mount with `recursive: readonly` requires Docker API 1.44, but this host has \
                1.41";
@@ -197,35 +203,35 @@ fn a_bind_has_its_label_and_says_what_is_below() {
 }
 
 #[test]
-fn paths_that_are_to_be_open_are_not_hidden() {
+fn unconfined_system_paths_are_not_masked() {
     let security_opt = vec!["systempaths=unconfined".to_owned(), "label=disable".to_owned()];
     let open = ContainerSpec { security_opt, ..spec() };
-    check_part(open.clone(), NEW, "/HostConfig/SecurityOpt", json!(["label=disable"]));
-    check_part(open.clone(), NEW, "/HostConfig/MaskedPaths", json!([]));
-    check_part(open, NEW, "/HostConfig/ReadonlyPaths", json!([]));
-    check_part(spec(), NEW, "/HostConfig/MaskedPaths", Value::Null);
+    check_part(open.clone(), RECENT_API, "/HostConfig/SecurityOpt", json!(["label=disable"]));
+    check_part(open.clone(), RECENT_API, "/HostConfig/MaskedPaths", json!([]));
+    check_part(open, RECENT_API, "/HostConfig/ReadonlyPaths", json!([]));
+    check_part(spec(), RECENT_API, "/HostConfig/MaskedPaths", Value::Null);
 }
 
 #[test]
-fn a_memory_file_system_has_size_and_mode() {
+fn tmpfs_mount_sets_size_and_mode() {
     let source = MountSource::Tmpfs { size: Some(4096), mode: Some(0o700), options: vec![] };
     let expected = json!([{
         "Target": "/data", "Type": "tmpfs", "ReadOnly": true,
         "TmpfsOptions": { "SizeBytes": 4096, "Mode": 448 },
     }]);
-    check_part(mounted(source), OLD, "/HostConfig/Mounts", expected);
+    check_part(mounted(source), OLD_API, "/HostConfig/Mounts", expected);
 }
 
 #[track_caller]
 fn check_refused(spec: ContainerSpec, expected: &str) {
-    match create_body(&made(spec), OLD) {
+    match create_body(&replica_request(spec), OLD_API) {
         Err(EngineError::Refused { status: 400, detail, .. }) => assert_eq!(detail, expected),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn what_cannot_be_mounted_is_refused_with_the_reason() {
+fn invalid_mount_is_rejected_with_the_reason() {
     let volume = |name: &str, subpath: Option<&str>| MountSource::Volume {
         name: name.to_owned(),
         nocopy: false,
@@ -265,7 +271,12 @@ fn file(target: &str) -> FileSpec {
 
 /// Checks where files are extracted (`place: file …`), and which folders become volumes.
 #[track_caller]
-fn check_places(read_only: bool, mounts: &[(&str, MountSource)], targets: &[&str], expected: &str) {
+fn check_uploads(
+    read_only: bool,
+    mounts: &[(&str, MountSource)],
+    targets: &[&str],
+    expected: &str,
+) {
     let mounts = mounts.iter().map(|(target, source)| Mount {
         target: (*target).to_owned(),
         read_only: false,
@@ -277,7 +288,7 @@ fn check_places(read_only: bool, mounts: &[(&str, MountSource)], targets: &[&str
         files: targets.iter().map(|target| file(target)).collect(),
         ..spec()
     };
-    let told = match files::carriers(&spec) {
+    let told = match files::volume_folders(&spec) {
         Err(reason) => reason,
         Ok(carriers) => {
             let places: Vec<_> = files::uploads(&spec).unwrap().iter().map(show).collect();
@@ -293,40 +304,40 @@ fn show(upload: &files::Upload<'_>) -> String {
 }
 
 #[test]
-fn files_go_where_they_are_seen() {
+fn files_are_uploaded_to_the_innermost_mount() {
     let tmpfs = MountSource::Tmpfs { size: None, mode: None, options: vec![] };
     let (a, b) = ("/run/secrets/a", "/run/secrets/b/c");
-    check_places(false, &[], &[a, "/top"], " | /: /run/secrets/a /top");
-    check_places(
+    check_uploads(false, &[], &[a, "/top"], " | /: /run/secrets/a /top");
+    check_uploads(
         true,
         &[],
         &[a, b],
         "/run/secrets | /run/secrets: /run/secrets/a /run/secrets/b/c",
     );
-    check_places(
+    check_uploads(
         true,
         &[],
         &["/top"],
         "cannot copy the file `/top` directly into a read-only root",
     );
-    check_places(
+    check_uploads(
         false,
         &[("/run", tmpfs.clone())],
         &[a],
         "/run/secrets | /run/secrets: /run/secrets/a",
     );
-    check_places(
+    check_uploads(
         false,
         &[("/run/secrets", tmpfs)],
         &[a],
         "cannot copy the file `/run/secrets/a` directly into a tmpfs mount",
     );
-    check_places(true, &[("/run", MountSource::Anonymous)], &[a], " | /run: /run/secrets/a");
-    check_places(false, &[("/runner", MountSource::Anonymous)], &[a], " | /: /run/secrets/a");
+    check_uploads(true, &[("/run", MountSource::Anonymous)], &[a], " | /run: /run/secrets/a");
+    check_uploads(false, &[("/runner", MountSource::Anonymous)], &[a], " | /: /run/secrets/a");
 }
 
 #[test]
-fn an_archive_holds_missing_folders_and_files() {
+fn archive_contains_files_and_missing_folders() {
     let spec = ContainerSpec { files: vec![file("/run/secrets/a")], ..spec() };
     let uploads = files::uploads(&spec).unwrap();
     let folders = uploads[0].folders();
@@ -347,7 +358,7 @@ fn an_archive_holds_missing_folders_and_files() {
 }
 
 #[test]
-fn a_network_is_a_bridge_without_dockers_masquerade() {
+fn network_is_a_bridge_without_masquerading() {
     let network = CreateNetwork {
         app: "shop".to_owned(),
         key: "front".to_owned(),
@@ -408,7 +419,7 @@ fn check_after_upgrade(internal: bool, before: u16, now: u16, expected: Differen
 }
 
 #[test]
-fn networks_are_replaced_when_another_engine_needs_other_options() {
+fn network_is_replaced_when_an_engine_upgrade_changes_options() {
     check_after_upgrade(false, 41, 41, Difference::None);
     check_after_upgrade(false, 41, 47, Difference::None);
     check_after_upgrade(false, 41, 48, Difference::Options);
@@ -418,57 +429,57 @@ fn networks_are_replaced_when_another_engine_needs_other_options() {
 }
 
 #[track_caller]
-fn check_agreed(minimum: &str, maximum: &str, expected: Option<&str>) {
-    let agreed = agree(minimum, maximum).ok().map(|version| version.to_string());
+fn check_negotiated(minimum: &str, maximum: &str, expected: Option<&str>) {
+    let agreed = select_version(minimum, maximum).ok().map(|version| version.to_string());
     assert_eq!(agreed.as_deref(), expected);
 }
 
 #[test]
-fn the_newest_version_both_know_is_agreed_on() {
-    check_agreed("1.12", "1.41", Some("1.41"));
-    check_agreed("1.44", "1.52", Some("1.52"));
-    check_agreed("1.44", "1.60", Some("1.53"));
-    check_agreed("", "1.41", Some("1.41"));
-    check_agreed("1.12", "1.40", None);
-    check_agreed("1.54", "1.60", None);
-    check_agreed("1.12", "", None);
+fn negotiation_picks_the_newest_common_version() {
+    check_negotiated("1.12", "1.41", Some("1.41"));
+    check_negotiated("1.44", "1.52", Some("1.52"));
+    check_negotiated("1.44", "1.60", Some("1.53"));
+    check_negotiated("", "1.41", Some("1.41"));
+    check_negotiated("1.12", "1.40", None);
+    check_negotiated("1.54", "1.60", None);
+    check_negotiated("1.12", "", None);
 }
 
 #[test]
-fn the_version_goes_before_the_path() {
+fn path_is_prefixed_with_the_api_version() {
     let uri = "unix://2f746d70/containers/json?all=true".parse().unwrap();
-    let versioned = versioned(&uri, OLD).unwrap().to_string();
+    let versioned = versioned(&uri, OLD_API).unwrap().to_string();
     assert_eq!(versioned, "unix://2f746d70/v1.41/containers/json?all=true");
 }
 
 #[track_caller]
-fn check_sentence(words: &str, expected: &str) {
-    assert_eq!(one_sentence(words), expected);
+fn check_root_cause(message: &str, expected: &str) {
+    assert_eq!(root_cause(message), expected);
 }
 
 #[test]
-fn dockers_words_are_cut_to_what_went_wrong() {
+fn docker_error_is_trimmed_to_the_root_cause() {
     let no_program = "exec: \"nosuch\": executable file not found in $PATH";
-    check_sentence(
+    check_root_cause(
         "OCI runtime create failed: container_linux.go:380: starting container process caused: \
          exec: \"nosuch\": executable file not found in $PATH: unknown",
         no_program,
     );
-    check_sentence(
+    check_root_cause(
         "failed to create task for container: failed to create shim task: OCI runtime create \
          failed: runc create failed: unable to start container process: exec: \"nosuch\": \
          executable file not found in $PATH: unknown",
         no_program,
     );
-    check_sentence(
+    check_root_cause(
         "failed to create task for container: failed to create shim task: OCI runtime create \
          failed: runc create failed: unable to start container process: error during container \
          init: exec: \"nosuch\": executable file not found in $PATH",
         no_program,
     );
-    check_sentence("No such container: x.\nmore", "No such container: x");
-    check_sentence(&"ä".repeat(300), &"ä".repeat(200));
-    check_sentence("", "");
+    check_root_cause("No such container: x.\nmore", "No such container: x");
+    check_root_cause(&"ä".repeat(300), &"ä".repeat(200));
+    check_root_cause("", "");
 }
 
 #[track_caller]
@@ -485,17 +496,17 @@ fn check_error(error: Error, expected: &str) {
     assert_eq!(kind, expected);
 }
 
-fn answer(status_code: u16, message: &str) -> Error {
+fn error_response(status_code: u16, message: &str) -> Error {
     Error::DockerResponseServerError { status_code, message: message.to_owned() }
 }
 
 #[test]
-fn errors_are_told_apart() {
-    check_error(answer(404, "No such image: web:1"), "no image: No such image: web:1");
-    check_error(answer(404, "No such container: x"), "refused 404: No such container: x");
-    check_error(answer(409, "Conflict"), "refused 409: Conflict");
+fn errors_are_classified() {
+    check_error(error_response(404, "No such image: web:1"), "no image: No such image: web:1");
+    check_error(error_response(404, "No such container: x"), "refused 404: No such container: x");
+    check_error(error_response(409, "Conflict"), "refused 409: Conflict");
     let unknown = "manifest for web:1 not found: manifest unknown: manifest unknown";
-    check_error(answer(404, unknown), &format!("no image: {unknown}"));
+    check_error(error_response(404, unknown), &format!("no image: {unknown}"));
     let denied =
         "pull access denied for web, repository does not exist or may require 'docker login'";
     check_error(
@@ -504,9 +515,9 @@ fn errors_are_told_apart() {
     );
     let offline =
         "Get \"https://registry.example/v2/\": dial tcp: lookup registry.example: no such host";
-    check_error(answer(500, offline), &format!("refused 500: {offline}"));
+    check_error(error_response(500, offline), &format!("refused 500: {offline}"));
     let too_old = "client version 1.41 is too old. Minimum supported API version is 1.44";
-    check_error(answer(400, too_old), &format!("version: {too_old}"));
+    check_error(error_response(400, too_old), &format!("version: {too_old}"));
     let gone = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
     check_error(Error::IOError { err: gone }, "unreachable: connection reset");
     check_error(
@@ -516,7 +527,7 @@ fn errors_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_missing_socket_is_unreachable_and_needs_no_daemon_before() {
+async fn missing_socket_is_reported_as_unreachable_on_first_use() {
     let folder = tempfile::tempdir().unwrap();
     let address = format!("unix://{}/none.sock", folder.path().display());
     let engine = DockerApi::connect(&address).unwrap();
@@ -531,7 +542,7 @@ fn check_reference(reference: &str, name: &str, tag: &str) {
 }
 
 #[test]
-fn a_reference_without_a_tag_is_the_latest() {
+fn untagged_reference_defaults_to_latest() {
     check_reference("web", "web", "latest");
     check_reference("web:1", "web", "1");
     check_reference("localhost:5000/web", "localhost:5000/web", "latest");
@@ -548,23 +559,23 @@ fn logins_are_found_by_registry() {
         "bad.example": { "auth": "*" },
         "helped.example": {},
     }, "credHelpers": { "helped.example": "ecr-login" } });
-    let look = |registry| logins::look(&config.to_string(), registry);
+    let look = |registry| logins::lookup(&config.to_string(), registry);
     let login = |registry: &str, username: &str, password: &str| RegistryLogin {
         registry: registry.to_owned(),
         username: username.to_owned(),
         password: password.to_owned(),
         identity_token: None,
     };
-    assert_eq!(look("docker.io"), Ok(Place::Here(login("docker.io", "hub", "pw"))));
-    let expected = Place::Here(login("registry.example:5000", "me", "p:w"));
+    assert_eq!(look("docker.io"), Ok(LoginSource::Here(login("docker.io", "hub", "pw"))));
+    let expected = LoginSource::Here(login("registry.example:5000", "me", "p:w"));
     assert_eq!(look("registry.example:5000"), Ok(expected));
-    assert_eq!(look("other.example"), Ok(Place::Nowhere));
-    assert_eq!(look("helped.example"), Ok(Place::Helper("ecr-login".to_owned())));
-    let words = "`auth` of `bad.example` in Docker's config.json is not valid base64";
-    assert_eq!(look("bad.example"), Err(words.to_owned()));
+    assert_eq!(look("other.example"), Ok(LoginSource::Nowhere));
+    assert_eq!(look("helped.example"), Ok(LoginSource::Helper("ecr-login".to_owned())));
+    let message = "`auth` of `bad.example` in Docker's config.json is not valid base64";
+    assert_eq!(look("bad.example"), Err(message.to_owned()));
     // With a keychain, `docker login` leaves an empty entry.
     let kept = json!({ "auths": { "ghcr.io": {} }, "credsStore": "pass" }).to_string();
-    assert_eq!(logins::look(&kept, "ghcr.io"), Ok(Place::Helper("pass".to_owned())));
+    assert_eq!(logins::lookup(&kept, "ghcr.io"), Ok(LoginSource::Helper("pass".to_owned())));
 }
 
 fn inspected(state: Value) -> ContainerInspectResponse {
@@ -588,7 +599,7 @@ fn check_state(state: Value, expected: (ContainerState, Health)) {
 }
 
 #[test]
-fn state_and_health_are_read() {
+fn state_and_health_are_parsed() {
     use ContainerState::{Changing, Created, Dead, Exited, Running};
     let healthy = json!({ "Status": "running", "Health": { "Status": "healthy" } });
     check_state(healthy, (Running, Health::Healthy));
@@ -602,7 +613,7 @@ fn state_and_health_are_read() {
 }
 
 #[test]
-fn labels_and_addresses_are_read() {
+fn labels_and_addresses_are_parsed() {
     let found = observe::container(inspected(json!({ "Status": "running" }))).unwrap();
     assert_eq!(
         (found.name.as_str(), found.replica.to_string().as_str()),
@@ -625,18 +636,18 @@ fn summary(state: &str, status: &str, address: &str) -> ContainerSummary {
 }
 
 #[test]
-fn a_glance_sees_all_that_can_change_but_time() {
-    let glance = |status, address| observe::glance(&summary("running", status, address));
+fn listed_state_detects_all_changes_except_uptime() {
+    let glance = |status, address| observe::listed_state(&summary("running", status, address));
     let before = glance("Up 5 seconds (healthy)", "10.0.0.2");
     assert!(before.is_some());
     assert_eq!(before, glance("Up 6 minutes (healthy)", "10.0.0.2"));
     assert_ne!(before, glance("Up 6 minutes (unhealthy)", "10.0.0.2"));
     assert_ne!(before, glance("Up 5 seconds (healthy)", "10.0.0.3"));
-    assert_eq!(observe::glance(&summary("exited", "Exited (0) 1 second ago", "")), None);
+    assert_eq!(observe::listed_state(&summary("exited", "Exited (0) 1 second ago", "")), None);
 }
 
 #[test]
-fn runs_of_a_health_check_are_no_change() {
+fn health_check_exec_events_are_ignored() {
     let changes = ["start", "die", "health_status: healthy", "destroy", "remove", "oom"];
     assert!(changes.into_iter().all(logs::is_change));
     let passing = ["exec_create: true", "exec_start: true", "exec_die", "exec_died", "attach"];
@@ -644,7 +655,7 @@ fn runs_of_a_health_check_are_no_change() {
 }
 
 #[test]
-fn rare_settings_reach_the_engine_when_it_knows_them() {
+fn uncommon_settings_are_sent_if_the_engine_supports_them() {
     let block_io = BlockIo {
         weight_device: vec![("/dev/a".to_owned(), 400)],
         read_bps: vec![("/dev/b".to_owned(), 1024)],
@@ -660,7 +671,7 @@ fn rare_settings_reach_the_engine_when_it_knows_them() {
         ..Tuning::default()
     };
     let spec = ContainerSpec { tuning, ..spec() };
-    let old = body(&made(spec.clone()), OLD);
+    let old = body(&replica_request(spec.clone()), OLD_API);
     let part = |pointer: &str| old.pointer(pointer).cloned().unwrap_or(Value::Null);
     assert_eq!(part("/HostConfig/Annotations"), Value::Null);
     assert_eq!(part("/HostConfig/CgroupnsMode"), json!("host"));
@@ -670,20 +681,20 @@ fn rare_settings_reach_the_engine_when_it_knows_them() {
     assert_eq!(part("/HostConfig/BlkioWeightDevice"), weights);
     let rates = json!([{ "Path": "/dev/b", "Rate": 1024 }]);
     assert_eq!(part("/HostConfig/BlkioDeviceReadBps"), rates);
-    check_part(spec, NEW, "/HostConfig/Annotations", json!({ "a": "b" }));
+    check_part(spec, RECENT_API, "/HostConfig/Annotations", json!({ "a": "b" }));
 }
 
 #[test]
-fn a_memory_file_system_with_options_takes_the_form_that_has_them() {
+fn tmpfs_with_options_uses_the_legacy_format() {
     let options = vec!["exec".to_owned(), "uid=5".to_owned()];
     let source = MountSource::Tmpfs { size: Some(4096), mode: Some(0o1777), options };
     let expected = json!({ "/data": "exec,uid=5,ro,size=4096,mode=1777" });
-    check_part(mounted(source.clone()), OLD, "/HostConfig/Tmpfs", expected);
-    check_part(mounted(source), OLD, "/HostConfig/Mounts", Value::Null);
+    check_part(mounted(source.clone()), OLD_API, "/HostConfig/Tmpfs", expected);
+    check_part(mounted(source), OLD_API, "/HostConfig/Mounts", Value::Null);
 }
 
 #[test]
-fn times_are_taken_off_lines_and_off_the_parts_of_long_ones() {
+fn timestamps_are_stripped_from_full_and_partial_lines() {
     let time = "2026-12-22T19:48:30.123456789Z";
     let part = "x".repeat(16 * 1024);
     let long = format!("{time} {part}{time} {part}{time} end\n");

@@ -5,18 +5,18 @@ use bollard::models::{ContainerMemoryStats, ContainerStatsResponse};
 use bollard::query_parameters::StatsOptions;
 use futures_util::TryStreamExt;
 
-use super::error::absent_is_none;
-use super::session::{ASK_LIMIT, Link};
+use super::error::not_found_as_none;
+use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::EngineError;
 use muster_core::model::Usage;
 
-pub(super) async fn read(link: &Link, id: &str) -> Result<Option<Usage>, EngineError> {
+pub(super) async fn read(link: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
     let options = StatsOptions { stream: false, one_shot: true };
     let action = format!("read the resource usage of container `{id}`");
-    let answer = link.call(&action, ASK_LIMIT, |docker| async move {
+    let answer = link.call(&action, QUERY_TIMEOUT, |docker| async move {
         std::pin::pin!(docker.stats(id, Some(options))).try_next().await
     });
-    let told = absent_is_none(answer.await)?.flatten();
+    let told = not_found_as_none(answer.await)?.flatten();
     Ok(told.as_ref().and_then(usage))
 }
 
@@ -27,7 +27,7 @@ pub(super) fn usage(told: &ContainerStatsResponse) -> Option<Usage> {
     let networks = || told.networks.iter().flat_map(|networks| networks.values());
     Some(Usage {
         cpu_nanos: cpu,
-        memory: held(memory),
+        memory: working_set(memory),
         memory_limit: memory.limit.unwrap_or_default(),
         received: networks().filter_map(|network| network.rx_bytes).sum(),
         sent: networks().filter_map(|network| network.tx_bytes).sum(),
@@ -36,7 +36,7 @@ pub(super) fn usage(told: &ContainerStatsResponse) -> Option<Usage> {
 }
 
 /// Like `docker stats`, exclude inactive file cache.
-fn held(memory: &ContainerMemoryStats) -> u64 {
+fn working_set(memory: &ContainerMemoryStats) -> u64 {
     let parts = memory.stats.as_ref();
     // The field for control groups v1, then v2.
     let idle = ["total_inactive_file", "inactive_file"];

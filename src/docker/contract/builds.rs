@@ -6,10 +6,12 @@ use std::net::Ipv4Addr;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::shell::{expect, said};
-use super::{Base, Broken, Outcome, ensure, outcome};
+use super::shell::{expect, run_script};
+use super::{Base, CheckFailure, Outcome, ensure, run_check};
 use crate::steps::Steps;
-use crate::{Answer, BoxStream, BuildEvent, BuildImage, Engine, EngineError, KitOptions, Wanted};
+use crate::{
+    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildKitOptions, Engine, EngineError,
+};
 
 /// The first engine version whose built-in Dockerfile frontend supports additional contexts.
 const CONTEXTS_SINCE: u32 = 23;
@@ -18,34 +20,34 @@ const TOKEN: &str = "open sesame";
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("an image is built and runs", builds(engine, base)).await,
-        outcome("a failed build reports the reason", fails(engine, base)).await,
-        outcome("a build step reads a secret", reads_secret(engine, base)).await,
-        outcome("a build without its secret fails", lacks_secret(engine, base)).await,
-        outcome("a build keeps a cache between its runs", keeps_cache(engine, base)).await,
-        outcome("a build reads an additional context", reads_context(engine, base)).await,
-        outcome("a build uses a network of the engine", uses_network(engine, base)).await,
-        outcome("a build step resolves extra hosts", finds_hosts(engine, base)).await,
-        outcome("a build adds further tags", has_names(engine, base)).await,
-        outcome("a cache that cannot be exported prevents no build", exports(engine, base)).await,
+        run_check("an image is built and runs", builds(engine, base)).await,
+        run_check("a failed build reports the reason", fails(engine, base)).await,
+        run_check("a build step reads a secret", reads_secret(engine, base)).await,
+        run_check("a build without its secret fails", reports_missing_secret(engine, base)).await,
+        run_check("a build keeps a cache between its runs", keeps_cache(engine, base)).await,
+        run_check("a build reads an additional context", reads_context(engine, base)).await,
+        run_check("a build uses a network of the engine", uses_network(engine, base)).await,
+        run_check("a build step resolves extra hosts", resolves_extra_hosts(engine, base)).await,
+        run_check("a build adds further tags", has_names(engine, base)).await,
+        run_check("a cache that cannot be exported prevents no build", exports(engine, base)).await,
     ]
 }
 
 /// Returns a tar with these files.
-fn tar(files: &[(&str, &str)]) -> Result<Bytes, Broken> {
+fn tar(files: &[(&str, &str)]) -> Result<Bytes, CheckFailure> {
     let mut archive = tar::Builder::new(Vec::new());
     for (path, text) in files {
         let mut header = tar::Header::new_gnu();
         header.set_mode(0o644);
         header.set_size(text.len() as u64);
         let added = archive.append_data(&mut header, path, text.as_bytes());
-        added.map_err(|error| Broken(error.to_string()))?;
+        added.map_err(|error| CheckFailure(error.to_string()))?;
     }
-    archive.into_inner().map(Bytes::from).map_err(|error| Broken(error.to_string()))
+    archive.into_inner().map(Bytes::from).map_err(|error| CheckFailure(error.to_string()))
 }
 
 /// The output of a build, and its error.
-type Ended = (String, Result<(), EngineError>);
+type BuildResult = (String, Result<(), EngineError>);
 
 /// Builds an image, and answers its requests with `files` as tar, or [`TOKEN`].
 async fn build(
@@ -53,7 +55,7 @@ async fn build(
     build: BuildImage,
     dockerfile: &str,
     files: &Bytes,
-) -> Result<Ended, Broken> {
+) -> Result<BuildResult, CheckFailure> {
     let context = stream::iter([tar(&[("Dockerfile", dockerfile)])?]);
     let context: BoxStream<Bytes> = Box::pin(context);
     let mut events = engine.build_image(build, Vec::new(), context);
@@ -69,12 +71,17 @@ async fn build(
             }
             Ok(BuildEvent::Ask(ask)) => {
                 let answer = match ask.wanted {
-                    Wanted::Secret(_) => Bytes::from_static(TOKEN.as_bytes()),
-                    Wanted::Context(_) => files.clone(),
-                    Wanted::BuildContext | Wanted::Login(_) | Wanted::Ssh(_) => Bytes::new(),
+                    BuildInput::Secret(_) => Bytes::from_static(TOKEN.as_bytes()),
+                    BuildInput::Context(_) => files.clone(),
+                    BuildInput::BuildContext | BuildInput::Login(_) | BuildInput::Ssh(_) => {
+                        Bytes::new()
+                    }
                 };
                 for answer in [Answer::Piece(answer), Answer::End] {
-                    ask.output.send(answer).await.map_err(|error| Broken(error.to_string()))?;
+                    ask.output
+                        .send(answer)
+                        .await
+                        .map_err(|error| CheckFailure(error.to_string()))?;
                 }
             }
             Err(error) => return Ok((text, Err(error))),
@@ -84,69 +91,72 @@ async fn build(
 }
 
 /// Builds an image and returns the output of `script` in it.
-async fn built(
+async fn build_and_run(
     engine: &impl Engine,
     base: &Base,
     image: BuildImage,
     dockerfile: &str,
     script: &str,
-) -> Result<String, Broken> {
+) -> Result<String, CheckFailure> {
     let reference = image.reference.clone();
     let (text, result) = build(engine, image, dockerfile, &tar(&[("page", "hello\n")])?).await?;
-    result.map_err(|error| Broken(format!("{error}\n{text}")))?;
+    result.map_err(|error| CheckFailure(format!("{error}\n{text}")))?;
     ensure(text.contains("RUN") || text.contains("COPY"), || format!("no steps: {text}"))?;
     let mut made = base.container("built", &[]);
     made.spec.image = reference;
-    said(engine, made, script).await
+    run_script(engine, made, script).await
 }
 
-fn image(base: &Base, tag: &str, kit: KitOptions) -> BuildImage {
+fn image(base: &Base, tag: &str, kit: BuildKitOptions) -> BuildImage {
     let args = BTreeMap::from([("WORD".to_owned(), "built".to_owned())]);
     BuildImage { reference: format!("{}:{tag}", base.prefix), args, kit, ..BuildImage::default() }
 }
 
-async fn builds(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn builds(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let dockerfile = format!("FROM {}\nARG WORD\nRUN echo $WORD > /word\n", base.image);
-    let image = image(base, "built", KitOptions::default());
-    expect(&built(engine, base, image, &dockerfile, "cat /word").await?, "built\n")
+    let image = image(base, "built", BuildKitOptions::default());
+    expect(&build_and_run(engine, base, image, &dockerfile, "cat /word").await?, "built\n")
 }
 
-async fn fails(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn fails(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let dockerfile = format!("FROM {}\nRUN echo reason; exit 7\n", base.image);
-    let image = image(base, "fails", KitOptions::default());
+    let image = image(base, "fails", BuildKitOptions::default());
     let (text, result) = build(engine, image, &dockerfile, &Bytes::new()).await?;
     ensure(text.contains("reason"), || text.clone())?;
     match result {
         Err(EngineError::Refused { detail, .. }) if detail.contains('7') => Ok(()),
-        result => Err(Broken(format!("ended with {result:?}"))),
+        result => Err(CheckFailure(format!("ended with {result:?}"))),
     }
 }
 
-async fn reads_secret(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reads_secret(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let dockerfile = format!(
         "FROM {}\nRUN --mount=type=secret,id=token \
          test \"$(cat /run/secrets/token)\" = '{TOKEN}' && echo same > /result\n",
         base.image
     );
-    let kit = KitOptions { secrets: BTreeSet::from(["token".to_owned()]), ..KitOptions::default() };
+    let kit = BuildKitOptions {
+        secrets: BTreeSet::from(["token".to_owned()]),
+        ..BuildKitOptions::default()
+    };
     let script = "cat /result /run/secrets/token 2>/dev/null";
     let image = image(base, "secret", kit);
-    expect(&built(engine, base, image, &dockerfile, script).await?, "same\n")
+    expect(&build_and_run(engine, base, image, &dockerfile, script).await?, "same\n")
 }
 
-async fn lacks_secret(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reports_missing_secret(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let dockerfile = format!(
         "FROM {}\nRUN --mount=type=secret,id=token,required=true cat /run/secrets/token\n",
         base.image
     );
-    let image = image(base, "unknown", KitOptions::default());
+    let image = image(base, "unknown", BuildKitOptions::default());
     let (text, result) = build(engine, image, &dockerfile, &Bytes::new()).await?;
     let is_named =
         matches!(&result, Err(EngineError::Refused { detail, .. }) if detail.contains("token"));
     ensure(is_named, || format!("ended with {result:?}\n{text}"))
 }
 
-async fn keeps_cache(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn keeps_cache(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     for expected in ["1\n", "2\n"] {
         let dockerfile = format!(
             "FROM {}\n# {expected}RUN --mount=type=cache,target=/cache \
@@ -154,32 +164,32 @@ async fn keeps_cache(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
             base.image,
             expected.trim()
         );
-        let image = image(base, "cache", KitOptions::default());
-        expect(&built(engine, base, image, &dockerfile, "cat /runs").await?, expected)?;
+        let image = image(base, "cache", BuildKitOptions::default());
+        expect(&build_and_run(engine, base, image, &dockerfile, "cat /runs").await?, expected)?;
     }
     Ok(())
 }
 
-async fn reads_context(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reads_context(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let version = engine.info().await?.version;
     let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
     if major.is_some_and(|major| major < CONTEXTS_SINCE) {
         return Ok(());
     }
     let contexts = BTreeMap::from([("docs".to_owned(), None)]);
-    let image = image(base, "context", KitOptions { contexts, ..KitOptions::default() });
+    let image = image(base, "context", BuildKitOptions { contexts, ..BuildKitOptions::default() });
     let dockerfile = format!("FROM {}\nCOPY --from=docs page /page\n", base.image);
-    expect(&built(engine, base, image, &dockerfile, "cat /page").await?, "hello\n")
+    expect(&build_and_run(engine, base, image, &dockerfile, "cat /page").await?, "hello\n")
 }
 
 /// BuildKit does not support this, so the classic builder has to be used.
-async fn uses_network(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn uses_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("build", 3)?;
     engine.ensure_network(&network).await?;
-    let mut image = image(base, "network", KitOptions::default());
+    let mut image = image(base, "network", BuildKitOptions::default());
     image.network = Some(network.spec.name.clone());
     let dockerfile = format!("FROM {}\nRUN hostname -i > /address\n", base.image);
-    let address = built(engine, base, image, &dockerfile, "cat /address").await;
+    let address = build_and_run(engine, base, image, &dockerfile, "cat /address").await;
     engine.remove_network(&network.spec.name).await?;
     let address = address?;
     let address_inside = address.trim().parse::<Ipv4Addr>();
@@ -187,29 +197,29 @@ async fn uses_network(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(is_inside, || format!("{address:?} is not in {}", network.subnet))
 }
 
-async fn finds_hosts(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn resolves_extra_hosts(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let extra_hosts = vec!["one=192.0.2.1".to_owned(), "host=host-gateway".to_owned()];
-    let image = image(base, "hosts", KitOptions { extra_hosts, ..KitOptions::default() });
+    let image = image(base, "hosts", BuildKitOptions { extra_hosts, ..BuildKitOptions::default() });
     let dockerfile = format!(
         "FROM {}\nRUN grep -E '^[0-9.]+[[:space:]]+(one|host)$' /etc/hosts | cut -c 1-3 > /hosts\n",
         base.image
     );
-    expect(&built(engine, base, image, &dockerfile, "sort /hosts").await?, "172\n192\n")
+    expect(&build_and_run(engine, base, image, &dockerfile, "sort /hosts").await?, "172\n192\n")
 }
 
-async fn has_names(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn has_names(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let other = format!("{}-other:1", base.prefix);
     let tags = vec![other.clone()];
-    let image = image(base, "tags", KitOptions { tags, ..KitOptions::default() });
+    let image = image(base, "tags", BuildKitOptions { tags, ..BuildKitOptions::default() });
     let dockerfile = format!("FROM {}\nRUN echo a > /a\n", base.image);
-    expect(&built(engine, base, image, &dockerfile, "cat /a").await?, "a\n")?;
+    expect(&build_and_run(engine, base, image, &dockerfile, "cat /a").await?, "a\n")?;
     let found = engine.image(&other).await?;
     ensure(found.is_some(), || format!("there is no `{other}`"))
 }
 
-async fn exports(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn exports(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let cache_to = vec!["type=local,dest=/cache".to_owned(), "type=inline".to_owned()];
-    let image = image(base, "cached", KitOptions { cache_to, ..KitOptions::default() });
+    let image = image(base, "cached", BuildKitOptions { cache_to, ..BuildKitOptions::default() });
     let dockerfile = format!("FROM {}\nRUN echo b > /b\n", base.image);
-    expect(&built(engine, base, image, &dockerfile, "cat /b").await?, "b\n")
+    expect(&build_and_run(engine, base, image, &dockerfile, "cat /b").await?, "b\n")
 }

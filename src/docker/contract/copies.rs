@@ -5,30 +5,30 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::{Base, Broken, FAILING, FOREVER, Outcome, ensure, outcome, until};
+use super::{Base, CheckFailure, FAILING, Outcome, SLEEP_FOREVER, ensure, run_check, wait_until};
 use crate::{BoxStream, Engine, EngineError};
 use muster_core::model::{ContainerState, PathKind, PathStat};
 
 /// More than all buffers in between can hold.
-const MUCH: usize = 3 << 20;
+const LARGE_SIZE: usize = 3 << 20;
 /// Chunk size of a stream.
-const PIECE: usize = 32 * 1024;
+const CHUNK_SIZE: usize = 32 * 1024;
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("files come out as they were put in", come_back(engine, base)).await,
-        outcome("what is at a path is told", is_told(engine, base)).await,
-        outcome("files of an ended container are there", has_ended(engine, base)).await,
-        outcome("a copy that cannot be is refused", is_refused(engine, base)).await,
-        outcome("a copy that breaks off is none", breaks_off(engine, base)).await,
+        run_check("files come out as they were put in", round_trips(engine, base)).await,
+        run_check("what is at a path is told", stats_paths(engine, base)).await,
+        run_check("files of an ended container are there", copies_after_exit(engine, base)).await,
+        run_check("a copy that cannot be is refused", is_refused(engine, base)).await,
+        run_check("a copy that breaks off is none", handles_broken_stream(engine, base)).await,
     ]
 }
 
 /// An entry of an archive: name, type, permissions, owner, content or target.
 type Item = (String, tar::EntryType, u32, (u64, u64), Vec<u8>);
 
-fn words(error: io::Error) -> Broken {
-    Broken(error.to_string())
+fn io_failure(error: io::Error) -> CheckFailure {
+    CheckFailure(error.to_string())
 }
 
 fn item(name: &str, kind: tar::EntryType, mode: u32, content: &[u8]) -> Item {
@@ -36,9 +36,9 @@ fn item(name: &str, kind: tar::EntryType, mode: u32, content: &[u8]) -> Item {
 }
 
 /// Returns a folder with some entries.
-fn things() -> Vec<Item> {
+fn sample_entries() -> Vec<Item> {
     // All byte values, including unusual sequences.
-    let much: Vec<u8> = (0..MUCH).map(|at| (at ^ (at >> 9)) as u8).collect();
+    let much: Vec<u8> = (0..LARGE_SIZE).map(|at| (at ^ (at >> 9)) as u8).collect();
     vec![
         item("put", tar::EntryType::Directory, 0o750, b""),
         item("put/deep", tar::EntryType::Directory, 0o755, b""),
@@ -48,7 +48,7 @@ fn things() -> Vec<Item> {
     ]
 }
 
-fn pack(items: &[Item]) -> Result<Vec<u8>, Broken> {
+fn pack(items: &[Item]) -> Result<Vec<u8>, CheckFailure> {
     let mut archive = tar::Builder::new(Vec::new());
     for (name, kind, mode, (user, group), content) in items {
         let mut header = tar::Header::new_gnu();
@@ -65,25 +65,25 @@ fn pack(items: &[Item]) -> Result<Vec<u8>, Broken> {
                 archive.append_data(&mut header, name, content.as_slice())
             }
         }
-        .map_err(words)?;
+        .map_err(io_failure)?;
     }
-    archive.into_inner().map_err(words)
+    archive.into_inner().map_err(io_failure)
 }
 
-fn unpack(tar: &[u8]) -> Result<Vec<Item>, Broken> {
+fn unpack(tar: &[u8]) -> Result<Vec<Item>, CheckFailure> {
     let mut archive = tar::Archive::new(tar);
     let mut items = Vec::new();
-    for entry in archive.entries().map_err(words)? {
-        let mut entry = entry.map_err(words)?;
-        let name = entry.path().map_err(words)?.to_string_lossy().into_owned();
+    for entry in archive.entries().map_err(io_failure)? {
+        let mut entry = entry.map_err(io_failure)?;
+        let name = entry.path().map_err(io_failure)?.to_string_lossy().into_owned();
         let header = entry.header().clone();
         let mut content = Vec::new();
-        entry.read_to_end(&mut content).map_err(words)?;
+        entry.read_to_end(&mut content).map_err(io_failure)?;
         if let Some(target) = entry.link_name_bytes() {
             content = target.into_owned();
         }
-        let owner = (header.uid().map_err(words)?, header.gid().map_err(words)?);
-        let mode = header.mode().map_err(words)?;
+        let owner = (header.uid().map_err(io_failure)?, header.gid().map_err(io_failure)?);
+        let mode = header.mode().map_err(io_failure)?;
         // An archive may specify the root folder explicitly.
         let name = name.trim_end_matches('/');
         let name = name.strip_prefix("./").unwrap_or(name).to_owned();
@@ -93,12 +93,12 @@ fn unpack(tar: &[u8]) -> Result<Vec<Item>, Broken> {
     Ok(items)
 }
 
-fn pieces(tar: &[u8]) -> BoxStream<io::Result<Bytes>> {
-    let pieces = tar.chunks(PIECE).map(|piece| Ok(Bytes::copy_from_slice(piece)));
+fn chunk_stream(tar: &[u8]) -> BoxStream<io::Result<Bytes>> {
+    let pieces = tar.chunks(CHUNK_SIZE).map(|piece| Ok(Bytes::copy_from_slice(piece)));
     Box::pin(stream::iter(pieces.collect::<Vec<_>>()))
 }
 
-async fn read(engine: &impl Engine, id: &str, path: &str) -> Result<Vec<Item>, Broken> {
+async fn read(engine: &impl Engine, id: &str, path: &str) -> Result<Vec<Item>, CheckFailure> {
     let mut came = Vec::new();
     let mut pieces = engine.read_path(id, path);
     while let Some(piece) = pieces.next().await {
@@ -107,7 +107,7 @@ async fn read(engine: &impl Engine, id: &str, path: &str) -> Result<Vec<Item>, B
     unpack(&came)
 }
 
-fn compare(came: &[Item], expected: &[Item]) -> Result<(), Broken> {
+fn compare(came: &[Item], expected: &[Item]) -> Result<(), CheckFailure> {
     let short = |items: &[Item]| -> Vec<String> {
         let show = |(name, kind, mode, owner, content): &Item| {
             format!("{name} {kind:?} {mode:o} {owner:?} {} bytes", content.len())
@@ -117,10 +117,10 @@ fn compare(came: &[Item], expected: &[Item]) -> Result<(), Broken> {
     ensure(came == expected, || format!("{:?}, not {:?}", short(came), short(expected)))
 }
 
-async fn come_back(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("copies", &FOREVER)).await?;
-    let things = things();
-    engine.write_folder(&id, "/tmp", pieces(&pack(&things)?)).await?;
+async fn round_trips(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("copies", &SLEEP_FOREVER)).await?;
+    let things = sample_entries();
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&things)?)).await?;
     compare(&read(engine, &id, "/tmp/put").await?, &things)?;
     let content: Vec<Item> = things
         .iter()
@@ -135,21 +135,21 @@ async fn come_back(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     compare(&read(engine, &id, "/tmp/put/link").await?, &[link])?;
     // Replaces existing files.
     let again = item("put/deep/empty", tar::EntryType::Regular, 0o644, b"more");
-    engine.write_folder(&id, "/tmp", pieces(&pack(std::slice::from_ref(&again))?)).await?;
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(std::slice::from_ref(&again))?)).await?;
     let mut changed = things;
     changed[2] = again;
     compare(&read(engine, &id, "/tmp/put").await?, &changed)?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn is_told(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("told", &FOREVER)).await?;
-    engine.write_folder(&id, "/tmp", pieces(&pack(&things())?)).await?;
+async fn stats_paths(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("told", &SLEEP_FOREVER)).await?;
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&sample_entries())?)).await?;
     let stat = |kind, mode, size, target: Option<&str>| {
         Some(PathStat { kind, size, mode, target: target.map(str::to_owned) })
     };
     for (path, expected) in [
-        ("/tmp/put/much", stat(PathKind::File, 0o640, MUCH as u64, None)),
+        ("/tmp/put/much", stat(PathKind::File, 0o640, LARGE_SIZE as u64, None)),
         ("/tmp/put/nothing", None),
         ("/nothing/at/all", None),
     ] {
@@ -174,45 +174,45 @@ async fn is_told(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(gone.is_none(), || format!("{gone:?}"))
 }
 
-async fn has_ended(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn copies_after_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("ended", &FAILING)).await?;
-    until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
-    engine.write_folder(&id, "/tmp", pieces(&pack(&things())?)).await?;
-    compare(&read(engine, &id, "/tmp/put").await?, &things())?;
+    wait_until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&sample_entries())?)).await?;
+    compare(&read(engine, &id, "/tmp/put").await?, &sample_entries())?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn is_refused(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("refuses", &FOREVER)).await?;
-    engine.write_folder(&id, "/tmp", pieces(&pack(&things())?)).await?;
+async fn is_refused(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("refuses", &SLEEP_FOREVER)).await?;
+    engine.write_folder(&id, "/tmp", chunk_stream(&pack(&sample_entries())?)).await?;
     let missing = engine.read_path(&id, "/tmp/nothing").next().await;
     let is_missing =
         |error: &EngineError| matches!(error, EngineError::Refused { status: 404, .. });
     ensure(matches!(&missing, Some(Err(error)) if is_missing(error)), || format!("{missing:?}"))?;
     let thing = [item("thing", tar::EntryType::Regular, 0o644, b"text")];
-    let nowhere = engine.write_folder(&id, "/tmp/nothing", pieces(&pack(&thing)?)).await;
+    let nowhere = engine.write_folder(&id, "/tmp/nothing", chunk_stream(&pack(&thing)?)).await;
     ensure(matches!(&nowhere, Err(error) if is_missing(error)), || format!("{nowhere:?}"))?;
     for (name, kind) in
         [("put/deep", tar::EntryType::Regular), ("put/much", tar::EntryType::Directory)]
     {
         let other = pack(&[item(name, kind, 0o755, b"")])?;
-        let refusal = engine.write_folder(&id, "/tmp", pieces(&other)).await;
+        let refusal = engine.write_folder(&id, "/tmp", chunk_stream(&other)).await;
         let is_refused = matches!(refusal, Err(EngineError::Refused { .. }));
         ensure(is_refused, || format!("`{name}`: {refusal:?}"))?;
     }
-    compare(&read(engine, &id, "/tmp/put").await?, &things())?;
+    compare(&read(engine, &id, "/tmp/put").await?, &sample_entries())?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn breaks_off(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("breaks", &FOREVER)).await?;
-    let packed = pack(&things())?;
-    let half = pieces(&packed[..packed.len() / 2]);
+async fn handles_broken_stream(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("breaks", &SLEEP_FOREVER)).await?;
+    let packed = pack(&sample_entries())?;
+    let half = chunk_stream(&packed[..packed.len() / 2]);
     let gone = stream::iter([Err(io::Error::other("the sender has disconnected"))]);
     let broken = engine.write_folder(&id, "/tmp", Box::pin(half.chain(gone))).await;
     ensure(broken.is_err(), || "it passed for the whole".to_owned())?;
     // The engine keeps working.
-    engine.write_folder(&id, "/tmp", pieces(&packed)).await?;
-    compare(&read(engine, &id, "/tmp/put").await?, &things())?;
+    engine.write_folder(&id, "/tmp", chunk_stream(&packed)).await?;
+    compare(&read(engine, &id, "/tmp/put").await?, &sample_entries())?;
     Ok(engine.remove(&id).await?)
 }

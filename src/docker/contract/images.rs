@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::{Base, Broken, FOREVER, Outcome, ensure, outcome};
+use super::{Base, CheckFailure, Outcome, SLEEP_FOREVER, ensure, run_check};
 use crate::{Engine, EngineError, Layer};
 
 /// An image that no engine has.
@@ -13,14 +13,15 @@ const MISSING: &str = "127.0.0.1:9/muster/none:1";
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("images are looked up and listed", are_listed(engine, base)).await,
-        outcome("a missing image is told apart", is_missing(engine, base)).await,
-        outcome("what was saved can be loaded", loads(engine, base)).await,
-        outcome("existing layers do not have to be loaded again", knows_layers(engine, base)).await,
+        run_check("images are looked up and listed", lists_images(engine, base)).await,
+        run_check("a missing image is told apart", reports_missing_image(engine, base)).await,
+        run_check("what was saved can be loaded", loads(engine, base)).await,
+        run_check("existing layers do not have to be loaded again", reports_layers(engine, base))
+            .await,
     ]
 }
 
-async fn are_listed(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn lists_images(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let info = engine.image(&base.image).await?;
     let platform = engine.info().await?.platform;
     ensure(info.as_ref().is_some_and(|info| info.platform == platform), || format!("{info:?}"))?;
@@ -28,10 +29,10 @@ async fn are_listed(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(listed.contains(&base.image), || format!("{listed:?}"))
 }
 
-async fn is_missing(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reports_missing_image(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let found = engine.image(MISSING).await?;
     ensure(found.is_none(), || format!("{found:?}"))?;
-    let mut made = base.container("missing", &FOREVER);
+    let mut made = base.container("missing", &SLEEP_FOREVER);
     made.spec.image = MISSING.to_owned();
     let refusal = engine.run(&made).await;
     ensure(matches!(refusal, Err(EngineError::NoImage { .. })), || format!("run: {refusal:?}"))?;
@@ -44,7 +45,7 @@ async fn is_missing(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     )
 }
 
-async fn loads(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn loads(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut chunks = Vec::new();
     let mut saved = engine.save_image(&base.image);
     while let Some(chunk) = saved.next().await {
@@ -57,7 +58,7 @@ async fn loads(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(matches!(rubbish, Err(EngineError::Refused { .. })), || format!("rubbish: {rubbish:?}"))
 }
 
-async fn knows_layers(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reports_layers(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let image = engine.export_image(&base.image).await?.outline;
     ensure(image.platform == engine.info().await?.platform, || format!("{image:?}"))?;
     ensure(!image.layers.is_empty(), || "its layers cannot be read".to_owned())?;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Base, Broken, FAILING, FOREVER, LOOK_PAUSE, NO_PROGRAM, Outcome, PATIENCE, POLITE, ensure,
-    find, outcome, output, until,
+    Base, CheckFailure, EXIT_ON_SIGTERM, FAILING, MISSING_PROGRAM, Outcome, POLL_INTERVAL,
+    SLEEP_FOREVER, WAIT_TIMEOUT, ensure, find, output, run_check, wait_until,
 };
 use crate::{CreateContainer, CreateVolume, Engine, EngineError};
 use muster_core::model::{
@@ -16,33 +16,37 @@ use muster_core::model::{
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("says what it is", says_what_it_is(engine)).await,
-        outcome("a container ends with its exit code and words", ends(engine, base)).await,
-        outcome("a stopped container may end by itself", stops(engine, base)).await,
-        outcome("one that does not is killed after its grace", kills(engine, base)).await,
-        outcome("another grace period takes precedence", kills_sooner(engine, base)).await,
-        outcome("a paused container continues", pauses(engine, base)).await,
-        outcome("a signal ends a container", signals(engine, base)).await,
-        outcome("a passing health check makes it healthy", passes(engine, base)).await,
-        outcome("a failing health check makes it unhealthy", fails(engine, base)).await,
-        outcome("volumes are made, listed and removed", volumes(engine, base)).await,
-        outcome("a bad command is refused and leaves nothing", bad_command(engine, base)).await,
-        outcome("the same Generation is taken over", takes_over(engine, base)).await,
-        outcome("another Generation does not get the name", keeps_name(engine, base)).await,
-        outcome("a container gets its usual name if it is free", renames(engine, base)).await,
-        outcome("what is gone is stopped and removed", gone(engine, base)).await,
-        outcome("what a running container takes is told", takes(engine, base)).await,
-        outcome("limits are changed while it runs", resizes(engine, base)).await,
+        run_check("says what it is", reports_info(engine)).await,
+        run_check("a container ends with its exit code and words", reports_exit(engine, base))
+            .await,
+        run_check("a stopped container may end by itself", stops(engine, base)).await,
+        run_check("one that does not is killed after its grace", kills(engine, base)).await,
+        run_check("another grace period takes precedence", overrides_grace_period(engine, base))
+            .await,
+        run_check("a paused container continues", pauses(engine, base)).await,
+        run_check("a signal ends a container", signals(engine, base)).await,
+        run_check("a passing health check makes it healthy", becomes_healthy(engine, base)).await,
+        run_check("a failing health check makes it unhealthy", becomes_unhealthy(engine, base))
+            .await,
+        run_check("volumes are made, listed and removed", volumes(engine, base)).await,
+        run_check("a bad command is refused and leaves nothing", bad_command(engine, base)).await,
+        run_check("the same Generation is taken over", takes_over(engine, base)).await,
+        run_check("another Generation does not get the name", keeps_name(engine, base)).await,
+        run_check("a container gets its usual name if it is free", renames(engine, base)).await,
+        run_check("what is gone is stopped and removed", handles_missing_container(engine, base))
+            .await,
+        run_check("what a running container takes is told", reports_usage(engine, base)).await,
+        run_check("limits are changed while it runs", resizes(engine, base)).await,
     ]
 }
 
-async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     const MIB: u64 = 1 << 20;
-    let mut made = base.container("resizes", &FOREVER);
+    let mut made = base.container("resizes", &SLEEP_FOREVER);
     (made.spec.resources.cpu_limit_millis, made.spec.resources.memory_limit) =
         (Some(500), Some(64 * MIB));
     let id = engine.run(&made).await?;
-    let before = until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let before = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     let limits = |cpu_millis, mib: u64| Limits { cpu_millis, memory: Some(mib * MIB) };
     ensure(before.limits == limits(Some(500), 64), || format!("{before:?}"))?;
     // Above Docker's default for memory and swap together, and below the previous value.
@@ -63,18 +67,18 @@ async fn resizes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     // The change persists when it is started again.
     engine.stop(&id).await?;
     engine.start(&id).await?;
-    let again = until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let again = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(again.limits == limits(Some(250), 32), || format!("{again:?}"))?;
     engine.remove(&id).await?;
     engine.resize(&id, &Resize { cpu_millis: Some(100), memory: None }).await?;
-    takes_limits_back(engine, base).await
+    raises_limits(engine, base).await
 }
 
 /// A limit cannot be removed, but it can be raised to the host's total.
-async fn takes_limits_back(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn raises_limits(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let info = engine.info().await?;
-    let id = engine.run(&base.container("unlimited", &FOREVER)).await?;
-    let free = until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let id = engine.run(&base.container("unlimited", &SLEEP_FOREVER)).await?;
+    let free = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(free.limits == Limits::default(), || format!("{free:?}"))?;
     for (millis, limit) in [(100, 64 << 20), (info.cpu_millis, info.memory)] {
         let with_swap = i64::try_from(limit).unwrap_or(i64::MAX).saturating_mul(2);
@@ -88,7 +92,7 @@ async fn takes_limits_back(engine: &impl Engine, base: &Base) -> Result<(), Brok
     Ok(())
 }
 
-async fn says_what_it_is(engine: &impl Engine) -> Result<(), Broken> {
+async fn reports_info(engine: &impl Engine) -> Result<(), CheckFailure> {
     let info = engine.info().await?;
     ensure(
         info.platform.starts_with("linux/")
@@ -100,10 +104,10 @@ async fn says_what_it_is(engine: &impl Engine) -> Result<(), Broken> {
     )
 }
 
-async fn ends(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reports_exit(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let made = base.container("ends", &FAILING);
     let id = engine.run(&made).await?;
-    let ended = until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     ensure(ended.state.exit_code() == Some(3), || format!("{ended:?}"))?;
     ensure(
         ended.name == made.name
@@ -119,35 +123,35 @@ async fn ends(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(find(engine, &id).await?.is_none(), || "removed, and still listed".to_owned())
 }
 
-async fn stops(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("stops", &POLITE)).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+async fn stops(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("stops", &EXIT_ON_SIGTERM)).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     // A shell that was not scheduled yet has not set up its trap.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while output(engine, &id).await?.0 != "ready\n" {
         ensure(Instant::now() < deadline, || "never was ready".to_owned())?;
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     engine.stop(&id).await?;
-    let ended = until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     engine.remove(&id).await?;
     ensure(ended.state.exit_code() == Some(0), || format!("{ended:?}"))
 }
 
-async fn kills_sooner(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("sooner", &FOREVER);
+async fn overrides_grace_period(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("sooner", &SLEEP_FOREVER);
     made.spec.stop_grace_ms = Some(600_000);
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop_within(&id, Some(1)).await?;
-    let ended = until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     engine.remove(&id).await?;
     ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))
 }
 
-async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("pauses", &FOREVER)).await?;
-    let running = until(engine, &id, |found| found.state == ContainerState::Running).await?;
+async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("pauses", &SLEEP_FOREVER)).await?;
+    let running = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     // Repeating it changes nothing.
     for (paused, state) in [
         (true, ContainerState::Paused),
@@ -156,28 +160,28 @@ async fn pauses(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
         (false, ContainerState::Running),
     ] {
         engine.pause(&id, paused).await?;
-        let now = until(engine, &id, |found| found.state == state).await?;
+        let now = wait_until(engine, &id, |found| found.state == state).await?;
         ensure(now.started == running.started, || format!("{now:?}"))?;
     }
     engine.pause(&id, true).await?;
     engine.stop_within(&id, Some(0)).await?;
-    until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     engine.pause(&id, true).await?;
     engine.remove(&id).await?;
     engine.pause(&id, true).await?;
     Ok(())
 }
 
-async fn signals(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("signals", &FOREVER)).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+async fn signals(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("signals", &SLEEP_FOREVER)).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     // Process 1 ignores signals without a handler.
     engine.signal(&id, "SIGHUP").await?;
     let after = find(engine, &id).await?;
     let runs = after.as_ref().is_some_and(|found| found.state == ContainerState::Running);
     ensure(runs, || format!("{after:?}"))?;
     engine.signal(&id, "SIGKILL").await?;
-    let ended = until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))?;
     engine.signal(&id, "SIGHUP").await?;
     engine.remove(&id).await?;
@@ -185,13 +189,13 @@ async fn signals(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     Ok(())
 }
 
-async fn kills(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("kills", &FOREVER);
+async fn kills(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("kills", &SLEEP_FOREVER);
     made.spec.stop_grace_ms = Some(1000);
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop(&id).await?;
-    let ended = until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    let ended = wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     ensure(ended.state.exit_code() == Some(137), || format!("{ended:?}"))?;
     // Stopping it twice has no further effect.
     engine.stop(&id).await?;
@@ -199,10 +203,10 @@ async fn kills(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     Ok(())
 }
 
-async fn takes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("takes", &POLITE)).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
-    let deadline = Instant::now() + PATIENCE;
+async fn reports_usage(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("takes", &EXIT_ON_SIGTERM)).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut first = None;
     let usage = loop {
         let usage = engine.usage(&id).await?;
@@ -212,7 +216,7 @@ async fn takes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
             break usage;
         }
         ensure(Instant::now() < deadline, || format!("never took anything: {usage:?}"))?;
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     };
     ensure(usage.memory > 0 && usage.memory <= usage.memory_limit, || format!("{usage:?}"))?;
     engine.remove(&id).await?;
@@ -230,30 +234,30 @@ fn health(test: &str) -> HealthSpec {
     }
 }
 
-async fn passes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("passes", &FOREVER);
+async fn becomes_healthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("passes", &SLEEP_FOREVER);
     made.spec.health = Some(health("true"));
-    judged(engine, made, Health::Healthy).await
+    check_health(engine, made, Health::Healthy).await
 }
 
-async fn fails(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("fails", &FOREVER);
+async fn becomes_unhealthy(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("fails", &SLEEP_FOREVER);
     made.spec.health = Some(health("false"));
-    judged(engine, made, Health::Unhealthy).await
+    check_health(engine, made, Health::Unhealthy).await
 }
 
-async fn judged(
+async fn check_health(
     engine: &impl Engine,
     made: crate::CreateContainer,
     verdict: Health,
-) -> Result<(), Broken> {
+) -> Result<(), CheckFailure> {
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.health == Health::Starting).await?;
-    until(engine, &id, |found| found.health == verdict).await?;
+    wait_until(engine, &id, |found| found.health == Health::Starting).await?;
+    wait_until(engine, &id, |found| found.health == verdict).await?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn volumes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn volumes(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let spec = VolumeSpec { name: base.name("volume"), ..VolumeSpec::default() };
     let mut volume = CreateVolume { app: base.prefix.clone(), key: "data".to_owned(), spec };
     engine.ensure_volume(&volume).await?;
@@ -279,8 +283,12 @@ async fn volumes(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     })
 }
 
-async fn volume_has_users(engine: &impl Engine, base: &Base, volume: &str) -> Result<(), Broken> {
-    let mut made = base.container("user", &FOREVER);
+async fn volume_has_users(
+    engine: &impl Engine,
+    base: &Base,
+    volume: &str,
+) -> Result<(), CheckFailure> {
+    let mut made = base.container("user", &SLEEP_FOREVER);
     made.volumes = BTreeMap::from([("data".to_owned(), volume.to_owned())]);
     let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
     made.spec.mounts = vec![Mount { target: "/data".to_owned(), read_only: false, source }];
@@ -295,14 +303,14 @@ async fn volume_has_users(engine: &impl Engine, base: &Base, volume: &str) -> Re
     engine.pause(&id, false).await?;
     engine.stop(&id).await?;
     // Some versions list it as running for a moment.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let users = engine.volume_users(volume).await?;
         if users.is_empty() {
             break;
         }
         ensure(Instant::now() < deadline, || format!("{users:?} after it has stopped"))?;
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     let all = engine.local_volumes(false).await?;
     let found = all.iter().find(|one| one.name == volume);
@@ -310,11 +318,11 @@ async fn volume_has_users(engine: &impl Engine, base: &Base, volume: &str) -> Re
     Ok(engine.remove(&id).await?)
 }
 
-async fn bad_command(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let made = base.container("bad", &NO_PROGRAM);
+async fn bad_command(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let made = base.container("bad", &MISSING_PROGRAM);
     let refusal = engine.run(&made).await;
     let Err(EngineError::Refused { detail, .. }) = &refusal else {
-        return Err(Broken(format!("{refusal:?}")));
+        return Err(CheckFailure(format!("{refusal:?}")));
     };
     ensure(detail == "exec: \"nosuch\": executable file not found in $PATH", || {
         format!("said {detail:?}")
@@ -323,24 +331,24 @@ async fn bad_command(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(left.iter().all(|found| found.name != made.name), || "a container is left".to_owned())
 }
 
-async fn takes_over(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("again", &FOREVER);
+async fn takes_over(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("again", &SLEEP_FOREVER);
     made.spec.stop_grace_ms = Some(0);
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(engine.run(&made).await? == id, || "running: made a second one".to_owned())?;
     engine.stop(&id).await?;
-    until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     ensure(engine.run(&made).await? == id, || "ended: made a second one".to_owned())?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     engine.stop(&id).await?;
     engine.start(&id).await?;
-    until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn keeps_name(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let made = base.container("name", &FOREVER);
+async fn keeps_name(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let made = base.container("name", &SLEEP_FOREVER);
     let id = engine.run(&made).await?;
     let mut newer = made.clone();
     newer.generation = Generation(2);
@@ -351,29 +359,31 @@ async fn keeps_name(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     })
 }
 
-async fn renames(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn renames(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let usual = base.name("usual");
-    let made =
-        CreateContainer { usual_name: Some(usual.clone()), ..base.container("old", &FOREVER) };
+    let made = CreateContainer {
+        usual_name: Some(usual.clone()),
+        ..base.container("old", &SLEEP_FOREVER)
+    };
     let old = engine.run(&made).await?;
-    until(engine, &old, |found| found.name == usual).await?;
+    wait_until(engine, &old, |found| found.name == usual).await?;
     ensure(engine.run(&made).await? == old, || "renamed: made a second one".to_owned())?;
     let newer =
         CreateContainer { name: base.name("new"), generation: Generation(2), ..made.clone() };
     let new = engine.run(&newer).await?;
-    until(engine, &new, |found| found.name == newer.name).await?;
+    wait_until(engine, &new, |found| found.name == newer.name).await?;
     let refusal = engine.rename(&new, &usual).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
     engine.rename(&old, &made.name).await?;
     engine.rename(&new, &usual).await?;
-    until(engine, &new, |found| found.name == usual).await?;
-    until(engine, &old, |found| found.name == made.name).await?;
+    wait_until(engine, &new, |found| found.name == usual).await?;
+    wait_until(engine, &old, |found| found.name == made.name).await?;
     engine.remove(&old).await?;
     engine.remove(&new).await?;
     Ok(engine.rename(&old, &made.name).await?)
 }
 
-async fn gone(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn handles_missing_container(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let name = base.name("never-made");
     engine.stop(&name).await?;
     engine.remove(&name).await?;

@@ -3,30 +3,30 @@
 use futures_util::StreamExt;
 use jiff::Timestamp;
 
-use super::{Base, Broken, FAILING, Outcome, Programs, ensure, outcome, until};
+use super::{Base, CheckFailure, FAILING, Outcome, Programs, ensure, run_check, wait_until};
 use crate::{Engine, LogChunk, LogOptions};
 
 /// Shell command that prints a line which Docker stores in three parts.
-const LONG: [&str; 3] = ["sh", "-c", "printf '%040000d\\n' 0"];
-const LONG_LENGTH: usize = 40_000;
+const PRINT_LONG_LINE: [&str; 3] = ["sh", "-c", "printf '%040000d\\n' 0"];
+const LONG_LINE_LEN: usize = 40_000;
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
-    let mut all = vec![outcome("a log has times", has_times(engine, base)).await];
+    let mut all = vec![run_check("a log has times", has_timestamps(engine, base)).await];
     match base.programs {
         Programs::Real => {
             let check = long_line(engine, base, false);
-            all.push(outcome("a long line has no times in it", check).await);
+            all.push(run_check("a long line has no times in it", check).await);
             let check = long_line(engine, base, true);
-            all.push(outcome("nor has one of a terminal", check).await);
+            all.push(run_check("nor has one of a terminal", check).await);
         }
         Programs::Scripted => {}
     }
     all
 }
 
-async fn has_times(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn has_timestamps(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let id = engine.run(&base.container("timed", &FAILING)).await?;
-    until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     let all = chunks(engine, &id, None).await?;
     let mut texts: Vec<_> = all.iter().map(|chunk| (chunk.stderr, &chunk.bytes[..])).collect();
     texts.sort();
@@ -34,7 +34,7 @@ async fn has_times(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     ensure(texts == expected, || format!("wrote {texts:?}"))?;
     let times = all.iter().map(|chunk| chunk.time.parse::<Timestamp>());
     let seconds: Result<Vec<u64>, _> = times.map(|time| Ok(time?.as_second() as u64)).collect();
-    let mut seconds = seconds.map_err(|error: jiff::Error| Broken(error.to_string()))?;
+    let mut seconds = seconds.map_err(|error: jiff::Error| CheckFailure(error.to_string()))?;
     seconds.sort_unstable();
     // Readers resume a log from the second of its last line.
     let again = chunks(engine, &id, Some(seconds[0])).await?;
@@ -44,16 +44,16 @@ async fn has_times(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     Ok(engine.remove(&id).await?)
 }
 
-async fn long_line(engine: &impl Engine, base: &Base, tty: bool) -> Result<(), Broken> {
-    let mut made = base.container(if tty { "long-tty" } else { "long" }, &LONG);
+async fn long_line(engine: &impl Engine, base: &Base, tty: bool) -> Result<(), CheckFailure> {
+    let mut made = base.container(if tty { "long-tty" } else { "long" }, &PRINT_LONG_LINE);
     made.spec.tty = tty;
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &id, |found| found.state.exit_code().is_some()).await?;
     let line: Vec<u8> =
         chunks(engine, &id, None).await?.into_iter().flat_map(|chunk| chunk.bytes).collect();
     let zeros = line.iter().take_while(|byte| **byte == b'0').count();
     let end = String::from_utf8_lossy(&line[zeros..]).into_owned();
-    ensure(zeros == LONG_LENGTH && end.trim_end().is_empty(), || {
+    ensure(zeros == LONG_LINE_LEN && end.trim_end().is_empty(), || {
         format!("{zeros} zeros, then {end:?}")
     })?;
     Ok(engine.remove(&id).await?)
@@ -63,7 +63,7 @@ async fn chunks(
     engine: &impl Engine,
     id: &str,
     since: Option<u64>,
-) -> Result<Vec<LogChunk>, Broken> {
+) -> Result<Vec<LogChunk>, CheckFailure> {
     let options = LogOptions { timestamps: true, since, ..LogOptions::default() };
     let mut told = engine.logs(id, options);
     let mut chunks = Vec::new();

@@ -2,30 +2,34 @@
 
 use std::net::Ipv4Addr;
 
-use super::{Base, Broken, FOREVER, Outcome, POLITE, ensure, find, outcome, until};
+use super::{
+    Base, CheckFailure, EXIT_ON_SIGTERM, Outcome, SLEEP_FOREVER, ensure, find, run_check,
+    wait_until,
+};
 use crate::{Engine, EngineError};
 use muster_core::model::{Container, ContainerState, Subnets};
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("a container joins several networks", joins(engine, base)).await,
-        outcome("a container has the network of another one", shares(engine, base)).await,
-        outcome("a network in use keeps its subnet", keeps_subnet(engine, base)).await,
-        outcome("containers stay on a network that is replaced", stay(engine, base)).await,
-        outcome("containers move with their network", moves(engine, base)).await,
+        run_check("a container joins several networks", joins_network(engine, base)).await,
+        run_check("a container has the network of another one", shares_network(engine, base)).await,
+        run_check("a network in use keeps its subnet", keeps_subnet(engine, base)).await,
+        run_check("containers stay on a network that is replaced", keeps_containers(engine, base))
+            .await,
+        run_check("containers move with their network", moves_subnet(engine, base)).await,
     ]
 }
 
-async fn joins(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn joins_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let networks = [base.network("one", 0)?, base.network("two", 1)?];
     for network in &networks {
         engine.ensure_network(network).await?;
         engine.ensure_network(network).await?;
     }
-    let mut made = base.container("joins", &FOREVER);
+    let mut made = base.container("joins", &SLEEP_FOREVER);
     made.networks = networks.iter().map(|network| network.spec.name.clone()).collect();
     let id = engine.run(&made).await?;
-    let found = until(engine, &id, |found| found.addresses.len() == 2).await?;
+    let found = wait_until(engine, &id, |found| found.addresses.len() == 2).await?;
     let listed = engine.networks().await?;
     for network in &networks {
         let address = found.addresses.get(&network.spec.name);
@@ -50,12 +54,12 @@ async fn joins(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
 
 /// It starts while the other one is running, has no address of its own, and is reported as older after the other one
 /// was restarted.
-async fn shares(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn shares_network(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("shared", 4)?;
     engine.ensure_network(&network).await?;
-    let mut leader = base.container("leader", &POLITE);
+    let mut leader = base.container("leader", &EXIT_ON_SIGTERM);
     leader.networks = vec![network.spec.name.clone()];
-    let mut companion = base.container("companion", &POLITE);
+    let mut companion = base.container("companion", &EXIT_ON_SIGTERM);
     companion.joins = Some(leader.name.clone());
     // Docker rejects network options for a container without its own network.
     companion.spec.hostname = Some("own".to_owned());
@@ -63,24 +67,24 @@ async fn shares(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     companion.spec.extra_hosts = vec!["db:192.0.2.1".to_owned()];
     companion.resolver = Some(Ipv4Addr::new(192, 0, 2, 2));
     let led = engine.run(&leader).await?;
-    until(engine, &led, |found| found.state == ContainerState::Running).await?;
+    wait_until(engine, &led, |found| found.state == ContainerState::Running).await?;
     let own = engine.run(&companion).await?;
-    let running = until(engine, &own, |found| found.state == ContainerState::Running).await?;
-    let before = until(engine, &led, |found| !found.addresses.is_empty()).await?;
+    let running = wait_until(engine, &own, |found| found.state == ContainerState::Running).await?;
+    let before = wait_until(engine, &led, |found| !found.addresses.is_empty()).await?;
     ensure(running.addresses.is_empty() && running.started >= before.started, || {
         format!("{running:?} beside {before:?}")
     })?;
     engine.stop(&led).await?;
-    until(engine, &led, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &led, |found| found.state.exit_code().is_some()).await?;
     engine.stop(&own).await?;
-    until(engine, &own, |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &own, |found| found.state.exit_code().is_some()).await?;
     let alone = engine.start(&own).await;
     ensure(matches!(alone, Err(EngineError::Refused { .. })), || format!("{alone:?}"))?;
     engine.start(&led).await?;
-    let after = until(engine, &led, |found| found.state == ContainerState::Running).await?;
+    let after = wait_until(engine, &led, |found| found.state == ContainerState::Running).await?;
     ensure(after.started > running.started, || format!("{after:?} is not after {running:?}"))?;
     engine.start(&own).await?;
-    let again = until(engine, &own, |found| found.state == ContainerState::Running).await?;
+    let again = wait_until(engine, &own, |found| found.state == ContainerState::Running).await?;
     ensure(again.started >= after.started, || format!("{again:?} is not after {after:?}"))?;
     engine.remove(&own).await?;
     engine.remove(&led).await?;
@@ -88,45 +92,45 @@ async fn shares(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     Ok(())
 }
 
-async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn keeps_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let before = base.network("net", 2)?;
     let after = base.network("net", 3)?;
     engine.ensure_network(&before).await?;
-    let mut made = base.container("uses", &FOREVER);
+    let mut made = base.container("uses", &SLEEP_FOREVER);
     made.networks = vec![before.spec.name.clone()];
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| found.addresses.len() == 1).await?;
+    wait_until(engine, &id, |found| found.addresses.len() == 1).await?;
     let refusal = engine.ensure_network(&after).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))?;
     engine.remove(&id).await?;
     engine.ensure_network(&after).await?;
     let id = engine.run(&made).await?;
-    let found = until(engine, &id, |found| found.addresses.len() == 1).await?;
+    let found = wait_until(engine, &id, |found| found.addresses.len() == 1).await?;
     ensure(found.addresses.values().all(|ip| after.subnet.contains(ip)), || format!("{found:?}"))?;
     engine.remove(&id).await?;
     Ok(engine.remove_network(&after.spec.name).await?)
 }
 
 /// Docker before version 25 has to replace a network that becomes internal.
-async fn stay(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn keeps_containers(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut network = base.network("stay", 5)?;
     engine.ensure_network(&network).await?;
     let mut ids = Vec::new();
     for name in ["runs", "stopped"] {
-        let mut made = base.container(name, &POLITE);
+        let mut made = base.container(name, &EXIT_ON_SIGTERM);
         made.networks = vec![network.spec.name.clone()];
         ids.push(engine.run(&made).await?);
     }
     let subnet = network.subnet;
     let has_address = |found: &Container| found.addresses.values().any(|ip| subnet.contains(ip));
-    let before = until(engine, &ids[0], has_address).await?;
+    let before = wait_until(engine, &ids[0], has_address).await?;
     engine.stop(&ids[1]).await?;
-    until(engine, &ids[1], |found| found.state.exit_code().is_some()).await?;
+    wait_until(engine, &ids[1], |found| found.state.exit_code().is_some()).await?;
     network.spec.internal = true;
     engine.ensure_network(&network).await?;
     engine.adapt_networks(&Subnets::new(subnet)).await?;
     engine.start(&ids[1]).await?;
-    until(engine, &ids[1], has_address).await?;
+    wait_until(engine, &ids[1], has_address).await?;
     let after = find(engine, &ids[0]).await?;
     let is_same = after.as_ref().is_some_and(|after| {
         (after.started, &after.addresses) == (before.started, &before.addresses)
@@ -139,14 +143,14 @@ async fn stay(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
 }
 
 /// Their host has another subnet.
-async fn moves(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn moves_subnet(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let network = base.network("moves", 6)?;
     let now = base.network("moves", 7)?.subnet;
     engine.ensure_network(&network).await?;
-    let mut made = base.container("mover", &FOREVER);
+    let mut made = base.container("mover", &SLEEP_FOREVER);
     made.networks = vec![network.spec.name.clone()];
     let id = engine.run(&made).await?;
-    let before = until(engine, &id, |found| !found.addresses.is_empty()).await?;
+    let before = wait_until(engine, &id, |found| !found.addresses.is_empty()).await?;
     let subnets = Subnets { now, former: vec![network.subnet] };
     // The second call has nothing to do.
     for _ in 0..2 {

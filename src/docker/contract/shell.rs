@@ -6,45 +6,47 @@ use std::time::Duration;
 use data_encoding::BASE64;
 use tokio::time::Instant;
 
-use super::{Base, Broken, FOREVER, Outcome, PATIENCE, ensure, outcome, output, until};
+use super::{
+    Base, CheckFailure, Outcome, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, output, run_check, wait_until,
+};
 use crate::{CreateContainer, CreateVolume, Engine, EngineError, Exec, OUTPUT_MAX};
 use muster_core::model::{
-    ContainerState, Farewell, FileSpec, Hook, Mount, MountSource, NewFiles, VolumeSpec,
+    ContainerState, FileSpec, Hook, Mount, MountSource, NewFiles, PreStopHooks, VolumeSpec,
 };
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![
-        outcome("files have owner, mode and folders", files(engine, base)).await,
-        outcome("files reach a read-only container", files_read_only(engine, base)).await,
-        outcome("secrets are read by a user without rights", secrets(engine, base)).await,
-        outcome("secrets are written again in place", secrets_again(engine, base)).await,
-        outcome("a running container gets new files and a signal", reloads(engine, base)).await,
-        outcome("files are seen below a tmpfs mount", files_tmpfs(engine, base)).await,
-        outcome("a volume keeps what was written", volume_keeps(engine, base)).await,
-        outcome("the process sees its settings", settings(engine, base)).await,
-        outcome("a terminal's output is read", terminal(engine, base)).await,
-        outcome("a command in a container ends as it does", runs_commands(engine, base)).await,
-        outcome("a command that takes too long is given up", gives_up(engine, base)).await,
-        outcome("a step and its last words are known by labels", labels(engine, base)).await,
+        run_check("files have owner, mode and folders", files(engine, base)).await,
+        run_check("files reach a read-only container", files_read_only(engine, base)).await,
+        run_check("secrets are read by a user without rights", secrets(engine, base)).await,
+        run_check("secrets are written again in place", rewrites_secrets(engine, base)).await,
+        run_check("a running container gets new files and a signal", reloads(engine, base)).await,
+        run_check("files are seen below a tmpfs mount", files_tmpfs(engine, base)).await,
+        run_check("a volume keeps what was written", volume_persists(engine, base)).await,
+        run_check("the process sees its settings", settings(engine, base)).await,
+        run_check("a terminal's output is read", terminal(engine, base)).await,
+        run_check("a command in a container ends as it does", runs_commands(engine, base)).await,
+        run_check("a command that takes too long is given up", exec_times_out(engine, base)).await,
+        run_check("a step and its last words are known by labels", labels(engine, base)).await,
     ]
 }
 
 /// Runs `script` in a temporary container and returns its output.
-pub(super) async fn said(
+pub(super) async fn run_script(
     engine: &impl Engine,
     mut made: CreateContainer,
     script: &str,
-) -> Result<String, Broken> {
+) -> Result<String, CheckFailure> {
     made.spec.command =
         Some(vec!["sh".to_owned(), "-c".to_owned(), format!("exec 2>&1; {script}")]);
     let id = engine.run(&made).await?;
-    until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
+    wait_until(engine, &id, |found| matches!(found.state, ContainerState::Exited { .. })).await?;
     let (text, errors) = output(engine, &id).await?;
     engine.remove(&id).await?;
     Ok(text + &errors)
 }
 
-pub(super) fn expect(said: &str, expected: &str) -> Result<(), Broken> {
+pub(super) fn expect(said: &str, expected: &str) -> Result<(), CheckFailure> {
     ensure(said == expected, || format!("said {said:?}, not {expected:?}"))
 }
 
@@ -63,22 +65,22 @@ fn token() -> FileSpec {
 
 const SHOW: &str = "cat /run/secrets/deep/token; stat -c '%u:%g %a' /run/secrets/deep/token";
 
-async fn files(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn files(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("files", &[]);
     let top = FileSpec { target: "/top".to_owned(), ..token() };
     let shared = FileSpec { target: "/tmp/x".to_owned(), ..token() };
     made.spec.files = vec![token(), top, shared];
     let script = format!("{SHOW}; stat -c '%u:%g %a' /run/secrets /run/secrets/deep /tmp /top");
     let expected = "s3cret\n12:34 440\n0:0 755\n0:0 755\n0:0 1777\n12:34 440\n";
-    expect(&said(engine, made, &script).await?, expected)
+    expect(&run_script(engine, made, &script).await?, expected)
 }
 
-async fn files_read_only(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn files_read_only(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("files-ro", &[]);
     made.spec.files = vec![token()];
     made.spec.read_only = true;
     let script = format!("{SHOW}; touch /new 2>/dev/null || echo refused");
-    expect(&said(engine, made.clone(), &script).await?, "s3cret\n12:34 440\nrefused\n")?;
+    expect(&run_script(engine, made.clone(), &script).await?, "s3cret\n12:34 440\nrefused\n")?;
     made.spec.files = vec![FileSpec { target: "/top".to_owned(), ..token() }];
     let refusal = engine.run(&made).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))
@@ -86,7 +88,7 @@ async fn files_read_only(engine: &impl Engine, base: &Base) -> Result<(), Broken
 
 /// Tests locations where other files cannot be copied: below a folder that the image lacks, in a read-only root, and in
 /// memory.
-async fn secrets(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn secrets(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("secrets", &[]);
     let at = |target: &str| FileSpec { target: target.to_owned(), secret: true, ..token() };
     let targets = ["/run/secrets/deep/token", "/top", "/memory/token", "/a:b"];
@@ -98,31 +100,31 @@ async fn secrets(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     let script = "for f in /run/secrets/deep/token /top /memory/token /a:b; do cat $f; stat -c '%u:%g %a' $f; done; \
                   { echo x > /top; } 2>/dev/null || echo refused";
     let expected = format!("{}refused\n", "s3cret\n12:34 440\n".repeat(4));
-    expect(&said(engine, made, script).await?, &expected)
+    expect(&run_script(engine, made, script).await?, &expected)
 }
 
-async fn secrets_again(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn rewrites_secrets(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let secret = |text: &str| FileSpec {
         content: BASE64.encode(text.as_bytes()),
         mode: 0o444,
         secret: true,
         ..token()
     };
-    let mut made = base.container("secrets-again", &FOREVER);
+    let mut made = base.container("secrets-again", &SLEEP_FOREVER);
     made.spec.files = vec![secret("first\n")];
     let id = engine.run(&made).await?;
     for text in ["longer than before\n", "short\n"] {
         // It has no file at the other target.
         let files = [secret(text), FileSpec { target: "/other".to_owned(), ..secret(text) }];
         engine.write_secrets(&id, &files).await?;
-        let end = engine.exec(&id, &command("cat /run/secrets/deep/token", PATIENCE)).await?;
+        let end = engine.exec(&id, &command("cat /run/secrets/deep/token", WAIT_TIMEOUT)).await?;
         ensure(end.code == 0 && end.output == text, || format!("{end:?}"))?;
     }
     engine.remove(&id).await?;
     Ok(engine.write_secrets(&id, &made.spec.files).await?)
 }
 
-async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let file = |target: &str, text: &str, secret| FileSpec {
         target: target.to_owned(),
         content: BASE64.encode(text.as_bytes()),
@@ -137,12 +139,12 @@ async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     let mut made = base.container("reloads", &["sh", "-c", script]);
     made.spec.files = files("old\n");
     let id = engine.run(&made).await?;
-    sees(engine, &id, "old\nold").await?;
+    wait_for_content(engine, &id, "old\nold").await?;
     made.spec.files = files("new\n");
     let signal = Some("SIGUSR1".to_owned());
     let new = NewFiles { spec: made.spec.clone(), spec_hash: "new".to_owned(), signal };
     engine.reload(&id, &new).await?;
-    sees(engine, &id, "new\nnew").await?;
+    wait_for_content(engine, &id, "new\nnew").await?;
     let found = engine.containers().await?.into_iter().find(|container| container.id == id);
     ensure(found.as_ref().is_some_and(|one| one.files_of() == "new"), || format!("{found:?}"))?;
     engine.remove(&id).await?;
@@ -150,27 +152,27 @@ async fn reloads(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
 }
 
 /// Waits until the program in a container has read this content.
-async fn sees(engine: &impl Engine, id: &str, text: &str) -> Result<(), Broken> {
+async fn wait_for_content(engine: &impl Engine, id: &str, text: &str) -> Result<(), CheckFailure> {
     let line = format!("until [ \"$(cat /tmp/seen)\" = '{text}' ]; do sleep 0.1; done");
-    let end = engine.exec(id, &command(&line, PATIENCE)).await?;
+    let end = engine.exec(id, &command(&line, WAIT_TIMEOUT)).await?;
     ensure(end.code == 0, || format!("{end:?}"))
 }
 
-async fn files_tmpfs(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn files_tmpfs(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("files-tmpfs", &[]);
     made.spec.files = vec![token()];
     made.spec.mounts = vec![mount(
         "/run",
         MountSource::Tmpfs { size: Some(1 << 20), mode: None, options: vec![] },
     )];
-    expect(&said(engine, made, SHOW).await?, "s3cret\n12:34 440\n")
+    expect(&run_script(engine, made, SHOW).await?, "s3cret\n12:34 440\n")
 }
 
 fn mount(target: &str, source: MountSource) -> Mount {
     Mount { target: target.to_owned(), read_only: false, source }
 }
 
-async fn volume_keeps(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn volume_persists(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let spec = VolumeSpec { name: base.name("kept"), ..VolumeSpec::default() };
     let volume = CreateVolume { app: base.prefix.clone(), key: "kept".to_owned(), spec };
     engine.ensure_volume(&volume).await?;
@@ -178,8 +180,8 @@ async fn volume_keeps(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     made.volumes = BTreeMap::from([("kept".to_owned(), volume.spec.name.clone())]);
     let source = MountSource::Volume { name: "kept".to_owned(), nocopy: false, subpath: None };
     made.spec.mounts = vec![mount("/data", source)];
-    expect(&said(engine, made.clone(), "echo kept > /data/file").await?, "")?;
-    expect(&said(engine, made, "cat /data/file").await?, "kept\n")?;
+    expect(&run_script(engine, made.clone(), "echo kept > /data/file").await?, "")?;
+    expect(&run_script(engine, made, "cat /data/file").await?, "kept\n")?;
     let name = &volume.spec.name;
     let all = engine.local_volumes(true).await?;
     let found = all.iter().find(|one| one.name == *name);
@@ -188,7 +190,7 @@ async fn volume_keeps(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     Ok(engine.remove_volume(name).await?)
 }
 
-async fn settings(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn settings(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("settings", &[]);
     let spec = &mut made.spec;
     spec.environment = BTreeMap::from([("WORD".to_owned(), "a b=c".to_owned())]);
@@ -205,13 +207,13 @@ async fn settings(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
     let script = "echo \"$WORD\"; id -u; id -g; pwd; ulimit -n; hostname; grep -c 192.0.2.7 /etc/hosts; \
                   grep -c ' /memory tmpfs' /proc/mounts; test $$ = 1 || echo init";
     let expected = "a b=c\n5\n6\n/tmp\n100\nsettings-1\n1\n1\ninit\n";
-    expect(&said(engine, made, script).await?, expected)
+    expect(&run_script(engine, made, script).await?, expected)
 }
 
-async fn terminal(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
+async fn terminal(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
     let mut made = base.container("terminal", &[]);
     made.spec.tty = true;
-    expect(&said(engine, made, "echo one; printf two").await?, "one\r\ntwo")
+    expect(&run_script(engine, made, "echo one; printf two").await?, "one\r\ntwo")
 }
 
 fn command(script: &str, limit: Duration) -> Exec {
@@ -227,42 +229,42 @@ fn command(script: &str, limit: Duration) -> Exec {
     Exec { hook, limit }
 }
 
-async fn runs_commands(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("commands", &FOREVER)).await?;
+async fn runs_commands(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("commands", &SLEEP_FOREVER)).await?;
     let script = "exec 2>&1; echo \"$WORD\"; id -u; id -g; pwd; echo bad >&2; exit 3";
-    let end = engine.exec(&id, &command(script, PATIENCE)).await?;
+    let end = engine.exec(&id, &command(script, WAIT_TIMEOUT)).await?;
     ensure(end.code == 3 && end.output == "a b\n5\n6\n/tmp\nbad\n", || format!("{end:?}"))?;
     let long = "i=0; while [ $i -lt 3000 ]; do echo 0123456789; i=$((i+1)); done; echo last";
-    let end = engine.exec(&id, &command(long, PATIENCE)).await?;
+    let end = engine.exec(&id, &command(long, WAIT_TIMEOUT)).await?;
     let kept = end.output.len() <= OUTPUT_MAX && end.output.ends_with("0123456789\nlast\n");
     ensure(end.code == 0 && kept, || format!("{} bytes: {end:?}", end.output.len()))?;
     engine.remove(&id).await?;
-    let refusal = engine.exec(&id, &command("true", PATIENCE)).await;
+    let refusal = engine.exec(&id, &command("true", WAIT_TIMEOUT)).await;
     ensure(matches!(refusal, Err(EngineError::Refused { .. })), || format!("{refusal:?}"))
 }
 
 /// Whether it is also killed depends on the environment: see the cluster tests.
-async fn gives_up(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let id = engine.run(&base.container("late", &FOREVER)).await?;
+async fn exec_times_out(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let id = engine.run(&base.container("late", &SLEEP_FOREVER)).await?;
     let began = Instant::now();
     let late = engine.exec(&id, &command("exec sleep 3600", Duration::from_millis(500))).await;
-    let told = matches!(late, Err(EngineError::TimedOut { .. })) && began.elapsed() < PATIENCE;
+    let told = matches!(late, Err(EngineError::TimedOut { .. })) && began.elapsed() < WAIT_TIMEOUT;
     ensure(told, || format!("{late:?} after {:?}", began.elapsed()))?;
     Ok(engine.remove(&id).await?)
 }
 
-async fn labels(engine: &impl Engine, base: &Base) -> Result<(), Broken> {
-    let mut made = base.container("labels", &FOREVER);
-    made.spec.hooks.pre_stop = vec![command("true", PATIENCE).hook];
+async fn labels(engine: &impl Engine, base: &Base) -> Result<(), CheckFailure> {
+    let mut made = base.container("labels", &SLEEP_FOREVER);
+    made.spec.hooks.pre_stop = vec![command("true", WAIT_TIMEOUT).hook];
     let id = engine.run(&made).await?;
-    let found = until(engine, &id, |found| found.state == ContainerState::Running).await?;
-    ensure(found.farewell == Farewell::of(&made.spec) && found.step.is_none(), || {
+    let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    ensure(found.farewell == PreStopHooks::of(&made.spec) && found.step.is_none(), || {
         format!("{found:?}")
     })?;
     engine.remove(&id).await?;
     made.step = Some(4);
     let id = engine.run(&made).await?;
-    let found = until(engine, &id, |found| found.state == ContainerState::Running).await?;
+    let found = wait_until(engine, &id, |found| found.state == ContainerState::Running).await?;
     ensure(found.step == Some(4) && found.farewell.is_none(), || format!("{found:?}"))?;
     Ok(engine.remove(&id).await?)
 }

@@ -11,21 +11,21 @@ use tokio::time::{sleep, sleep_until};
 
 use super::{FakeEngine, FakeExec, lock};
 use crate::stream::generate;
-use crate::{Console, ConsoleOf, EngineError, Program, Said};
+use crate::{Console, ConsoleTarget, EngineError, ExecOutput, Program};
 use muster_core::model::{Hook, TerminalSize};
 
 /// Buffer size of a program's input.
-const TYPED_MAX: usize = 64 * 1024;
+const INPUT_BUFFER_SIZE: usize = 64 * 1024;
 /// 128 + SIGHUP.
-const HUNG_UP: i64 = 129;
+const EXIT_SIGHUP: i64 = 129;
 
 /// State of interactive sessions, which tests can inspect.
 #[derive(Debug, Default)]
 pub struct FakeConsoles {
     /// All sizes that were set for each terminal.
-    pub resized: Vec<(ConsoleOf, TerminalSize)>,
+    pub resized: Vec<(ConsoleTarget, TerminalSize)>,
     /// Sessions that were hung up.
-    pub hung_up: Vec<ConsoleOf>,
+    pub hung_up: Vec<ConsoleTarget>,
     /// Number of commands that exited or whose user disconnected.
     pub left: usize,
     n_opened: u64,
@@ -35,9 +35,9 @@ pub struct FakeConsoles {
 }
 
 /// Counts a session that has ended for any reason.
-struct Gone(FakeEngine, String);
+struct SessionGuard(FakeEngine, String);
 
-impl Drop for Gone {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
         let mut consoles = lock(&self.0.consoles);
         consoles.left += 1;
@@ -45,7 +45,7 @@ impl Drop for Gone {
     }
 }
 
-type Sender = mpsc::Sender<Result<Said, EngineError>>;
+type Sender = mpsc::Sender<Result<ExecOutput, EngineError>>;
 
 impl FakeEngine {
     /// Calls a function with the state of interactive sessions.
@@ -62,24 +62,24 @@ impl FakeEngine {
             consoles.live.insert(exec.clone(), state);
             exec
         });
-        let (ours, theirs) = duplex(TYPED_MAX);
-        let gone = Gone(self.clone(), exec.clone());
-        let words = program.hook.command.join(" ");
+        let (ours, theirs) = duplex(INPUT_BUFFER_SIZE);
+        let gone = SessionGuard(self.clone(), exec.clone());
+        let message = program.hook.command.join(" ");
         let output = generate(|sender| async move {
             let _gone = gone;
             let mut hung_up = seen.clone();
             let ended = tokio::select! {
-                ended = play(&words, script, theirs, seen, &sender) => ended,
-                _ = hung_up.wait_for(|(_, hung_up)| *hung_up) => HUNG_UP,
+                ended = simulate(&message, script, theirs, seen, &sender) => ended,
+                _ = hung_up.wait_for(|(_, hung_up)| *hung_up) => EXIT_SIGHUP,
             };
-            drop(sender.send(Ok(Said::Ended(ended))).await);
+            drop(sender.send(Ok(ExecOutput::Ended(ended))).await);
         });
-        let of = ConsoleOf::Command { container: id.to_owned(), exec };
+        let of = ConsoleTarget::Command { container: id.to_owned(), exec };
         let terminal = program.terminal.is_some();
         Ok(Console { of, terminal, input: Box::pin(ours), output })
     }
 
-    pub(super) fn launch_alone(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
+    pub(super) fn launch_detached(&self, id: &str, hook: &Hook) -> Result<(), EngineError> {
         self.with(|host| host.exec(id, &hook.command)).map(|_| ())
     }
 
@@ -91,10 +91,10 @@ impl FakeEngine {
         if !self.with_consoles(|consoles| consoles.attached.insert(id.to_owned())) {
             return Ok(None);
         }
-        let (ours, theirs) = duplex(TYPED_MAX);
+        let (ours, theirs) = duplex(INPUT_BUFFER_SIZE);
         let (engine, container) = (self.clone(), id.to_owned());
         let output = generate(|sender| async move {
-            drop(sender.send(Ok(Said::Output(written.into()))).await);
+            drop(sender.send(Ok(ExecOutput::Output(written.into()))).await);
             let ends = async {
                 let mut changes = super::Engine::changes(&engine);
                 while engine.with(|host| super::is_running(host, &container)) {
@@ -106,9 +106,9 @@ impl FakeEngine {
                 () = ends => {}
             }
             let code = engine.with(|host| host.exit_code(&container)).unwrap_or_default();
-            drop(sender.send(Ok(Said::Ended(code))).await);
+            drop(sender.send(Ok(ExecOutput::Ended(code))).await);
         });
-        let of = ConsoleOf::Container(id.to_owned());
+        let of = ConsoleTarget::Container(id.to_owned());
         Ok(Some(Console { of, terminal: spec.tty, input: Box::pin(ours), output }))
     }
 
@@ -119,12 +119,12 @@ impl FakeEngine {
         }
     }
 
-    pub(super) fn note_size(&self, of: &ConsoleOf, size: TerminalSize) {
+    pub(super) fn record_size(&self, of: &ConsoleTarget, size: TerminalSize) {
         self.with_consoles(|consoles| {
             consoles.resized.push((of.clone(), size));
             let exec = match of {
-                ConsoleOf::Command { exec, .. } => exec,
-                ConsoleOf::Container(id) => id,
+                ConsoleTarget::Command { exec, .. } => exec,
+                ConsoleTarget::Container(id) => id,
             };
             if let Some(live) = consoles.live.get(exec) {
                 live.send_modify(|state| state.0 = Some(size));
@@ -132,54 +132,54 @@ impl FakeEngine {
         });
     }
 
-    pub(super) async fn note_hang_up(&self, of: &ConsoleOf) {
+    pub(super) async fn record_hang_up(&self, of: &ConsoleTarget) {
         self.with_consoles(|consoles| consoles.hung_up.push(of.clone()));
         match of {
-            ConsoleOf::Command { exec, .. } => self.with_consoles(|consoles| {
+            ConsoleTarget::Command { exec, .. } => self.with_consoles(|consoles| {
                 if let Some(live) = consoles.live.get(exec) {
                     live.send_modify(|state| state.1 = true);
                 }
             }),
-            ConsoleOf::Container(id) => self.end(id).await,
+            ConsoleTarget::Container(id) => self.end(id).await,
         }
     }
 }
 
-async fn play(
-    words: &str,
+async fn simulate(
+    message: &str,
     script: FakeExec,
     mut typed: DuplexStream,
     seen: watch::Receiver<(Option<TerminalSize>, bool)>,
     sender: &Sender,
 ) -> i64 {
-    if words == "cat" {
+    if message == "cat" {
         echo(typed, sender).await;
         return 0;
     }
-    if words.ends_with("stty size") {
+    if message.ends_with("stty size") {
         let mut line = [0; 256];
         // Either a line or the end of the input.
         let _ = typed.read(&mut line).await;
         let size = seen.borrow().0;
         let text = size.map(|size| format!("{} {}\r\n", size.rows, size.columns));
-        say(sender, Said::Output(text.unwrap_or_default().into())).await;
+        emit(sender, ExecOutput::Output(text.unwrap_or_default().into())).await;
         return 0;
     }
     let FakeExec { takes, code, output, errors } = script;
     sleep(takes).await;
-    say(sender, Said::Output(output.into())).await;
-    say(sender, Said::Errors(errors.into())).await;
+    emit(sender, ExecOutput::Output(output.into())).await;
+    emit(sender, ExecOutput::Errors(errors.into())).await;
     code
 }
 
 async fn echo(mut typed: DuplexStream, sender: &Sender) {
-    let mut piece = vec![0; TYPED_MAX];
+    let mut piece = vec![0; INPUT_BUFFER_SIZE];
     while let Ok(length @ 1..) = typed.read(&mut piece).await {
-        say(sender, Said::Output(Bytes::copy_from_slice(&piece[..length]))).await;
+        emit(sender, ExecOutput::Output(Bytes::copy_from_slice(&piece[..length]))).await;
     }
 }
 
-async fn say(sender: &Sender, said: Said) {
+async fn emit(sender: &Sender, said: ExecOutput) {
     // The user may have disconnected.
     drop(sender.send(Ok(said)).await);
 }

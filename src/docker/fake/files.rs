@@ -15,7 +15,7 @@ use muster_core::model::{PathKind, PathStat, clean_path};
 /// Maximum number of consecutive links, which detects loops.
 const LINKS_MAX: usize = 40;
 /// Size of a chunk in a stream.
-const PIECE: usize = 32 * 1024;
+const CHUNK_SIZE: usize = 32 * 1024;
 
 /// An entry of a [`FakeTree`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -231,12 +231,13 @@ impl FakeEngine {
     pub(super) fn pack_path(&self, id: &str, path: &str) -> BoxStream<Result<Bytes, EngineError>> {
         let action = format!("copy `{path}` from container `{id}`");
         let packed = self.tree(id, &action, |tree| tree.read(path)).and_then(|packed| {
-            let words = format!("Could not find the file {path} in container {id}");
-            packed.ok_or_else(|| refused(&action, 404, &words))
+            let message = format!("Could not find the file {path} in container {id}");
+            packed.ok_or_else(|| refused(&action, 404, &message))
         });
         match packed {
             Ok(packed) => {
-                let pieces = packed.chunks(PIECE).map(|piece| Ok(Bytes::copy_from_slice(piece)));
+                let pieces =
+                    packed.chunks(CHUNK_SIZE).map(|piece| Ok(Bytes::copy_from_slice(piece)));
                 Box::pin(stream::iter(pieces.collect::<Vec<_>>()))
             }
             Err(error) => Box::pin(stream::iter([Err(error)])),
@@ -263,9 +264,9 @@ impl FakeEngine {
         let written = self.tree(id, &action, |tree| tree.write(folder, &came[..]))?;
         match (written, broken) {
             (Ok(()), None) => Ok(()),
-            (Err(words), _) | (Ok(()), Some(words)) => {
-                let status = if words.starts_with("Could not find") { 404 } else { 400 };
-                Err(refused(&action, status, &words))
+            (Err(message), _) | (Ok(()), Some(message)) => {
+                let status = if message.starts_with("Could not find") { 404 } else { 400 };
+                Err(refused(&action, status, &message))
             }
         }
     }
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn links_are_followed_above_and_where_a_folder_is_asked_for() {
+    fn symlinks_are_followed_in_parents_and_folder_paths() {
         check("/", Some((PathKind::Folder, None)));
         check("/tmp/link", Some((PathKind::Link, Some("/tmp/real"))));
         check("/tmp/link/", Some((PathKind::Folder, None)));
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn names_begin_with_the_last_one_asked_for() {
+    fn archive_names_start_with_the_last_path_component() {
         let names = |path: &str| -> Vec<String> {
             let packed = tree().read(path).unwrap();
             let mut archive = tar::Archive::new(packed.as_slice());

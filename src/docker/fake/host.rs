@@ -25,7 +25,9 @@ use super::process::Process;
 use crate::{
     CreateContainer, CreateNetwork, CreateVolume, EngineError, EngineInfo, ImageInfo, Labelled,
 };
-use muster_core::model::{ComposeContainer, Container, ContainerState, Farewell, Limits, Moment};
+use muster_core::model::{
+    ComposeContainer, Container, ContainerState, Limits, Moment, PreStopHooks,
+};
 
 /// A container of a [`FakeHost`].
 #[derive(Debug, Clone, PartialEq)]
@@ -150,7 +152,7 @@ impl FakeHost {
     /// Makes the health check of a container fail until it is restarted.
     pub fn sicken(&mut self, id: &str) {
         if let Some(container) = self.containers.get_mut(id) {
-            container.process.sicken();
+            container.process.make_unhealthy();
             self.version += 1;
         }
     }
@@ -268,7 +270,7 @@ impl FakeHost {
             joins: made.joins.clone(),
             devices: made.device_ids(),
             step: made.step,
-            farewell: Farewell::of(&made.spec).filter(|_| made.step.is_none()),
+            farewell: PreStopHooks::of(&made.spec).filter(|_| made.step.is_none()),
             limits: container.limits,
             exposes: None,
             ipv6: BTreeMap::new(),
@@ -284,15 +286,15 @@ impl FakeHost {
     /// Implements [`ComposeEngine::create`](crate::ComposeEngine::create).
     pub fn create(&mut self, made: &CreateContainer) -> Result<String, EngineError> {
         self.check()?;
-        if let Some(id) = self.holder(made)? {
+        if let Some(id) = self.find_existing(made)? {
             return Ok(id);
         }
         let image = self.images.get(&made.spec.image).ok_or_else(|| no_image(&made.spec.image))?;
         let behaviour = image.behaviour(made.spec.command.as_deref()).clone();
         let action = format!("start container `{}`", made.name);
         self.check_joined(made.joins.as_deref(), &action)?;
-        if let Some(words) = &behaviour.fail_start {
-            return Err(refused(&action, 400, words));
+        if let Some(message) = &behaviour.fail_start {
+            return Err(refused(&action, 400, message));
         }
         let mut addresses = BTreeMap::new();
         for network in &made.networks {

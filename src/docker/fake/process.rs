@@ -6,7 +6,7 @@ use super::image::{Behaviour, FakeExit, FakeHealth};
 use muster_core::model::{ContainerState, Health, HealthSpec, Moment, Usage};
 
 /// Exit code of a killed process: 128 + SIGKILL.
-const KILLED: i64 = 137;
+const EXIT_SIGKILL: i64 = 137;
 /// Docker's default `interval` of a health check.
 const HEALTH_INTERVAL_MS: u64 = 30_000;
 /// Docker's default `retries`.
@@ -35,7 +35,7 @@ struct Run {
 
 impl Process {
     pub(super) fn new(behaviour: Behaviour, health: Option<&HealthSpec>) -> Self {
-        let health = verdict(behaviour.health, health);
+        let health = health_result(behaviour.health, health);
         Self { behaviour, health, run: None, sick: false, paused: false, n_starts: 0 }
     }
 
@@ -69,7 +69,7 @@ impl Process {
     }
 
     /// Makes its health check fail from now on.
-    pub(super) fn sicken(&mut self) {
+    pub(super) fn make_unhealthy(&mut self) {
         self.sick = true;
     }
 
@@ -83,7 +83,7 @@ impl Process {
         self.paused = false;
         let Some(run) = &mut self.run else { return now };
         let (after, code) = if self.behaviour.stop_delay > grace {
-            (grace, KILLED)
+            (grace, EXIT_SIGKILL)
         } else {
             (self.behaviour.stop_delay, self.behaviour.stop_code)
         };
@@ -103,7 +103,7 @@ impl Process {
         if let Some(Run { end: Some((end, code, _)), .. }) = &mut self.run
             && *end >= now
         {
-            (*end, *code) = (now, KILLED);
+            (*end, *code) = (now, EXIT_SIGKILL);
         }
     }
 
@@ -160,7 +160,7 @@ impl Process {
         }
     }
 
-    fn moments(&self) -> impl Iterator<Item = Moment> {
+    fn transition_times(&self) -> impl Iterator<Item = Moment> {
         let run = self.run;
         let judged = self.health.zip(run).map(|(health, run)| run.since + health.after);
         let end = run.and_then(|run| run.end).map(|(end, _, _)| end);
@@ -170,17 +170,17 @@ impl Process {
 
     /// Returns the time of its next automatic change.
     pub(super) fn next_change(&self, now: Moment) -> Option<Moment> {
-        self.moments().filter(|at| *at > now).min()
+        self.transition_times().filter(|at| *at > now).min()
     }
 
     /// Returns true if it changed after `from`, up to `to`.
     pub(super) fn changes_within(&self, from: Moment, to: Moment) -> bool {
-        self.moments().any(|at| from < at && at <= to)
+        self.transition_times().any(|at| from < at && at <= to)
     }
 }
 
 /// Uses the image's check, unless the spec has one, which succeeds the first time. `CMD false` always fails.
-fn verdict(image: Option<FakeHealth>, spec: Option<&HealthSpec>) -> Option<FakeHealth> {
+fn health_result(image: Option<FakeHealth>, spec: Option<&HealthSpec>) -> Option<FakeHealth> {
     let Some(spec) = spec else { return image };
     let interval = Duration::from_millis(spec.interval_ms.unwrap_or(HEALTH_INTERVAL_MS));
     let words: Option<Vec<&str>> =

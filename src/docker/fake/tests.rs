@@ -8,7 +8,7 @@ use super::*;
 use muster_core::model::Health;
 
 #[tokio::test]
-async fn a_fake_engine_keeps_the_contract() {
+async fn fake_engine_keeps_the_contract() {
     let engine = FakeEngine::default();
     engine.with(|host| host.add_image("base:1", scripted_image()));
     let base = Base {
@@ -40,7 +40,7 @@ fn host(behaviour: Behaviour) -> FakeHost {
 
 /// Checks the state of a single container at the given milliseconds.
 #[track_caller]
-fn check_life(host: &mut FakeHost, moments: &[u64], expected: &str) {
+fn check_lifecycle(host: &mut FakeHost, moments: &[u64], expected: &str) {
     let told: Vec<_> = moments
         .iter()
         .map(|at| {
@@ -60,7 +60,7 @@ fn check_life(host: &mut FakeHost, moments: &[u64], expected: &str) {
 }
 
 #[test]
-fn a_container_lives_as_scripted() {
+fn container_follows_its_scripted_lifecycle() {
     let mut host = host(Behaviour {
         start_delay: Duration::from_millis(100),
         health: Some(FakeHealth { after: Duration::from_millis(50), verdict: Health::Healthy }),
@@ -69,7 +69,7 @@ fn a_container_lives_as_scripted() {
     });
     host.run(&web()).unwrap();
     assert_eq!(host.next_change(), Some(Moment(100)));
-    check_life(
+    check_lifecycle(
         &mut host,
         &[99, 100, 150, 999, 1000],
         "99 Created Starting, 100 Running Starting, 150 Running Healthy, 999 Running Healthy, \
@@ -79,7 +79,7 @@ fn a_container_lives_as_scripted() {
 }
 
 #[test]
-fn changes_by_time_raise_the_version() {
+fn timed_changes_increment_the_version() {
     let mut host =
         host(Behaviour { start_delay: Duration::from_millis(100), ..Behaviour::default() });
     host.run(&web()).unwrap();
@@ -93,37 +93,37 @@ fn changes_by_time_raise_the_version() {
 }
 
 #[test]
-fn a_slow_stop_ends_in_a_kill() {
+fn slow_container_is_killed_after_the_grace_period() {
     let mut host = host(Behaviour { stop_delay: Duration::from_secs(5), ..Behaviour::default() });
     let id = host.run(&web()).unwrap();
     assert_eq!(host.stop(&id, Duration::from_secs(1)).unwrap(), Moment(1000));
-    check_life(&mut host, &[999, 1000], "999 Running None, 1000 137 false");
+    check_lifecycle(&mut host, &[999, 1000], "999 Running None, 1000 137 false");
 }
 
 #[test]
-fn a_power_cut_ends_what_ran_and_keeps_what_is_there() {
+fn power_cycle_kills_processes_and_keeps_containers() {
     let mut host = host(Behaviour::default());
     let id = host.run(&web()).unwrap();
     host.tick(Moment(10));
     host.power_cycle();
-    check_life(&mut host, &[10], "10 137 false");
+    check_lifecycle(&mut host, &[10], "10 137 false");
     host.start(&id).unwrap();
-    check_life(&mut host, &[11], "11 Running None");
+    check_lifecycle(&mut host, &[11], "11 Running None");
 }
 
 #[test]
-fn containers_go_on_while_the_engine_is_down() {
+fn containers_keep_running_while_the_engine_is_down() {
     let mut host = host(Behaviour::default());
     host.run(&web()).unwrap();
     host.set_up(false);
     assert!(matches!(host.containers(), Err(EngineError::Unreachable { .. })));
     assert!(matches!(host.run(&web()), Err(EngineError::Unreachable { .. })));
     host.set_up(true);
-    check_life(&mut host, &[5], "5 Running None");
+    check_lifecycle(&mut host, &[5], "5 Running None");
 }
 
 #[tokio::test]
-async fn a_build_gives_what_was_scripted() {
+async fn build_returns_the_scripted_result() {
     let engine = FakeEngine::default();
     engine.script_build("bad:1", Err("step 2 failed".to_owned()));
     for (reference, expected) in [("good:1", true), ("bad:1", false)] {

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use serde_json::json;
 use tar::{Builder, EntryType, Header};
 
-use super::{Data, Descriptor, StoredImage, hex};
+use super::{Descriptor, LayerData, StoredImage, hex};
 use muster_core::model::{full_reference, split_tag};
 
 const BLOBS: &str = "blobs/sha256/";
@@ -41,11 +41,11 @@ pub(crate) fn write(
         }
         let path = path(&layer.blob)?;
         match data {
-            Data::File(file) => append(&mut archive, &path, layer.size, File::open(file)?)?,
-            Data::Split(split) => append(&mut archive, &path, layer.size, split.read()?)?,
+            LayerData::File(file) => append(&mut archive, &path, layer.size, File::open(file)?)?,
+            LayerData::Split(split) => append(&mut archive, &path, layer.size, split.read()?)?,
         }
     }
-    for (name, content) in descriptions(image, tag)? {
+    for (name, content) in metadata_files(image, tag)? {
         append(&mut archive, name, content.len() as u64, content.as_bytes())?;
     }
     archive.into_inner()?.flush()
@@ -56,7 +56,7 @@ fn path(digest: &str) -> io::Result<String> {
 }
 
 /// Returns the files that describe the archive, by name.
-fn descriptions(image: &StoredImage, tag: &str) -> io::Result<[(&'static str, String); 3]> {
+fn metadata_files(image: &StoredImage, tag: &str) -> io::Result<[(&'static str, String); 3]> {
     let Descriptor { media_type, digest, size } =
         image.index.as_ref().unwrap_or(&image.manifest).descriptor();
     let index = json!({
@@ -100,18 +100,18 @@ fn append(
     size: u64,
     data: impl Read,
 ) -> io::Result<()> {
-    let mut exact = Exact { data, left: size };
+    let mut exact = ExactReader { data, left: size };
     archive.append_data(&mut header(size, 0o644), path, &mut exact)?;
     if exact.left > 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
 }
 
 /// Limits a file to `left` bytes, because a longer one would corrupt the archive.
-struct Exact<R> {
+struct ExactReader<R> {
     data: R,
     left: u64,
 }
 
-impl<R: Read> Read for Exact<R> {
+impl<R: Read> Read for ExactReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let n_read = (&mut self.data).take(self.left).read(buffer)?;
         self.left -= n_read as u64;

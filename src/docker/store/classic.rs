@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::tar_split::Split;
-use super::{Blob, Data, Descriptor, Known, Layer, StoredImage, digest, hex};
+use super::tar_split::SplitLayer;
+use super::{Blob, Descriptor, ImageDetails, Layer, LayerData, StoredImage, digest, hex};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
@@ -16,14 +16,14 @@ const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 
 /// Docker's image store on disk.
 #[derive(Debug, Clone)]
-pub(crate) struct Classic {
+pub(crate) struct ClassicStore {
     /// Folder with the metadata of images and layers.
     images: PathBuf,
     /// Folder with the files of the layers.
     files: PathBuf,
 }
 
-impl Classic {
+impl ClassicStore {
     /// `folder` is the daemon's data folder.
     pub(super) fn new(folder: &Path) -> Self {
         Self { images: folder.join("image/overlay2"), files: folder.join("overlay2") }
@@ -33,7 +33,7 @@ impl Classic {
         Ok(self.images.join("layerdb/sha256").join(hex(chain_id)?))
     }
 
-    pub(super) fn open(&self, image: &Known) -> io::Result<StoredImage> {
+    pub(super) fn open(&self, image: &ImageDetails) -> io::Result<StoredImage> {
         let config = self.images.join("imagedb/content/sha256").join(hex(&image.id)?);
         let config = Blob::new(CONFIG, fs::read(config)?);
         let layers = image.diff_ids.iter().zip(chain_ids(&image.diff_ids));
@@ -41,10 +41,10 @@ impl Classic {
             let about = self.layer(&chain_id)?;
             let cache_id = fs::read_to_string(about.join("cache-id"))?;
             let files = self.files.join(cache_id.trim()).join("diff");
-            let split = Split::open(about.join("tar-split.json.gz"), files)?;
+            let split = SplitLayer::open(about.join("tar-split.json.gz"), files)?;
             let layer =
                 Layer { diff_id: diff_id.clone(), blob: diff_id.clone(), size: split.size() };
-            Ok((layer, Data::Split(split)))
+            Ok((layer, LayerData::Split(split)))
         });
         let layers: Vec<_> = layers.collect::<io::Result<_>>()?;
         let manifest = manifest(&config, layers.iter().map(|(layer, _)| layer));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{Blob, Data, Descriptor, Known, Layer, StoredImage, hex, invalid};
+use super::{Blob, Descriptor, ImageDetails, Layer, LayerData, StoredImage, hex, invalid};
 
 const BLOBS: &str = "io.containerd.content.v1.content/blobs/sha256";
 /// Maximum size of a manifest, index or config in bytes.
@@ -37,12 +37,12 @@ struct RootFs {
 
 /// The folders of a containerd image store.
 #[derive(Debug, Clone)]
-pub(crate) struct Content {
+pub(crate) struct ContentStore {
     /// Folders to search for a file.
     folders: [PathBuf; 2],
 }
 
-impl Content {
+impl ContentStore {
     /// `docker` is the daemon's data folder. The daemon runs its own containerd unless the system provides one.
     pub(super) fn new(docker: &Path, system: &Path) -> Self {
         Self { folders: [docker.join("containerd/daemon").join(BLOBS), system.join(BLOBS)] }
@@ -69,7 +69,7 @@ impl Content {
         })
     }
 
-    pub(super) fn open(&self, image: &Known) -> io::Result<StoredImage> {
+    pub(super) fn open(&self, image: &ImageDetails) -> io::Result<StoredImage> {
         let top = self.read(&image.id, "")?;
         let Ok(index) = parse::<Index>(&top) else {
             let media_type = media_type(&top, "application/vnd.oci.image.manifest.v1+json");
@@ -86,7 +86,7 @@ impl Content {
         Ok(StoredImage { index: Some(Blob { media_type, ..top }), ..found })
     }
 
-    fn with_manifest(&self, manifest: Blob, image: &Known) -> io::Result<StoredImage> {
+    fn with_manifest(&self, manifest: Blob, image: &ImageDetails) -> io::Result<StoredImage> {
         let Manifest { config, layers } = parse(&manifest)?;
         let config = self.read(&config.digest, &config.media_type)?;
         let diff_ids = parse::<Config>(&config)?.rootfs.diff_ids;
@@ -96,7 +96,7 @@ impl Content {
         let layers =
             diff_ids.into_iter().zip(layers).map(|(diff_id, Descriptor { digest, .. })| {
                 let (path, size) = self.find(&digest)?;
-                Ok((Layer { diff_id, blob: digest, size }, Data::File(path)))
+                Ok((Layer { diff_id, blob: digest, size }, LayerData::File(path)))
             });
         let layers = layers.collect::<io::Result<_>>()?;
         Ok(StoredImage { config, manifest, index: None, layers })

@@ -55,13 +55,13 @@ type Entries = StreamDeserializer<'static, IoRead<BufReader<GzDecoder<File>>>, E
 
 /// A layer whose archive can be restored.
 #[derive(Debug)]
-pub(super) struct Split {
+pub(super) struct SplitLayer {
     metadata: PathBuf,
     files: PathBuf,
     size: u64,
 }
 
-impl Split {
+impl SplitLayer {
     /// Reads the metadata once to determine the size of the archive.
     pub(super) fn open(metadata: PathBuf, files: PathBuf) -> io::Result<Self> {
         let mut split = Self { metadata, files, size: 0 };

@@ -44,8 +44,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ufw_allows_a_port_by_the_first_rule_that_matches() {
-        let [port, _] = Port::of_agent(7400);
+    fn ufw_uses_the_first_matching_rule() {
+        let [port, _] = Port::for_agent(7400);
         let check = |rules: &[&str], expected: bool| {
             let text: Vec<_> =
                 rules.iter().map(|rule| format!("-A ufw-user-input {rule}")).collect();
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn firewalld_allows_single_ports_and_ranges() {
-        let [udp, tcp] = Port::of_agent(7400);
+        let [udp, tcp] = Port::for_agent(7400);
         assert!(firewalld_allows("80/tcp 7400/udp\n", udp));
         assert!(firewalld_allows("muster\n  ports: 7000-7999/tcp\n", tcp));
         assert!(!firewalld_allows("80/tcp 7400/udp\n", tcp));

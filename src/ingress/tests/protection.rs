@@ -8,7 +8,7 @@ use super::*;
 const ANNA: &str = "anna:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
 const CREDENTIALS: &str = "Authorization: Basic YW5uYTpvcGVuIHNlc2FtZQ==";
 
-fn below(path: &str, filters: Filters) -> Route {
+fn route_at(path: &str, filters: Filters) -> Route {
     Route { paths: vec![PathMatch::Prefix(path.to_owned())], filters, ..http() }
 }
 
@@ -20,12 +20,12 @@ fn with_header(request: &str, header: &str) -> String {
     request.replace("Connection", &format!("{header}\r\nConnection"))
 }
 
-impl Bench {
+impl TestIngress {
     /// Serves all routes with one replica of one service.
     fn with_service(routes: Vec<Route>) -> Self {
         let (bench, (replica, _)) = (Self::new(), replica());
         let routes = routes.into_iter().map(|route| site("web", route, &[replica]));
-        bench.order(Order::Serve(Sites { routes: routes.collect() }));
+        bench.command(ControlCommand::Serve(Sites { routes: routes.collect() }));
         bench
     }
 
@@ -33,7 +33,7 @@ impl Bench {
     #[track_caller]
     fn check(&self, cases: &[(&str, &str)]) {
         for (path, expected) in cases {
-            assert_eq!(outcome(&self.raw(&get(path))), *expected, "{path}");
+            assert_eq!(outcome(&self.send_http(&get(path))), *expected, "{path}");
         }
     }
 }
@@ -50,13 +50,13 @@ fn outcome(response: &str) -> &str {
 fn every_spelling_of_a_protected_path_is_refused() {
     let lan = Filters { clients: ["192.0.2.0/24".parse().unwrap()].into(), ..Filters::default() };
     let login =
-        Route { paths: vec![PathMatch::Exact("/login".to_owned())], ..below("", password()) };
-    let bench = Bench::with_service(vec![
+        Route { paths: vec![PathMatch::Exact("/login".to_owned())], ..route_at("", password()) };
+    let bench = TestIngress::with_service(vec![
         http(),
-        below("/admin", password()),
-        below("/lan", lan),
-        below("/caf%c3%a9", password()),
-        below("/%40me", password()),
+        route_at("/admin", password()),
+        route_at("/lan", lan),
+        route_at("/caf%c3%a9", password()),
+        route_at("/%40me", password()),
         login,
     ]);
     bench.check(&[
@@ -87,7 +87,7 @@ fn every_spelling_of_a_protected_path_is_refused() {
         ("/login/x/..", "400"),
         ("/%u0061dmin", "400"),
     ]);
-    let signed_in = bench.raw(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
+    let signed_in = bench.send_http(&with_header(&get("//x/../%61dmin/?a=/../b"), CREDENTIALS));
     assert_eq!(outcome(&signed_in), "/admin/?a=/../b");
 }
 
@@ -101,18 +101,19 @@ fn encoded_slashes_and_parameters_reach_the_backend_unchanged() {
         "/100%25%20sure",
         "/Administrator",
     ];
-    let bench = Bench::with_service(vec![http(), below("/admin", password())]);
+    let bench = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
     bench.check(&paths.map(|path| (path, path)));
-    let undivided = Bench::with_service(vec![http()]);
+    let undivided = TestIngress::with_service(vec![http()]);
     undivided.check(&[("/x/..%2Fadmin", "/x/..%2Fadmin")]);
 }
 
 #[test]
 fn open_path_gives_no_access_to_the_rest_of_the_backend() {
-    let public = || below("/public", Filters::default());
+    let public = || route_at("/public", Filters::default());
     let cases = [("/public/a%2Fb", "/public/a%2Fb"), ("/public/..%2Fsecret", "400")];
-    Bench::with_service(vec![public()]).check(&cases);
-    Bench::with_service(vec![public(), Route { filters: password(), ..http() }]).check(&cases);
+    TestIngress::with_service(vec![public()]).check(&cases);
+    TestIngress::with_service(vec![public(), Route { filters: password(), ..http() }])
+        .check(&cases);
 }
 
 #[test]
@@ -120,32 +121,32 @@ fn rewritten_path_cannot_leave_its_prefix() {
     let strip = |filters| Filters { strip_prefixes: vec!["/api".to_owned()], ..filters };
     let routes = vec![
         http(),
-        below("/api", strip(Filters::default())),
-        below("/api/admin", strip(password())),
+        route_at("/api", strip(Filters::default())),
+        route_at("/api/admin", strip(password())),
     ];
-    Bench::with_service(routes).check(&[
+    TestIngress::with_service(routes).check(&[
         ("/api/a%2Fb", "/a%2Fb"),
         ("/api//admin", "401"),
         ("/api/..%2Fadmin", "400"),
         ("/api/\\host/admin", "400"),
     ]);
     let filters = Filters { add_prefix: "/public".to_owned(), ..Filters::default() };
-    Bench::with_service(vec![Route { filters, ..http() }])
+    TestIngress::with_service(vec![Route { filters, ..http() }])
         .check(&[("/../secret", "/public/secret"), ("/..%2Fsecret", "400")]);
 }
 
 #[test]
 fn other_scheme_does_not_bypass_a_protected_path() {
-    let secure = Route { tls: RouteTls::Https, ..below("/admin", password()) };
-    Bench::with_service(vec![http(), secure]).check(&[("/admin", "308"), ("/x", "/x")]);
-    let bench = Bench::with_service(vec![Route::default(), below("/admin", password())]);
-    assert_eq!(outcome(&bench.secure(&get("/admin"))), "401");
+    let secure = Route { tls: RouteTls::Https, ..route_at("/admin", password()) };
+    TestIngress::with_service(vec![http(), secure]).check(&[("/admin", "308"), ("/x", "/x")]);
+    let bench = TestIngress::with_service(vec![Route::default(), route_at("/admin", password())]);
+    assert_eq!(outcome(&bench.send_https(&get("/admin"))), "401");
 }
 
 #[test]
-fn host_header_decides_regardless_of_its_spelling_and_the_tls_name() {
+fn routing_uses_the_normalized_host_header_not_sni() {
     let named = |host: &str, route| Route { hosts: [host.to_owned()].into(), ..route };
-    let bench = Bench::with_service(vec![
+    let bench = TestIngress::with_service(vec![
         named("*.example", Route::default()),
         named("admin.example", Route { filters: password(), ..Route::default() }),
         named("db.example", Route { tls: RouteTls::Passthrough, ..Route::default() }),
@@ -156,16 +157,17 @@ fn host_header_decides_regardless_of_its_spelling_and_the_tls_name() {
         ("a.example:1@admin.example", "400"),
         ("db.example", "421"),
     ] {
-        assert_eq!(outcome(&bench.secure(&get("/").replace(HOST, host))), status, "{host}");
+        assert_eq!(outcome(&bench.send_https(&get("/").replace(HOST, host))), status, "{host}");
     }
-    let response = bench.secure(&get("https://b.example/").replace(HOST, "admin.example"));
+    let response = bench.send_https(&get("https://b.example/").replace(HOST, "admin.example"));
     assert!(response.contains("\r\nhost: b.example\r\n"), "{response}");
     assert!(!response.contains("admin.example"), "{response}");
 }
 
 #[test]
-fn name_of_a_service_is_never_resolved_by_the_host() {
-    let (bench, (backend, _), (on_loopback, n_requests)) = (Bench::new(), replica(), replica());
+fn service_name_is_never_resolved_by_the_host() {
+    let (bench, (backend, _), (on_loopback, n_requests)) =
+        (TestIngress::new(), replica(), replica());
     let port = on_loopback.port();
     let no_replicas = |name: &str| BTreeMap::from([(format!("{name}:{port}"), Vec::new())]);
     for (name, others) in [
@@ -177,7 +179,7 @@ fn name_of_a_service_is_never_resolved_by_the_host() {
             ForwardAuth { address: format!("http://{name}:{port}/"), headers: <_>::default() };
         let filters = Filters { forward_auth: Some(auth), ..Filters::default() };
         let site = SiteRoute { others, ..site("web", Route { filters, ..http() }, &[backend]) };
-        bench.order(Order::Serve(Sites { routes: vec![site] }));
+        bench.command(ControlCommand::Serve(Sites { routes: vec![site] }));
         bench.check(&[("/", "502")]);
     }
     assert_eq!(n_requests.load(SeqCst), 0);
@@ -186,34 +188,36 @@ fn name_of_a_service_is_never_resolved_by_the_host() {
 #[test]
 fn label_routes_of_earlier_releases_keep_their_protection() {
     let stored = |origin, route| Route { origin, ..route };
-    let routes = |origin| vec![stored(origin, http()), stored(origin, below("/login", password()))];
-    Bench::with_service(routes(RouteOrigin::Traefik)).check(&[("/login.php", "401")]);
-    Bench::with_service(routes(RouteOrigin::Caddy)).check(&[("/LOGIN/", "401")]);
+    let routes =
+        |origin| vec![stored(origin, http()), stored(origin, route_at("/login", password()))];
+    TestIngress::with_service(routes(RouteOrigin::Traefik)).check(&[("/login.php", "401")]);
+    TestIngress::with_service(routes(RouteOrigin::Caddy)).check(&[("/LOGIN/", "401")]);
 }
 
 #[test]
-fn rank_of_a_label_route_does_not_override_x_ingress() {
+fn label_route_rank_does_not_override_x_ingress() {
     let rule = Some(ProxyRule { rank: 100, ..ProxyRule::default() });
     let labelled = Route { origin: RouteOrigin::Traefik, rule, ..http() };
-    Bench::with_service(vec![labelled, below("/admin", password())]).check(&[("/admin", "401")]);
+    TestIngress::with_service(vec![labelled, route_at("/admin", password())])
+        .check(&[("/admin", "401")]);
 }
 
 #[test]
-fn route_with_an_invalid_rule_is_closed() {
-    let (bench, (backend, _)) = (Bench::new(), replica());
+fn route_with_an_invalid_rule_fails_closed() {
+    let (bench, (backend, _)) = (TestIngress::new(), replica());
     let matcher = Some(Matcher::PathRegex("[".to_owned()));
     let rule = Some(ProxyRule { matcher, ..ProxyRule::default() });
     let route = Route { origin: RouteOrigin::Traefik, rule, ..http() };
-    let order = Order::Serve(Sites { routes: vec![site("web", route, &[backend])] });
-    assert!(matches!(bench.ingress.carry_out(order, Vec::new()).0, Answer::Partly(_)));
+    let order = ControlCommand::Serve(Sites { routes: vec![site("web", route, &[backend])] });
+    assert!(matches!(bench.ingress.execute(order, Vec::new()).0, ControlResponse::Partly(_)));
     bench.check(&[("/", "403")]);
 }
 
 #[test]
-fn headers_cannot_name_another_path_or_open_a_tunnel() {
-    let bench = Bench::with_service(vec![http(), below("/admin", password())]);
+fn headers_cannot_override_the_path_or_open_a_tunnel() {
+    let bench = TestIngress::with_service(vec![http(), route_at("/admin", password())]);
     let request = with_header(&get("/"), "X-Original-URL: /admin\r\nUpgrade: h2c");
-    let response = bench.raw(&request.replace("close", "close, upgrade"));
+    let response = bench.send_http(&request.replace("close", "close, upgrade"));
     assert_eq!(outcome(&response), "/");
     assert!(!response.contains("/admin") && !response.contains("h2c"), "{response}");
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map as JsonMap, Value, json};
 
-use super::template::{Marks, text};
+use super::template::{Placeholders, text};
 use super::values::{Values, key};
-use super::{Source, switches, texts};
+use super::{ChartSource, switches, texts};
 use crate::draft::Entry;
 use crate::object::{Body, ConfigMap, Secret};
 use crate::{File, yaml};
@@ -15,11 +15,12 @@ use crate::{File, yaml};
 pub(super) fn convert(
     entry: &Entry,
     values: &mut Values,
-    source: &Source<'_>,
+    source: &ChartSource<'_>,
 ) -> (String, Vec<File>) {
     let name = &entry.object.metadata.name;
     let mut object = yaml::value(&entry.object);
-    let mut work = Work { marks: Marks::of(&object), values, source, entry };
+    let mut work =
+        TemplateBuilder { marks: Placeholders::for_object(&object), values, source, entry };
     if let Some(metadata) = object["metadata"].as_object_mut() {
         metadata.remove("namespace");
     }
@@ -65,12 +66,12 @@ pub(super) fn convert(
             let at = format!(".Values.{}.service", key(name));
             object["spec"]["type"] = work.marks.inline(format!("{{{{ {at}.type }}}}"));
             object["metadata"]["annotations"] =
-                work.marks.line(texts::with(&format!("{at}.annotations")));
+                work.marks.line(texts::optional_key(&format!("{at}.annotations")));
             work.selector(&mut object, "/spec/selector");
         }
         Body::Service { .. } => work.selector(&mut object, "/spec/selector"),
         Body::PodDisruptionBudget { .. } => {
-            return (texts::disruption(&work.values.chart, name, &key(name)), Vec::new());
+            return (texts::disruption_budget(&work.values.chart, name, &key(name)), Vec::new());
         }
         Body::NetworkPolicy { .. } => work.selector(&mut object, "/spec/podSelector/matchLabels"),
         Body::Deployment { .. } | Body::StatefulSet { .. } | Body::DaemonSet { .. } => {
@@ -102,12 +103,12 @@ fn line(key: &str, value: &Value) -> String {
 }
 
 /// Takes the keys out of an object.
-fn taken(object: &mut Value) -> impl Iterator<Item = (String, Value)> + use<> {
+fn take_keys(object: &mut Value) -> impl Iterator<Item = (String, Value)> + use<> {
     object.as_object_mut().map(std::mem::take).into_iter().flatten()
 }
 
 /// Names of objects that a pod refers to.
-fn names_in<'a>(value: &'a Value, found: &mut BTreeSet<&'a str>) {
+fn referenced_names<'a>(value: &'a Value, found: &mut BTreeSet<&'a str>) {
     match value {
         Value::Object(map) => {
             for (key, value) in map {
@@ -115,23 +116,23 @@ fn names_in<'a>(value: &'a Value, found: &mut BTreeSet<&'a str>) {
                     Some(name) if matches!(key.as_str(), "name" | "secretName") => {
                         found.insert(name);
                     }
-                    Some(_) | None => names_in(value, found),
+                    Some(_) | None => referenced_names(value, found),
                 }
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| names_in(item, found)),
+        Value::Array(items) => items.iter().for_each(|item| referenced_names(item, found)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-struct Work<'a> {
-    marks: Marks,
+struct TemplateBuilder<'a> {
+    marks: Placeholders,
     values: &'a mut Values,
-    source: &'a Source<'a>,
+    source: &'a ChartSource<'a>,
     entry: &'a Entry,
 }
 
-impl Work<'_> {
+impl TemplateBuilder<'_> {
     /// Replaces the labels of the project with those of the release. Keeps all others.
     fn labels(&mut self, object: &mut Value, pointer: &str) {
         self.common(object, pointer, "labels");
@@ -167,7 +168,7 @@ impl Work<'_> {
                     "{{{{- if not {at}.autoscaling.enabled }}}}\n@KEY@: {{{{ {at}.replicas }}}}\n{{{{- end }}}}"
                 );
                 // Before the selector, where people look for it.
-                let spec = taken(&mut object["spec"]).filter(|(key, _)| key != "replicas");
+                let spec = take_keys(&mut object["spec"]).filter(|(key, _)| key != "replicas");
                 let first = ("replicas".to_owned(), self.marks.line(piece));
                 object["spec"] = std::iter::once(first).chain(spec).collect();
             }
@@ -199,7 +200,7 @@ impl Work<'_> {
             piece.push_str(&line(key, value));
         }
         let mut read = BTreeSet::new();
-        names_in(&template["spec"], &mut read);
+        referenced_names(&template["spec"], &mut read);
         let mut has_static = annotations.is_some_and(|all| !all.is_empty());
         for name in read {
             for kind in ["ConfigMap", "Secret"] {
@@ -220,24 +221,23 @@ impl Work<'_> {
                 "{piece}\n{{{{- with {more} }}}}\n  {{{{- toYaml . | nindent @INDENT@ }}}}\n{{{{- end }}}}"
             )
         } else {
-            texts::with(&more)
+            texts::optional_key(&more)
         };
         let labels = template["metadata"]["labels"].take();
         template["metadata"] = json!({"annotations": self.marks.line(piece), "labels": labels});
     }
 
     fn pod(&mut self, spec: &mut Value, at: &str) {
-        let mut first =
-            json!({"imagePullSecrets": self.marks.line(texts::with(".Values.imagePullSecrets"))});
-        for (key, value) in taken(spec) {
+        let mut first = json!({"imagePullSecrets": self.marks.line(texts::optional_key(".Values.imagePullSecrets"))});
+        for (key, value) in take_keys(spec) {
             if !matches!(key.as_str(), "nodeSelector" | "affinity") {
                 first[key] = value;
             }
         }
         first["securityContext"] =
-            self.marks.line(texts::with(&format!("{at}.podSecurityContext")));
+            self.marks.line(texts::optional_key(&format!("{at}.podSecurityContext")));
         for key in ["nodeSelector", "affinity", "tolerations"] {
-            first[key] = self.marks.line(texts::with(&format!("{at}.{key}")));
+            first[key] = self.marks.line(texts::optional_key(&format!("{at}.{key}")));
         }
         for list in ["initContainers", "containers"] {
             let containers = first.get_mut(list).and_then(Value::as_array_mut);
@@ -279,11 +279,11 @@ impl Work<'_> {
             ));
         }
         if let Some(own) = &own {
-            let piece = texts::with(&format!(".Values.{own}.securityContext"));
+            let piece = texts::optional_key(&format!(".Values.{own}.securityContext"));
             first["securityContext"] = self.marks.line(piece);
         }
         let before = ["command", "args", "workingDir", "stdin", "tty", "ports", "envFrom"];
-        let mut rest: JsonMap<String, Value> = taken(container).collect();
+        let mut rest: JsonMap<String, Value> = take_keys(container).collect();
         for key in before {
             if let Some(value) = rest.shift_remove(key) {
                 first[key] = value;
@@ -292,7 +292,7 @@ impl Work<'_> {
         if let Some(own) = own {
             let at = format!(".Values.{own}");
             first["env"] = self.env(rest.get("env"), &format!("{at}.env"));
-            first["resources"] = self.marks.line(texts::with(&format!("{at}.resources")));
+            first["resources"] = self.marks.line(texts::optional_key(&format!("{at}.resources")));
         }
         for (key, value) in rest {
             if first.get(&key).is_none() {
@@ -320,7 +320,7 @@ impl Work<'_> {
     }
 
     fn claim(&mut self, spec: &mut Value, at: &str, class: Option<Value>) {
-        spec["accessModes"] = self.marks.line(texts::with(&format!("{at}.accessModes")));
+        spec["accessModes"] = self.marks.line(texts::optional_key(&format!("{at}.accessModes")));
         spec["resources"]["requests"]["storage"] =
             self.marks.inline(format!("{{{{ {at}.size | quote }}}}"));
         // An empty class selects volumes without a class, and is no setting.

@@ -5,7 +5,7 @@ use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value, json};
 
 /// Maps with arbitrary keys.
-const OPEN: [&str; 11] = [
+const FREE_FORM_MAPS: [&str; 11] = [
     "env",
     "annotations",
     "podAnnotations",
@@ -20,7 +20,7 @@ const OPEN: [&str; 11] = [
 ];
 
 /// The schema as text.
-pub(super) fn of(values: &Map<String, Value>) -> String {
+pub(super) fn generate(values: &Map<String, Value>) -> String {
     let schema = Section {
         schema: Some("http://json-schema.org/draft-07/schema#"),
         kind: "object",
@@ -52,7 +52,7 @@ impl Serialize for Properties<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         for (key, value) in self.values {
-            map.serialize_entry(key, &Shape { key, value })?;
+            map.serialize_entry(key, &ValueSchema { key, value })?;
         }
         if self.is_top {
             // Helm adds its own.
@@ -63,16 +63,18 @@ impl Serialize for Properties<'_> {
 }
 
 /// The schema of a value.
-struct Shape<'a> {
+struct ValueSchema<'a> {
     key: &'a str,
     value: &'a Value,
 }
 
-impl Serialize for Shape<'_> {
+impl Serialize for ValueSchema<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let key = self.key;
         match self.value {
-            Value::Object(_) if OPEN.contains(&key) => serializer.collect_map([("type", "object")]),
+            Value::Object(_) if FREE_FORM_MAPS.contains(&key) => {
+                serializer.collect_map([("type", "object")])
+            }
             Value::Object(values) => {
                 let section = Section {
                     schema: None,

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::template::Marks;
+use super::template::Placeholders;
 use super::values::Values;
 use crate::draft::Entry;
 
 /// Makes containers depend on the profiles of the services that need them, and volumes on those of the containers
 /// that mount them.
-pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut Marks) {
+pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut Placeholders) {
     let Some(template) = entry.object.body.template() else { return };
     // Conditions of the whole workload need not be repeated.
-    let whole = values.switches(&entry.owners);
+    let whole = values.enabled_condition(&entry.owners);
     let mut owners: BTreeMap<(&str, &str), BTreeSet<&String>> = BTreeMap::new();
     for container in template.spec.init_containers.iter().chain(&template.spec.containers) {
         let of_container = entry.parts.get(&container.name).into_iter().flatten();
@@ -28,7 +28,7 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
         let condition = |item: &Value| {
             let owners = owners.get(&(section, item["name"].as_str()?))?;
             let owners: Vec<String> = owners.iter().map(|it| (*it).clone()).collect();
-            values.switches(&owners).filter(|it| whole.as_ref() != Some(it))
+            values.enabled_condition(&owners).filter(|it| whole.as_ref() != Some(it))
         };
         let mut conditions = Vec::new();
         for item in std::mem::take(items) {
@@ -51,7 +51,7 @@ pub(super) fn set(spec: &mut Value, entry: &Entry, values: &Values, marks: &mut 
 }
 
 /// Omits a list while all its items are disabled.
-fn guard(spec: &mut Value, list: &str, conditions: &[String], marks: &mut Marks) {
+fn guard(spec: &mut Value, list: &str, conditions: &[String], marks: &mut Placeholders) {
     let any: Vec<String> = conditions.iter().map(|it| format!("({it})")).collect();
     let mut guarded = json!({});
     for (key, value) in spec.as_object().into_iter().flatten() {

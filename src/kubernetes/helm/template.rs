@@ -9,14 +9,14 @@ use crate::yaml;
 
 /// Marks and their expressions.
 #[derive(Debug)]
-pub(super) struct Marks {
+pub(super) struct Placeholders {
     /// The prefix of all marks, which occurs nowhere in the object.
     word: String,
-    places: Vec<Place>,
+    places: Vec<Substitution>,
 }
 
 #[derive(Debug)]
-enum Place {
+enum Substitution {
     /// A value within a line.
     Inline(String),
     /// The whole line of a key; `@KEY@` stands for the key, `@INDENT@` for the columns that what is
@@ -34,9 +34,9 @@ pub(super) fn text(text: &str) -> String {
         .replace("@INDENT@", "@{{ \"INDENT\" }}@")
 }
 
-impl Marks {
+impl Placeholders {
     /// Marks for an object.
-    pub(super) fn of(object: &Value) -> Self {
+    pub(super) fn for_object(object: &Value) -> Self {
         let mut word = "MUSTERMARK".to_owned();
         while has_word(object, &word) {
             word.push('X');
@@ -46,20 +46,20 @@ impl Marks {
 
     /// A value that is an expression: `{{ .Values.a | quote }}`.
     pub(super) fn inline(&mut self, expression: impl Into<String>) -> Value {
-        self.mark(Place::Inline(expression.into()))
+        self.mark(Substitution::Inline(expression.into()))
     }
 
     /// A key whose whole line is a piece of a template.
     pub(super) fn line(&mut self, piece: impl Into<String>) -> Value {
-        self.mark(Place::Line(piece.into()))
+        self.mark(Substitution::Line(piece.into()))
     }
 
     /// An item of a list whose whole line is a piece of a template.
     pub(super) fn item(&mut self, piece: impl Into<String>) -> Value {
-        self.mark(Place::Item(piece.into()))
+        self.mark(Substitution::Item(piece.into()))
     }
 
-    fn mark(&mut self, place: Place) -> Value {
+    fn mark(&mut self, place: Substitution) -> Value {
         self.places.push(place);
         Value::String(format!("{}{:05}X", self.word, self.places.len() - 1))
     }
@@ -77,17 +77,19 @@ impl Marks {
                 }
             };
             match place {
-                Place::Inline(expression) => {
+                Substitution::Inline(expression) => {
                     text.extend([&escaped(before), expression.as_str(), &escaped(after), "\n"]);
                 }
-                Place::Line(piece) => text.push_str(&whole(before, piece)),
-                Place::Item(piece) => text.push_str(&whole(before.trim_end_matches("- "), piece)),
+                Substitution::Line(piece) => text.push_str(&render_line(before, piece)),
+                Substitution::Item(piece) => {
+                    text.push_str(&render_line(before.trim_end_matches("- "), piece))
+                }
             }
         }
         text
     }
 
-    fn find<'a>(&'a self, line: &'a str) -> Option<(&'a str, &'a Place, &'a str)> {
+    fn find<'a>(&'a self, line: &'a str) -> Option<(&'a str, &'a Substitution, &'a str)> {
         let (before, rest) = line.split_once(&self.word)?;
         let (number, after) = rest.split_once('X')?;
         Some((before, self.places.get(number.parse::<usize>().ok()?)?, after))
@@ -114,7 +116,7 @@ fn escaped(text: &str) -> Cow<'_, str> {
     }
 }
 
-fn whole(before: &str, piece: &str) -> String {
+fn render_line(before: &str, piece: &str) -> String {
     let n_spaces = before.len() - before.trim_start().len();
     let key = before.trim().trim_end_matches(':').trim_matches('"');
     let spaces = &before[..n_spaces];
@@ -131,7 +133,7 @@ mod tests {
     use super::*;
 
     /// What Helm makes of a template that has no expressions but ours for braces.
-    fn filled_in(template: &str) -> Value {
+    fn render_like_helm(template: &str) -> Value {
         let text = template
             .replace("@{{ \"KEY\" }}@", "@KEY@")
             .replace("@{{ \"INDENT\" }}@", "@INDENT@")
@@ -140,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn marks_are_told_from_texts() {
+    fn placeholders_do_not_collide_with_text() {
         let mut object = json!({"a": "MUSTERMARK00000X", "b": 1, "c": ["d"]});
-        let mut marks = Marks::of(&object);
+        let mut marks = Placeholders::for_object(&object);
         object["b"] = marks.inline("{{ .Values.b }}");
         object["c"] = json!([marks.item("{{- if .Values.c }}"), "d", marks.item("{{- end }}")]);
         let expected =
@@ -152,15 +154,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_text_stands_in_a_template(
+        fn arbitrary_text_survives_templating(
             text in "([{}@ \t\n:#'\"\\\\a-]|\\{\\{|\\}\\}|@KEY@|on){0,8}",
             any in any::<String>(),
         ) {
             for text in [text, any] {
                 let object = json!({"a": text, "b": [text, {"c": text}]});
-                prop_assert_eq!(filled_in(&Marks::of(&object).render(&object)), object);
+                prop_assert_eq!(render_like_helm(&Placeholders::for_object(&object).render(&object)), object);
                 let line = format!("- {}\n", super::text(&text));
-                prop_assert_eq!(filled_in(&line), json!([text]));
+                prop_assert_eq!(render_like_helm(&line), json!([text]));
             }
         }
     }

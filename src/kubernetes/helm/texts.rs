@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::Source;
+use super::ChartSource;
 use super::template::text;
 use super::values::Values;
 use crate::object::{Body, Exec};
@@ -11,7 +11,7 @@ use crate::yaml;
 use serde_json::json;
 
 /// What is no part of a chart.
-pub(super) const IGNORED: &str = "# Not part of the chart.\n/.git/\n/.gitignore\n/secrets/\n\
+pub(super) const HELMIGNORE: &str = "# Not part of the chart.\n/.git/\n/.gitignore\n/secrets/\n\
     /MIGRATION.md\n/.muster-export\n/*.tgz\n";
 
 /// `Chart.yaml`.
@@ -52,7 +52,7 @@ app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 }
 
 /// A key that is left out while its value is empty.
-pub(super) fn with(at: &str) -> String {
+pub(super) fn optional_key(at: &str) -> String {
     format!(
         "{{{{- with {at} }}}}\n@KEY@:\n  {{{{- toYaml . | nindent @INDENT@ }}}}\n{{{{- end }}}}"
     )
@@ -157,7 +157,7 @@ spec:
 }
 
 /// Keeps all but some pods running while nodes are emptied.
-pub(super) fn disruption(chart: &str, name: &str, key: &str) -> String {
+pub(super) fn disruption_budget(chart: &str, name: &str, key: &str) -> String {
     r#"{{- with .Values.@KEY@.podDisruptionBudget }}
 {{- if .enabled }}
 apiVersion: policy/v1
@@ -235,7 +235,7 @@ WARNING: secrets.{{ $object }}.values.{{ $name }} is empty.
 "#;
 
 /// What is said after an installation.
-pub(super) fn notes(source: &Source<'_>) -> String {
+pub(super) fn notes(source: &ChartSource<'_>) -> String {
     let mut text = "{{ .Release.Name }} is installed in {{ .Release.Namespace }}.\n\n".to_owned();
     let mut lines = String::new();
     let published = source.project.services.values().flat_map(|service| &service.ports);
@@ -269,7 +269,7 @@ pub(super) fn notes(source: &Source<'_>) -> String {
 
 /// `helm test`: every Service with a port that is always there can be connected to. It runs in an
 /// image of the project that has a shell with connections of its own, or in a small public one.
-pub(super) fn test(source: &Source<'_>, chart: &str, values: &Values) -> String {
+pub(super) fn test(source: &ChartSource<'_>, chart: &str, values: &Values) -> String {
     let mut checks = Vec::new();
     for entry in &source.objects.entries {
         let Body::Service { spec } = &entry.object.body else { continue };

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Map as JsonMap, Value, json};
 
-use super::{Source, containers, image, section, variables};
+use super::{ChartSource, containers, section, split_image, variables};
 use crate::object::{Body, ClaimSpec, Container};
 use crate::{names, report, yaml};
 
@@ -25,12 +25,12 @@ pub(super) fn key(name: &str) -> String {
             starts_word = !key.is_empty();
         }
     }
-    let is_section = HEADS.iter().any(|(section, _)| *section == key) || key == "global";
+    let is_section = SECTIONS.iter().any(|(section, _)| *section == key) || key == "global";
     if is_section { key + "_" } else { key }
 }
 
 /// Sections with their comments.
-const HEADS: [(&str, &str); 7] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("tests", "What `helm test` runs in: an image with `nc`"),
     ("imagePullSecrets", "Secrets for private registries: [{name: my-secret}]"),
     ("variables", "Variables of the Compose file: values below use them"),
@@ -57,14 +57,14 @@ pub(super) struct Values {
 }
 
 impl Values {
-    pub(super) fn of(source: &Source<'_>, chart: &str) -> Self {
+    pub(super) fn new(source: &ChartSource<'_>, chart: &str) -> Self {
         let mut values = Self {
             chart: chart.to_owned(),
             whole: JsonMap::new(),
             secrets: JsonMap::new(),
             containers: BTreeMap::new(),
             images: BTreeMap::new(),
-            places: places(source),
+            places: source_locations(source),
             of_variables: BTreeSet::new(),
             profiles: profiles(source),
         };
@@ -76,7 +76,7 @@ impl Values {
         }
         for entry in &source.objects.entries {
             let name = entry.object.metadata.name.clone();
-            values.other(&name, &entry.object.body);
+            values.add_object(&name, &entry.object.body);
         }
         for (name, port) in super::reachable(source) {
             section(&mut values.whole, &key(name))["ingress"] = json!({
@@ -146,7 +146,7 @@ impl Values {
         self.containers.insert(container.name.clone(), name.clone());
         self.images.entry(container.image.clone()).or_insert_with(|| name.clone());
         let own = section(&mut self.whole, &name);
-        own["image"] = variables.image(&container.name, image(&container.image));
+        own["image"] = variables.image(&container.name, split_image(&container.image));
         own["image"]["pullPolicy"] = json!(container.image_pull_policy.clone().unwrap_or_default());
         let mut env = JsonMap::new();
         for variable in &container.env {
@@ -161,7 +161,7 @@ impl Values {
         own["securityContext"] = rights.unwrap_or(json!({}));
     }
 
-    fn other(&mut self, name: &str, body: &Body) {
+    fn add_object(&mut self, name: &str, body: &Body) {
         match body {
             Body::PersistentVolumeClaim { spec } => self.claim(name, spec),
             Body::StatefulSet { spec } => {
@@ -203,7 +203,7 @@ impl Values {
                     let paths = paths.into_iter().flatten().map(|path| {
                         let port = &path["backend"]["service"]["port"]["number"];
                         let kind = path.get("pathType").filter(|kind| *kind != "Prefix");
-                        of_path(&path["path"], kind, port)
+                        path_entry(&path["path"], kind, port)
                     });
                     json!({"host": rule["host"], "paths": paths.collect::<Vec<_>>()})
                 });
@@ -221,7 +221,8 @@ impl Values {
                 let rules = value["rules"].as_array().into_iter().flatten().map(|rule| {
                     let path = &rule["matches"][0]["path"];
                     let kind = path.get("type").filter(|kind| *kind != "PathPrefix");
-                    let mut value = of_path(&path["value"], kind, &rule["backendRefs"][0]["port"]);
+                    let mut value =
+                        path_entry(&path["value"], kind, &rule["backendRefs"][0]["port"]);
                     if let Some(filters) = rule.get("filters") {
                         value["filters"] = filters.clone();
                     }
@@ -294,7 +295,7 @@ impl Values {
 
     /// Makes a template depend on profiles: at least one of the owners must be enabled, and none of `unless`.
     pub(super) fn guarded(&self, (owners, unless): (&[String], &[String]), text: &str) -> String {
-        let condition = match (self.switches(owners), self.switches(unless)) {
+        let condition = match (self.enabled_condition(owners), self.enabled_condition(unless)) {
             (None, None) => return text.to_owned(),
             (Some(on), None) => on,
             (None, Some(off)) => format!("not ({off})"),
@@ -304,7 +305,7 @@ impl Values {
     }
 
     /// A condition that any of these services is enabled. `None` if one always is, or there are none.
-    pub(super) fn switches(&self, keys: &[String]) -> Option<String> {
+    pub(super) fn enabled_condition(&self, keys: &[String]) -> Option<String> {
         let mut names = BTreeSet::new();
         for owner in keys {
             names.extend(self.profiles.get(owner)?.iter().map(|name| key(name)));
@@ -325,10 +326,10 @@ impl Values {
              # The names of objects are fixed, so install it only once in a namespace.\n",
         );
         for (key, value) in self.whole {
-            let head = HEADS.iter().find(|(name, _)| *name == key).map(|(_, words)| *words);
+            let head = SECTIONS.iter().find(|(name, _)| *name == key).map(|(_, message)| *message);
             let head = head.or(self.places.get(&key).map(String::as_str));
             let _ = match head {
-                Some(words) => write!(text, "\n# {words}\n"),
+                Some(message) => write!(text, "\n# {message}\n"),
                 None => writeln!(text),
             };
             text.push_str(&yaml::yaml(&Value::Object([(key, value)].into_iter().collect())));
@@ -346,7 +347,7 @@ impl Values {
 }
 
 /// A path with its port. `kind` is set if only this path matches.
-fn of_path(path: &Value, kind: Option<&Value>, port: &Value) -> Value {
+fn path_entry(path: &Value, kind: Option<&Value>, port: &Value) -> Value {
     let mut value = json!({"path": path, "port": port});
     if let Some(kind) = kind {
         value["pathType"] = kind.clone();
@@ -355,13 +356,13 @@ fn of_path(path: &Value, kind: Option<&Value>, port: &Value) -> Value {
 }
 
 /// Where services and jobs are in the Compose file, by their names in values.
-fn places(source: &Source<'_>) -> BTreeMap<String, String> {
+fn source_locations(source: &ChartSource<'_>) -> BTreeMap<String, String> {
     let project = source.project;
     let services = project.services.keys().map(|name| format!("services.{name}"));
     let all = services.chain(project.jobs.keys().map(|name| format!("jobs.{name}")));
     let words = all.map(|path| {
         let place = source.places.find(&path);
-        let place = place.map(|at| format!(" ({}:{})", report::short(&at.file), at.line));
+        let place = place.map(|at| format!(" ({}:{})", report::base_name(&at.file), at.line));
         let name = path.split_once('.').map_or("", |(_, name)| name);
         (key(&names::label(name)), format!("`{path}`{}", place.unwrap_or_default()))
     });
@@ -369,7 +370,7 @@ fn places(source: &Source<'_>) -> BTreeMap<String, String> {
 }
 
 /// Profiles by the services and jobs that have some.
-fn profiles(source: &Source<'_>) -> BTreeMap<String, Vec<String>> {
+fn profiles(source: &ChartSource<'_>) -> BTreeMap<String, Vec<String>> {
     let services = source.project.services.iter();
     let with = services.filter(|(_, service)| !service.profiles.is_empty());
     with.map(|(key, service)| (key.clone(), service.profiles.clone())).collect()
@@ -380,7 +381,7 @@ mod tests {
     use super::key;
 
     #[test]
-    fn names_in_values_have_no_dashes() {
+    fn value_keys_have_no_dashes() {
         assert_eq!(key("my-web-app"), "myWebApp");
         assert_eq!(key("db"), "db");
         assert_eq!(key("a-1"), "a_1");

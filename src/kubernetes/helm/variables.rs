@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::Source;
+use super::ChartSource;
 use crate::{expand, names, secret_like};
 
 /// Variables in use.
 pub(super) struct Variables<'a> {
-    source: &'a Source<'a>,
+    source: &'a ChartSource<'a>,
     /// Services as they are in the file, by the names of their containers.
     services: BTreeMap<String, &'a Value>,
     used: BTreeMap<String, String>,
 }
 
 impl<'a> Variables<'a> {
-    pub(super) fn new(source: &'a Source<'a>) -> Self {
+    pub(super) fn new(source: &'a ChartSource<'a>) -> Self {
         let raw = source.raw.and_then(|raw| raw.get("services")?.as_object());
         let mut services = BTreeMap::new();
         for (key, service) in raw.into_iter().flatten() {
@@ -69,13 +69,13 @@ impl<'a> Variables<'a> {
     fn template(&mut self, raw: &str, value: &str) -> Option<String> {
         let (mut text, mut filled) = (String::new(), String::new());
         let mut used = Vec::new();
-        for piece in pieces(raw)? {
+        for piece in split_segments(raw)? {
             match piece {
-                Piece::Text(piece) => {
+                Segment::Text(piece) => {
                     text.push_str(&escaped(&expand::literal(piece)));
                     filled.push_str(piece);
                 }
-                Piece::Variable { name, default, empty_too } => {
+                Segment::Variable { name, default, empty_too } => {
                     let set = self.source.project.environment.get(name).map(String::as_str);
                     let set = set.filter(|value| !(empty_too && value.is_empty()));
                     let now = set.or(default).unwrap_or_default();
@@ -103,18 +103,18 @@ fn escaped(text: &str) -> String {
     text.replace("{{", "{{ \"{{\" }}")
 }
 
-enum Piece<'a> {
+enum Segment<'a> {
     Text(&'a str),
     Variable { name: &'a str, default: Option<&'a str>, empty_too: bool },
 }
 
 /// Splits a text at its variables. `None` if it has others than those with plain defaults.
-fn pieces(raw: &str) -> Option<Vec<Piece<'_>>> {
+fn split_segments(raw: &str) -> Option<Vec<Segment<'_>>> {
     let mut found = Vec::new();
     let mut rest = raw;
     while let Some(at) = rest.find('$') {
         if at > 0 {
-            found.push(Piece::Text(&rest[..at]));
+            found.push(Segment::Text(&rest[..at]));
         }
         let after = &rest[at + 1..];
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -132,22 +132,22 @@ fn pieces(raw: &str) -> Option<Vec<Piece<'_>>> {
             if default.is_some_and(|default| default.contains('$')) || name.is_empty() {
                 return None;
             }
-            found.push(Piece::Variable { name, default, empty_too });
+            found.push(Segment::Variable { name, default, empty_too });
             rest = tail;
         } else if let Some(tail) = after.strip_prefix('$') {
-            found.push(Piece::Text("$"));
+            found.push(Segment::Text("$"));
             rest = tail;
         } else {
             let end = after.find(|c| !is_name(c)).unwrap_or(after.len());
             if end == 0 {
                 return None;
             }
-            found.push(Piece::Variable { name: &after[..end], default: None, empty_too: false });
+            found.push(Segment::Variable { name: &after[..end], default: None, empty_too: false });
             rest = &after[end..];
         }
     }
     if !rest.is_empty() {
-        found.push(Piece::Text(rest));
+        found.push(Segment::Text(rest));
     }
     Some(found)
 }

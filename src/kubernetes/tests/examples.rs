@@ -20,7 +20,7 @@ fn options(folder: &Path) -> LoadOptions {
 }
 
 /// All files of all forms as one text.
-fn all(folder: &Path) -> String {
+fn render_all(folder: &Path) -> String {
     let loaded = load(&options(folder)).unwrap();
     let raw = load_uninterpolated(&options(folder), true).unwrap();
     let choices = Options::default();
@@ -40,10 +40,10 @@ fn all(folder: &Path) -> String {
 }
 
 #[test]
-fn examples_become_what_is_expected() {
+fn examples_match_expected_output() {
     let bless = std::env::var_os("MUSTER_BLESS").is_some();
     for name in ["guestbook-postgres", "web-redis", "hello"] {
-        let text = all(&root().join("compose-examples").join(name));
+        let text = render_all(&root().join("compose-examples").join(name));
         let path = root().join("tests/golden/kubernetes").join(format!("{name}.txt"));
         if bless {
             std::fs::write(&path, &text).unwrap();
@@ -54,7 +54,7 @@ fn examples_become_what_is_expected() {
 }
 
 #[test]
-fn examples_are_valid_and_nothing_in_them_is_unlocated() {
+fn examples_are_valid_and_all_notes_have_locations() {
     for name in ["guestbook-postgres", "web-redis", "hello"] {
         let folder = root().join("compose-examples").join(name);
         let loaded = load(&options(&folder)).unwrap();

@@ -5,12 +5,12 @@ use super::*;
 
 /// What a chart with these choices has at a path.
 fn chart(project: &Project, options: &Options) -> BTreeMap<String, String> {
-    let export = helm(&loaded(project), (None, &[]), &Files::default(), options);
+    let export = helm(&loaded(project), (None, &[]), &FakeDisk::default(), options);
     export.files.into_iter().map(|file| (file.path, file.text)).collect()
 }
 
 #[test]
-fn left_out_secrets_leave_nothing_that_refers_to_them() {
+fn omitted_secrets_leave_no_dangling_references() {
     let project = project(json!({
         "services": {"web": {"image": "x", "environment": {"DB_PASSWORD": "hunter2hunter2", "A": "1"},
             "secrets": [{"source": "token", "target": "token"}],
@@ -18,17 +18,17 @@ fn left_out_secrets_leave_nothing_that_refers_to_them() {
         "secrets": {"token": {"file": "/src/token"}},
         "configs": {"conf": {"content": "c"}},
     }));
-    let files = Files(BTreeMap::from([("/src/token", Found::File(b"s3cr3t".to_vec()))]));
+    let files = FakeDisk(BTreeMap::from([("/src/token", Found::File(b"s3cr3t".to_vec()))]));
     let options = Options { secrets: Secrets::Omit, ..Options::default() };
-    let (objects, notes) = with(&project, &files, &options);
+    let (objects, notes) = objects_with(&project, &files, &options);
     assert!(objects.keys().all(|name| !name.starts_with("Secret/")), "{:?}", objects.keys());
     let pod = object(&objects, "Deployment/web").to_string();
     for gone in ["hunter2", "DB_PASSWORD", "secretKeyRef", "/run/secrets", "secretName"] {
         assert!(!pod.contains(gone), "{gone}: {pod}");
     }
     assert!(pod.contains("\"mountPath\":\"/c\"") && pod.contains("\"name\":\"A\""), "{pod}");
-    let said = |path: &str, words: &str| {
-        notes.iter().any(|note| note.path == path && note.reason.contains(words))
+    let said = |path: &str, message: &str| {
+        notes.iter().any(|note| note.path == path && note.reason.contains(message))
     };
     assert!(said("services.web.environment", "`DB_PASSWORD`"), "{notes:?}");
     assert!(said("secrets.token", "`token`"), "{notes:?}");
@@ -42,13 +42,13 @@ fn left_out_secrets_leave_nothing_that_refers_to_them() {
 }
 
 #[test]
-fn a_gateway_takes_the_place_of_ingresses() {
+fn gateway_replaces_ingresses() {
     let project = project(json!({"services": {"web": {"image": "x", "expose": ["80", "81"],
         "x-ingress": [{"host": ["a.example.org", "b.example.org"], "tls": true},
                       {"host": "c.example.org", "path": "/api", "port": 81}]}}}));
     let gateway = "infra/public".parse().unwrap();
     let options = Options { gateway: Some(gateway), ..Options::default() };
-    let (objects, notes) = with(&project, &Files::default(), &options);
+    let (objects, notes) = objects_with(&project, &FakeDisk::default(), &options);
     assert!(!objects.contains_key("Ingress/web"));
     let route = object(&objects, "HTTPRoute/web");
     assert_eq!(route["apiVersion"], json!("gateway.networking.k8s.io/v1"));
@@ -61,9 +61,9 @@ fn a_gateway_takes_the_place_of_ingresses() {
     assert_eq!(route["spec"]["rules"], rule("/", 80));
     let other = object(&objects, "HTTPRoute/web-2");
     assert_eq!(other["spec"]["rules"], rule("/api", 81));
-    let words = "the Gateway terminates TLS";
-    assert!(notes.iter().any(|note| note.reason.contains(words)), "{notes:?}");
-    assert_valid(&project, &Files::default(), &options);
+    let message = "the Gateway terminates TLS";
+    assert!(notes.iter().any(|note| note.reason.contains(message)), "{notes:?}");
+    assert_valid(&project, &FakeDisk::default(), &options);
     let chart = chart(&project, &options);
     let template = &chart["templates/web-2-httproute.yaml"];
     assert!(template.contains(".Values.web_2.httpRoute") && template.contains("- name: web\n"));
@@ -72,7 +72,7 @@ fn a_gateway_takes_the_place_of_ingresses() {
 }
 
 #[test]
-fn a_gateway_changes_requests() {
+fn gateway_routes_include_request_filters() {
     let project = project(
         json!({"services": {"web": {"image": "x", "expose": ["80"], "x-ingress": [
             {"host": "a.example.org", "path": "/api", "strip_prefix": true, "add_prefix": "/v2",
@@ -81,7 +81,7 @@ fn a_gateway_changes_requests() {
         ]}}}),
     );
     let options = Options { gateway: Some("public".parse().unwrap()), ..Options::default() };
-    let (objects, _) = with(&project, &Files::default(), &options);
+    let (objects, _) = objects_with(&project, &FakeDisk::default(), &options);
     let rule = |name: &str| object(&objects, name).pointer("/spec/rules/0").unwrap().clone();
     let path = json!({"type": "ReplacePrefixMatch", "replacePrefixMatch": "/v2"});
     let headers = json!({"set": [{"name": "X-A", "value": "b"}], "remove": ["Cookie"]});
@@ -94,13 +94,13 @@ fn a_gateway_changes_requests() {
     let filter = json!({"type": "RequestRedirect", "requestRedirect": to});
     let redirect = rule("HTTPRoute/web-2");
     assert_eq!((&redirect["filters"], &redirect["backendRefs"]), (&json!([filter]), &Value::Null));
-    assert_valid(&project, &Files::default(), &options);
+    assert_valid(&project, &FakeDisk::default(), &options);
     let values = &chart(&project, &options)["values.yaml"];
     assert!(values.contains("replacePrefixMatch: /v2"), "{values}");
 }
 
 #[test]
-fn requests_are_watched_where_that_is_asked_for() {
+fn vpa_is_added_on_request() {
     let limits = json!({"resources": {"limits": {"cpus": 1, "memory": "512M"}}});
     let project = project(json!({"services": {
         "web": {"image": "x", "deploy": limits},
@@ -112,7 +112,7 @@ fn requests_are_watched_where_that_is_asked_for() {
         "seen": {"image": "x", "x-autoscale": {"vertical": {"max": {"cpus": 1}}}},
     }}));
     let options = Options { vpa: Some(Vpa::InPlace), ..Options::default() };
-    let (objects, notes) = with(&project, &Files::default(), &options);
+    let (objects, notes) = objects_with(&project, &FakeDisk::default(), &options);
     let spec =
         |name: &str| object(&objects, &format!("VerticalPodAutoscaler/{name}"))["spec"].clone();
     assert_eq!(
@@ -147,7 +147,7 @@ fn requests_are_watched_where_that_is_asked_for() {
         }))
     );
     assert_eq!(spec("seen").pointer("/updatePolicy"), Some(&json!({"updateMode": "Off"})));
-    assert_valid(&project, &Files::default(), &options);
+    assert_valid(&project, &FakeDisk::default(), &options);
     let chart = chart(&project, &options);
     let template = &chart["templates/web-verticalpodautoscaler.yaml"];
     assert!(template.contains("updateMode: {{ .Values.web.verticalAutoscaling.mode | quote }}"));
@@ -156,7 +156,7 @@ fn requests_are_watched_where_that_is_asked_for() {
 }
 
 #[test]
-fn each_time_of_a_job_is_a_cron_job() {
+fn each_schedule_becomes_a_cron_job() {
     let job = json!({"image": "x", "triggers": {"schedule": [
         "0 3 * * *",
         {"cron": "0 12 * * 0", "timezone": "Europe/Berlin", "missed_fires": "skip"},
@@ -172,11 +172,11 @@ fn each_time_of_a_job_is_a_cron_job() {
     let pod = |name: &str| object(&objects, name).pointer("/spec/jobTemplate").cloned();
     assert_eq!(pod("CronJob/tidy"), pod("CronJob/tidy-2"));
     assert!(notes.iter().any(|note| note.path == "jobs.tidy.triggers.schedule"), "{notes:?}");
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn a_cron_job_without_an_equivalent_schedule_is_suspended() {
+fn cron_job_without_an_equivalent_schedule_is_suspended() {
     let job = json!({"image": "x", "triggers": {"schedule": [
         {"cron": "0 3 * * 5-7", "timezone": "europe/berlin"},
         "0 3 L * *",
@@ -191,17 +191,17 @@ fn a_cron_job_without_an_equivalent_schedule_is_suspended() {
         let spec = &object(&objects, name)["spec"];
         assert_eq!((&spec["suspend"], &spec["timeZone"]), (&json!(true), &Value::Null), "{name}");
     }
-    let said = |words: &str| {
+    let said = |message: &str| {
         let at_key = notes.iter().filter(|note| note.path == "jobs.tidy.triggers.schedule.cron");
-        at_key.filter(|note| note.reason.contains(words)).count()
+        at_key.filter(|note| note.reason.contains(message)).count()
     };
     assert_eq!(said("no equivalent of `0 3 L * *`"), 1, "{notes:?}");
     assert_eq!((said("`every day` is invalid"), said("no time zone `Mars/Olympus`")), (1, 1));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn files_have_their_group_where_that_harms_nothing() {
+fn file_group_is_set_only_when_safe() {
     let secret = |uid: &str, gid: &str, mode: u32| json!([{"source": "key", "target": "key", "uid": uid, "gid": gid, "mode": mode}]);
     let project = project(json!({
         "services": {
@@ -234,17 +234,17 @@ fn files_have_their_group_where_that_harms_nothing() {
 }
 
 #[test]
-fn a_second_secret_file_is_not_looked_for_among_the_settings() {
+fn second_secret_file_is_not_read_from_the_config_map() {
     let bind = |name: &str| json!({"type": "bind", "source": format!("/src/{name}"), "target": format!("/{name}"), "read_only": true});
     let key = || Found::File(b"-----BEGIN PRIVATE KEY-----\n".to_vec());
-    let files = Files(BTreeMap::from([
+    let files = FakeDisk(BTreeMap::from([
         ("/src/a.conf", Found::File(b"a".to_vec())),
         ("/src/a.key", key()),
         ("/src/b.key", key()),
     ]));
     let volumes = [bind("a.conf"), bind("a.key"), bind("b.key")];
     let project = project(json!({"services": {"web": {"image": "x", "volumes": volumes}}}));
-    let (objects, _) = with(&project, &files, &Options::default());
+    let (objects, _) = objects_with(&project, &files, &Options::default());
     let pod = object(&objects, "Deployment/web").pointer("/spec/template/spec").unwrap();
     let volume_of = |path: &str| {
         let mounts = pod["containers"][0]["volumeMounts"].as_array().unwrap();

@@ -17,7 +17,7 @@ pub(super) fn text<'a>(objects: &'a BTreeMap<String, Value>, name: &str, pointer
 const POD: &str = "/spec/template/spec";
 
 #[test]
-fn each_kind_of_service_has_its_workload() {
+fn each_service_kind_maps_to_its_workload() {
     let project = project(json!({
         "services": {
             "web": {"image": "nginx", "ports": [{"target": 80, "published": "8080"}]},
@@ -52,11 +52,11 @@ fn each_kind_of_service_has_its_workload() {
     assert_eq!(object(&objects, "Service/web").pointer("/spec/ports/0/port"), Some(&json!(80)));
     let once = object(&objects, "Job/once");
     assert_eq!(once.pointer("/spec/backoffLimit"), Some(&json!(0)));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn replicas_with_an_identity_keep_their_numbers_names_and_volumes() {
+fn stateful_replicas_keep_ordinals_names_and_volumes() {
     let environment = json!({
         "NAME": "kv-{{.Task.Slot}}",
         "ON": "{{.Node.Hostname}} for $5",
@@ -85,11 +85,11 @@ fn replicas_with_an_identity_keep_their_numbers_names_and_volumes() {
     assert!(notes.iter().any(|note| note.path == "services.kv.environment.FIRST"), "{notes:?}");
     let one = object(&objects, "Service/kv-3");
     assert_eq!(one.pointer("/spec/publishNotReadyAddresses"), Some(&json!(true)));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn healthy_and_completed_are_waited_for_without_foreign_images() {
+fn depends_on_conditions_need_no_extra_images() {
     let project = project(json!({"services": {
         "web": {"image": "web:1", "depends_on": {
             "api": {"condition": "service_healthy"},
@@ -112,11 +112,11 @@ fn healthy_and_completed_are_waited_for_without_foreign_images() {
     assert_eq!(text(&objects, "Service/api-ready", "/spec/clusterIP"), "None");
     assert!(!objects.contains_key("Job/migrate") && !objects.contains_key("Role/web"));
     assert!(notes.iter().any(|note| note.path == "services.migrate"));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn nothing_waits_with_a_shell_that_may_not_be_there() {
+fn init_containers_never_assume_a_shell() {
     let project = project(json!({"services": {
         "web": {"image": "web:1", "depends_on": {"api": {"condition": "service_healthy"}}},
         "api": {"image": "api:1", "healthcheck": {"test": ["CMD", "/api", "health"]}},
@@ -128,7 +128,7 @@ fn nothing_waits_with_a_shell_that_may_not_be_there() {
 }
 
 #[test]
-fn secrets_stand_apart_and_dollars_arrive() {
+fn secrets_are_separated_and_dollar_signs_preserved() {
     let project = project(json!({"services": {"web": {"image": "x", "environment": {
         "DB_PASSWORD": "hunter2hunter2", "GREETING": "$(date) $$", "PLAIN": "$HOME",
         "DSN": "host=db password=hunter2hunter2",
@@ -146,8 +146,8 @@ fn secrets_stand_apart_and_dollars_arrive() {
 }
 
 #[test]
-fn binds_are_judged_by_what_is_there() {
-    let files = Files(BTreeMap::from([
+fn bind_mounts_are_classified_by_content() {
+    let files = FakeDisk(BTreeMap::from([
         ("/src/nginx.conf", Found::File(b"server { proxy_pass http://api:9000; }\n".to_vec())),
         ("/src/tls.key", Found::File(b"-----BEGIN PRIVATE KEY-----\n".to_vec())),
         ("/src/init", Found::Folder(vec![("a/b.sql".to_owned(), b"select 1;".to_vec())])),
@@ -166,7 +166,7 @@ fn binds_are_judged_by_what_is_there() {
         ]},
         "api": {"image": "api"},
     }}));
-    let (objects, notes) = with(&project, &files, &Options::default());
+    let (objects, notes) = objects_with(&project, &files, &Options::default());
     let config = object(&objects, "ConfigMap/web-files");
     assert!(config["data"]["nginx.conf"].as_str().unwrap().contains("proxy_pass"));
     assert_eq!(config["binaryData"]["bin"], json!("AJ+Slg=="));
@@ -183,7 +183,7 @@ fn binds_are_judged_by_what_is_there() {
 }
 
 #[test]
-fn claims_are_shared_only_where_several_mount_them() {
+fn claim_is_shared_only_if_several_pods_mount_it() {
     let volume = |source: &str| json!([{"type": "volume", "source": source, "target": "/v"}]);
     let project = project(json!({"services": {
         "a": {"image": "x", "volumes": volume("one")},
@@ -205,7 +205,7 @@ fn claims_are_shared_only_where_several_mount_them() {
 }
 
 #[test]
-fn names_that_are_none_are_changed_where_they_are_called() {
+fn invalid_names_are_rewritten_in_references() {
     let project = project(json!({"services": {
         "My_App": {"image": "x", "environment": {"DB_HOST": "my_db", "URL": "postgres://my_db:5432/my_db"}},
         "my_db": {"image": "postgres:16"},
@@ -216,11 +216,11 @@ fn names_that_are_none_are_changed_where_they_are_called() {
     assert_eq!(env[0]["value"], json!("my-db"));
     assert_eq!(env[1]["value"], json!("postgres://my-db:5432/my_db"));
     assert!(notes.iter().any(|note| note.reason.contains("`my_db` is called `my-db`")));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn services_with_one_network_share_a_pod() {
+fn services_sharing_a_network_namespace_share_a_pod() {
     let project = project(json!({"services": {
         "vpn": {"image": "vpn", "ports": [{"target": 8080, "published": "8080"}]},
         "app": {"image": "app", "network_mode": "service:vpn"},
@@ -232,7 +232,7 @@ fn services_with_one_network_share_a_pod() {
 }
 
 #[test]
-fn hard_input_gives_valid_objects() {
+fn edge_case_input_produces_valid_objects() {
     let long = "a".repeat(253);
     let ports: Vec<Value> = (1..=300)
         .map(|n| json!({"target": n, "published": n.to_string(), "protocol": "udp"}))
@@ -255,12 +255,12 @@ fn hard_input_gives_valid_objects() {
         Options { secrets: Secrets::External, publish: Publish::NodePort, ..Options::default() },
         Options { secrets: Secrets::Stub, ..Options::default() },
     ] {
-        assert_valid(&project, &Files::default(), &options);
+        assert_valid(&project, &FakeDisk::default(), &options);
     }
 }
 
 #[test]
-fn routes_come_from_labels_of_proxies() {
+fn routes_are_derived_from_proxy_labels() {
     let project =
         project(json!({"services": {"web": {"image": "x", "expose": ["3000"], "labels": {
             "traefik.enable": "true",
@@ -271,11 +271,11 @@ fn routes_come_from_labels_of_proxies() {
     let rule = object(&objects, "Ingress/web").pointer("/spec/rules/0").unwrap();
     assert_eq!(rule["host"], json!("shop.example.org"));
     assert_eq!(rule["http"]["paths"][0]["backend"]["service"]["port"]["number"], json!(3000));
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
 }
 
 #[test]
-fn addresses_that_an_ingress_cannot_protect_are_left_out() {
+fn routes_that_an_ingress_cannot_protect_are_omitted() {
     let project =
         project(json!({"services": {"web": {"image": "x", "expose": ["80"], "x-ingress": [
             {"host": "a.example.org", "path": "/admin", "allow": "10.0.0.0/8"},
@@ -288,31 +288,31 @@ fn addresses_that_an_ingress_cannot_protect_are_left_out() {
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let path = json!({"path": "/b", "pathType": "Exact", "backend": backend});
     assert_eq!(*rules, json!([{"host": "b.example.org", "http": {"paths": [path]}}]));
-    let said = |words: &str| notes.iter().any(|note| note.reason.contains(words));
+    let said = |message: &str| notes.iter().any(|note| note.reason.contains(message));
     assert!(said("`a.example.org`: left out") && said("`c.example.org`: left out"), "{notes:?}");
     assert!(
         said("no equivalent of the maximum size") && said("no valid password hash"),
         "{notes:?}"
     );
-    assert_valid(&project, &Files::default(), &Options::default());
+    assert_valid(&project, &FakeDisk::default(), &Options::default());
     // The command line asks for a host although the file protects it.
     let ingress = vec!["c.example.org=web".parse().unwrap()];
     let options = Options { ingress, ..Options::default() };
-    let (objects, _) = with(&project, &Files::default(), &options);
+    let (objects, _) = objects_with(&project, &FakeDisk::default(), &options);
     let host = object(&objects, "Ingress/web").pointer("/spec/rules/0/host");
     assert_eq!(host, Some(&json!("c.example.org")));
 }
 
 #[test]
-fn equal_input_gives_equal_output() {
+fn export_is_deterministic() {
     let project = project(json!({"services": {
         "b": {"image": "x", "environment": {"A_TOKEN": "abcdef", "B": "1"}}, "a": {"image": "y"}}}));
-    let once = || export(&loaded(&project), &Files::default(), &Options::default());
+    let once = || export(&loaded(&project), &FakeDisk::default(), &Options::default());
     assert_eq!(once().files, once().files);
 }
 
 #[test]
-fn an_autoscaler_is_made_of_what_the_cluster_reads() {
+fn autoscaler_uses_only_supported_metrics() {
     let service = |rules: Value| {
         let web = json!({"image": "a", "cpus": "0.5", "x-autoscale": rules});
         objects(&project(json!({"services": {"web": web}})))
@@ -336,8 +336,8 @@ fn an_autoscaler_is_made_of_what_the_cluster_reads() {
         .filter(|note| note.path == "services.web.x-autoscale")
         .map(|note| note.reason.as_str())
         .collect();
-    for words in ["cannot read `jobs`", "windows and steps", "keeps one pod"] {
-        assert!(said.iter().any(|reason| reason.contains(words)), "{words}: {said:?}");
+    for message in ["cannot read `jobs`", "windows and steps", "keeps one pod"] {
+        assert!(said.iter().any(|reason| reason.contains(message)), "{message}: {said:?}");
     }
     // Without anything that pods use there is none, and the number of the file stays.
     for rules in [json!({"max": 6, "metrics": [queue]}), json!({"min": 7, "max": 6})] {
@@ -357,7 +357,7 @@ fn an_autoscaler_is_made_of_what_the_cluster_reads() {
 }
 
 #[test]
-fn a_signal_after_a_change_of_secrets_is_reported_as_lost() {
+fn secret_reload_signal_is_reported_as_ignored() {
     let web = json!({"image": "a", "x-reload": "SIGHUP"});
     let (_, notes) = objects(&project(json!({"services": {"web": web}})));
     let note = notes.iter().find(|note| note.path == "services.web.x-reload");
@@ -365,7 +365,7 @@ fn a_signal_after_a_change_of_secrets_is_reported_as_lost() {
 }
 
 #[test]
-fn rules_for_backups_are_reported_as_lost() {
+fn backup_rules_are_reported_as_ignored() {
     let web = json!({"image": "a", "x-backup": {"stop": false}});
     let (_, notes) = objects(&project(json!({"services": {"web": web}})));
     let note = notes.iter().find(|note| note.path == "services.web.x-backup");
@@ -373,7 +373,7 @@ fn rules_for_backups_are_reported_as_lost() {
 }
 
 #[test]
-fn standby_copies_are_reported_as_lost() {
+fn standby_copies_are_reported_as_ignored() {
     let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
     let (_, notes) = objects(&project(json!({
         "services": {"db": {"image": "a", "volumes": mounts}},
@@ -384,7 +384,7 @@ fn standby_copies_are_reported_as_lost() {
 }
 
 #[test]
-fn a_step_of_a_service_that_is_off_runs_alone() {
+fn init_step_of_a_disabled_service_becomes_a_job() {
     let web = json!({"image": "web", "profiles": ["shop"], "depends_on": {
         "migrate": {"condition": "service_completed_successfully"}}});
     let migrate = json!({"image": "web", "command": ["migrate"], "volumes": [
@@ -400,7 +400,7 @@ fn a_step_of_a_service_that_is_off_runs_alone() {
     object(&objects, "Job/migrate");
     assert!(!objects.contains_key("Service/migrate"));
     // A chart has both: one with the profile, the other without it.
-    let chart = helm(&loaded(&all), (None, &[]), &Files::default(), &Options::default());
+    let chart = helm(&loaded(&all), (None, &[]), &FakeDisk::default(), &Options::default());
     let file = |name: &str| {
         let path = format!("templates/{name}.yaml");
         chart.files.iter().find(|file| file.path == path).map(|file| file.text.clone())
@@ -416,7 +416,7 @@ fn a_step_of_a_service_that_is_off_runs_alone() {
 }
 
 #[test]
-fn how_often_a_step_of_others_was_to_run_is_said() {
+fn replica_settings_of_an_init_step_are_reported() {
     let web = json!({"image": "web", "depends_on": {
         "migrate": {"condition": "service_completed_successfully"}}});
     let migrate =
@@ -430,7 +430,7 @@ fn how_often_a_step_of_others_was_to_run_is_said() {
 }
 
 #[test]
-fn a_job_of_no_replicas_waits_and_what_is_none_is_said() {
+fn zero_replica_job_is_paused_and_invalid_values_are_reported() {
     let once =
         |replicas: u32| json!({"image": "x", "restart": "no", "deploy": {"replicas": replicas}});
     let web = json!({"image": "x", "expose": ["web"], "security_opt": ["label=disabled"]});
@@ -450,7 +450,7 @@ fn a_job_of_no_replicas_waits_and_what_is_none_is_said() {
 }
 
 #[test]
-fn a_port_of_the_node_that_nobody_names_is_said() {
+fn host_mode_port_without_published_is_reported() {
     let project = project(json!({"services": {"web": {"image": "x", "ports": [
         {"target": 80, "mode": "host"}, {"target": 81, "published": "8081", "mode": "host"}]}}}));
     let (objects, notes) = objects(&project);
@@ -465,7 +465,7 @@ fn a_port_of_the_node_that_nobody_names_is_said() {
 }
 
 #[test]
-fn a_gang_is_reported_as_not_carried_over() {
+fn gang_is_reported_as_unsupported() {
     let deploy = json!({"mode": "replicated-job", "replicas": 2});
     let train = json!({"image": "a", "x-gang": true, "deploy": deploy});
     let (_, notes) = objects(&project(json!({"services": {"train": train}})));

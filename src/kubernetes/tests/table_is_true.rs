@@ -1,16 +1,16 @@
 //! Every row of the table of keys says what an export does.
 
 use muster_translate::samples::{SAMPLES, loaded, with_key};
-use muster_translate::{By, Verdict, check, table};
+use muster_translate::{AppliedBy, Verdict, check, table};
 
 use super::super::*;
-use super::{Files, objects};
+use super::{FakeDisk, objects};
 
 #[test]
-fn every_key_has_a_kubernetes_cell_that_is_true() {
+fn kubernetes_column_is_accurate_for_every_key() {
     let mut n_checked = 0;
     let mut wrong = Vec::new();
-    for row in table::rows().filter(|row| row.cluster.by != By::Parts) {
+    for row in table::rows().filter(|row| row.cluster.by != AppliedBy::Parts) {
         let cell = table::kubernetes(row.key).unwrap_or_else(|| panic!("`{}`", row.key));
         assert!(!cell.reason.ends_with('.'), "`{}` ends with a full stop", row.key);
         assert_ne!(cell.verdict, Verdict::Refused, "`{}`: an export refuses nothing", row.key);
@@ -18,7 +18,7 @@ fn every_key_has_a_kubernetes_cell_that_is_true() {
         let (with, notes) = objects(&with_key(sample, true));
         let (without, notes_without) = objects(&with_key(sample, false));
         let is_true = match (cell.verdict, cell.by) {
-            (Verdict::Done, By::Objects) => with != without || notes != notes_without,
+            (Verdict::Done, AppliedBy::Objects) => with != without || notes != notes_without,
             (Verdict::Done, _) => continue,
             (verdict, _) => {
                 let mut new = notes.iter().filter(|note| !notes_without.contains(note));
@@ -35,13 +35,13 @@ fn every_key_has_a_kubernetes_cell_that_is_true() {
 }
 
 #[test]
-fn what_the_loader_implied_is_not_reported_and_what_was_written_is() {
+fn explicit_keys_are_reported_but_implied_defaults_are_not() {
     let text = |how: &str| {
         format!("name: app\nservices:\n  web:\n    image: x\n    {how}\n  db: {{image: y}}\n")
     };
     let restarts = |how: &str| -> Vec<String> {
         let loaded = loaded(&text(how));
-        let files = Files::default();
+        let files = FakeDisk::default();
         let options = Options::default();
         let theirs = report(&loaded, &files, &options);
         let rows = check::report(&loaded).into_iter().chain(theirs.rows);

@@ -16,7 +16,7 @@ fn read(export: Export) -> BTreeMap<String, Value> {
 
 proptest! {
     #[test]
-    fn every_text_arrives(
+    fn arbitrary_text_survives_export(
         awkward in "[ \t\n\r:#'\"\\\\|>{}$=a0-]{1,12}",
         any in "[^\0]{1,20}",
     ) {
@@ -30,7 +30,7 @@ proptest! {
                 }},
                 "configs": {"c": {"content": text}},
             }));
-            let objects = read(export(&loaded(&project), &Files::default(), &Options::default()));
+            let objects = read(export(&loaded(&project), &FakeDisk::default(), &Options::default()));
             let container = &object(&objects, "Deployment")["spec"]["template"]["spec"]["containers"][0];
             prop_assert_eq!(&container["args"], &json!([literal(&text)]));
             if let Some(value) = container["env"][0].get("value") {
@@ -45,7 +45,7 @@ proptest! {
 }
 
 #[test]
-fn a_companion_of_a_profile_is_switched_with_it() {
+fn sidecar_is_toggled_with_its_profile() {
     let project = project(json!({
         "services": {
             "web": {"image": "nginx"},
@@ -54,7 +54,7 @@ fn a_companion_of_a_profile_is_switched_with_it() {
         },
         "configs": {"c": {"content": "a"}},
     }));
-    let chart = helm(&loaded(&project), (None, &[]), &Files::default(), &Options::default());
+    let chart = helm(&loaded(&project), (None, &[]), &FakeDisk::default(), &Options::default());
     let is_it = |file: &&File| file.path == "templates/web-deployment.yaml";
     let text = &chart.files.iter().find(is_it).unwrap().text;
     let on = "{{- if .Values.profiles.monitoring }}\n      - name:";

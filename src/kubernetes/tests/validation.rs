@@ -23,7 +23,7 @@ fn check(text: &str, expected: &str) {
 }
 
 #[test]
-fn pods_are_looked_at() {
+fn pods_are_validated() {
     check(&deployment("", ""), "");
     check(&deployment(", env: [{name: A, value: 1}]", ""), "not a string: quote it");
     check(&deployment(", env: [{name: A, value: a}, {name: A, value: b}]", ""), "set twice");
@@ -57,7 +57,7 @@ fn pods_are_looked_at() {
 }
 
 #[test]
-fn objects_are_looked_at_alone_and_together() {
+fn objects_and_cross_references_are_validated() {
     let head = |kind: &str, rest: &str| {
         format!("apiVersion: v1\nkind: {kind}\nmetadata: {{name: a}}\n{rest}")
     };
@@ -88,7 +88,7 @@ fn objects_are_looked_at_alone_and_together() {
 }
 
 #[test]
-fn routes_requests_and_single_files_are_looked_at() {
+fn routes_requests_and_sub_paths_are_validated() {
     let route = |rest: &str| {
         let head =
             "apiVersion: gateway.networking.k8s.io/v1\nkind: HTTPRoute\nmetadata: {name: a}\n";

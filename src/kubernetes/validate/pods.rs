@@ -8,7 +8,7 @@ use super::{Findings, Manifest, items};
 use crate::names;
 
 /// Keys of a volume that are not sources, of which it must have one.
-const NOT_SOURCES: [&str; 1] = ["name"];
+const NON_SOURCE_KEYS: [&str; 1] = ["name"];
 
 /// Checks the pods that an object makes.
 pub(super) fn check(manifest: &Manifest, findings: &mut Findings) {
@@ -18,7 +18,7 @@ pub(super) fn check(manifest: &Manifest, findings: &mut Findings) {
     if containers.is_empty() {
         findings.add(manifest, "there is no container");
     }
-    restart_policy(manifest, spec, findings);
+    check_restart_policy(manifest, spec, findings);
     let volumes = volumes(manifest, spec, findings);
     let mut seen = BTreeSet::new();
     for container in inits.iter().chain(&containers) {
@@ -29,13 +29,13 @@ pub(super) fn check(manifest: &Manifest, findings: &mut Findings) {
         if !seen.insert(name.to_owned()) {
             findings.add(manifest, format!("two containers are named `{name}`"));
         }
-        image(manifest, container, findings);
-        ports(manifest, container, findings);
-        variables(manifest, container, findings);
-        mounts(manifest, container, &volumes, findings);
-        rights(manifest, container, findings);
+        check_image(manifest, container, findings);
+        check_ports(manifest, container, findings);
+        check_env(manifest, container, findings);
+        check_mounts(manifest, container, &volumes, findings);
+        check_privileges(manifest, container, findings);
         for key in ["startupProbe", "readinessProbe", "livenessProbe"] {
-            probe(manifest, container.get(key), key, findings);
+            check_probe(manifest, container.get(key), key, findings);
         }
     }
     for container in &inits {
@@ -49,15 +49,15 @@ pub(super) fn check(manifest: &Manifest, findings: &mut Findings) {
             );
         }
     }
-    selector(manifest, findings);
-    host(manifest, spec, findings);
+    check_selector(manifest, findings);
+    check_host(manifest, spec, findings);
 }
 
 fn text<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
     value.get(key)?.as_str()
 }
 
-fn restart_policy(manifest: &Manifest, spec: &Value, findings: &mut Findings) {
+fn check_restart_policy(manifest: &Manifest, spec: &Value, findings: &mut Findings) {
     let policy = text(spec, "restartPolicy").unwrap_or("Always");
     let fits = match manifest.kind.as_str() {
         "Job" | "CronJob" => matches!(policy, "Never" | "OnFailure"),
@@ -80,8 +80,8 @@ fn volumes(manifest: &Manifest, spec: &Value, findings: &mut Findings) -> BTreeS
         if !found.insert(name.to_owned()) {
             findings.add(manifest, format!("two volumes are named `{name}`"));
         }
-        let sources = volume.as_object().unwrap_or(super::nothing()).keys();
-        let n_sources = sources.filter(|key| !NOT_SOURCES.contains(&key.as_str())).count();
+        let sources = volume.as_object().unwrap_or(super::empty_object()).keys();
+        let n_sources = sources.filter(|key| !NON_SOURCE_KEYS.contains(&key.as_str())).count();
         if n_sources != 1 {
             findings.add(
                 manifest,
@@ -106,7 +106,7 @@ fn volumes(manifest: &Manifest, spec: &Value, findings: &mut Findings) -> BTreeS
     found
 }
 
-fn image(manifest: &Manifest, container: &Value, findings: &mut Findings) {
+fn check_image(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     let image = text(container, "image").unwrap_or_default();
     if image.is_empty() || image.trim() != image {
         findings.add(manifest, format!("`{image}` is not a valid image"));
@@ -117,7 +117,7 @@ fn image(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     }
 }
 
-fn ports(manifest: &Manifest, container: &Value, findings: &mut Findings) {
+fn check_ports(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     let (mut seen, mut named) = (BTreeSet::new(), BTreeSet::new());
     for port in items(container.get("ports")) {
         let number = |key: &str| port.get(key).and_then(Value::as_u64);
@@ -145,7 +145,7 @@ fn ports(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     }
 }
 
-fn variables(manifest: &Manifest, container: &Value, findings: &mut Findings) {
+fn check_env(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
     for variable in items(container.get("env")) {
         let name = text(variable, "name").unwrap_or_default();
@@ -197,7 +197,7 @@ fn references(text: &str) -> Vec<String> {
     found
 }
 
-fn mounts(
+fn check_mounts(
     manifest: &Manifest,
     container: &Value,
     volumes: &BTreeSet<String>,
@@ -223,7 +223,7 @@ fn mounts(
     }
 }
 
-fn rights(manifest: &Manifest, container: &Value, findings: &mut Findings) {
+fn check_privileges(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     let Some(context) = container.get("securityContext") else { return };
     let is = |key: &str, value: bool| context.get(key).and_then(Value::as_bool) == Some(value);
     let adds_admin = items(context.pointer("/capabilities/add"))
@@ -246,7 +246,7 @@ fn rights(manifest: &Manifest, container: &Value, findings: &mut Findings) {
     }
 }
 
-fn probe(manifest: &Manifest, probe: Option<&Value>, key: &str, findings: &mut Findings) {
+fn check_probe(manifest: &Manifest, probe: Option<&Value>, key: &str, findings: &mut Findings) {
     let Some(probe) = probe else { return };
     let ways =
         ["exec", "httpGet", "tcpSocket", "grpc"].iter().filter(|way| probe.get(way).is_some());
@@ -271,7 +271,7 @@ fn probe(manifest: &Manifest, probe: Option<&Value>, key: &str, findings: &mut F
 }
 
 /// Checks that a workload selects its own pods.
-fn selector(manifest: &Manifest, findings: &mut Findings) {
+fn check_selector(manifest: &Manifest, findings: &mut Findings) {
     if !matches!(manifest.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet")
     {
         return;
@@ -289,7 +289,7 @@ fn selector(manifest: &Manifest, findings: &mut Findings) {
     }
 }
 
-fn host(manifest: &Manifest, spec: &Value, findings: &mut Findings) {
+fn check_host(manifest: &Manifest, spec: &Value, findings: &mut Findings) {
     let is = |key: &str| spec.get(key).and_then(Value::as_bool) == Some(true);
     if is("hostPID") && is("shareProcessNamespace") {
         findings.add(manifest, "`hostPID` and `shareProcessNamespace` exclude each other");

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{EXPECTS, Findings, Manifest, POD_NAME, items, object};
+use super::{EXPECTS_ANNOTATION, Findings, Manifest, POD_NAME, items, object};
 
 /// All manifests, indexed for lookups.
 #[derive(Default)]
-struct Known<'a> {
+struct ManifestIndex<'a> {
     /// The first object of each kind and name.
     objects: BTreeMap<(&'a str, &'a str), &'a Manifest>,
     /// Workloads by each label of their pods.
@@ -18,8 +18,8 @@ struct Known<'a> {
     scalers: BTreeMap<&'a str, Vec<&'a Manifest>>,
 }
 
-impl<'a> Known<'a> {
-    fn of(manifests: &'a [Manifest]) -> Self {
+impl<'a> ManifestIndex<'a> {
+    fn new(manifests: &'a [Manifest]) -> Self {
         let mut known = Self::default();
         for manifest in manifests {
             known.objects.entry((&manifest.kind, &manifest.name)).or_insert(manifest);
@@ -38,7 +38,7 @@ impl<'a> Known<'a> {
         self.objects.get(&(kind, name)).copied()
     }
 
-    fn has(&self, kind: &str, name: &str) -> bool {
+    fn contains(&self, kind: &str, name: &str) -> bool {
         self.find(kind, name).is_some()
     }
 
@@ -70,23 +70,23 @@ fn pairs(labels: Option<&Value>) -> impl Iterator<Item = (&str, &str)> {
 
 /// Checks all references.
 pub(super) fn check(manifests: &[Manifest], findings: &mut Findings) {
-    let known = Known::of(manifests);
+    let known = ManifestIndex::new(manifests);
     for manifest in manifests {
-        pod(manifest, &known, findings);
-        single_files(manifest, &known, findings);
+        check_pod(manifest, &known, findings);
+        check_sub_paths(manifest, &known, findings);
         match manifest.kind.as_str() {
-            "Service" => service(manifest, &known, findings),
+            "Service" => check_service(manifest, &known, findings),
             "StatefulSet" => {
                 let name = manifest.text("/spec/serviceName").unwrap_or_default();
-                if !name.is_empty() && !known.has("Service", name) {
+                if !name.is_empty() && !known.contains("Service", name) {
                     findings.add(manifest, format!("there is no Service `{name}`"));
                 }
             }
-            "PodDisruptionBudget" => disruption(manifest, &known, findings),
-            "HorizontalPodAutoscaler" => autoscaler(manifest, &known, findings),
-            "VerticalPodAutoscaler" => vertical(manifest, &known, findings),
-            "Ingress" => ingress(manifest, &known, findings),
-            "HTTPRoute" => route(manifest, &known, findings),
+            "PodDisruptionBudget" => check_disruption_budget(manifest, &known, findings),
+            "HorizontalPodAutoscaler" => check_hpa(manifest, &known, findings),
+            "VerticalPodAutoscaler" => check_vpa(manifest, &known, findings),
+            "Ingress" => check_ingress(manifest, &known, findings),
+            "HTTPRoute" => check_route(manifest, &known, findings),
             "NetworkPolicy" => {
                 let labels = manifest.at("/spec/podSelector/matchLabels");
                 if labels.is_some_and(|labels| known.selected_by(labels).is_none()) {
@@ -99,9 +99,9 @@ pub(super) fn check(manifests: &[Manifest], findings: &mut Findings) {
 }
 
 /// Checks the ConfigMaps, Secrets and claims that pods use.
-fn pod(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_pod(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let Some(spec) = manifest.template().and_then(|template| template.get("spec")) else { return };
-    let expected = manifest.at("/metadata/annotations").and_then(|all| all.get(EXPECTS));
+    let expected = manifest.at("/metadata/annotations").and_then(|all| all.get(EXPECTS_ANNOTATION));
     let expected: Vec<&str> =
         expected.and_then(Value::as_str).unwrap_or_default().split(',').map(str::trim).collect();
     let mut wanted = BTreeSet::new();
@@ -135,7 +135,7 @@ fn pod(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
     }
     for (kind, name) in &wanted {
         let is_expected = expected.contains(&format!("{kind}/{name}").as_str());
-        if !known.has(kind, name) && !is_expected {
+        if !known.contains(kind, name) && !is_expected {
             findings.add(manifest, format!("there is no {kind} `{name}`"));
         }
     }
@@ -151,7 +151,7 @@ fn pod(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
 }
 
 /// Checks single files: each must be a key of its object.
-fn single_files(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_sub_paths(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let Some(spec) = manifest.template().and_then(|template| template.get("spec")) else { return };
     for container in items(spec.get("initContainers")).chain(items(spec.get("containers"))) {
         for mount in items(container.get("volumeMounts")) {
@@ -185,7 +185,7 @@ fn has_key(manifest: &Manifest, key: &str) -> bool {
         .any(|section| manifest.value.get(section).is_some_and(|data| data.get(key).is_some()))
 }
 
-fn service(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_service(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let Some(selector) = manifest.at("/spec/selector") else { return };
     if known.selected_by(selector).is_none() {
         findings.add(manifest, "it finds no pods");
@@ -193,7 +193,11 @@ fn service(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
 }
 
 /// Checks that nodes can be drained.
-fn disruption(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_disruption_budget(
+    manifest: &Manifest,
+    known: &ManifestIndex<'_>,
+    findings: &mut Findings,
+) {
     let Some(labels) = manifest.at("/spec/selector/matchLabels") else { return };
     let Some(workload) = known.selected_by(labels) else {
         findings.add(manifest, "it finds no pods");
@@ -210,7 +214,7 @@ fn disruption(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
     }
 }
 
-fn autoscaler(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_hpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let text = |pointer: &str| manifest.text(pointer).unwrap_or_default();
     let (kind, name) = (text("/spec/scaleTargetRef/kind"), text("/spec/scaleTargetRef/name"));
     let Some(target) = known.find(kind, name) else {
@@ -243,7 +247,7 @@ fn autoscaler(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
 }
 
 /// Checks that no other autoscaler uses the same resource, as the two would undo each other's changes.
-fn vertical(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_vpa(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     let text = |pointer: &str| manifest.text(pointer).unwrap_or_default();
     let (kind, name) = (text("/spec/targetRef/kind"), text("/spec/targetRef/name"));
     let Some(target) = known.find(kind, name) else {
@@ -271,18 +275,18 @@ fn vertical(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
         for metric in items(scaler.at("/spec/metrics")) {
             let resource = metric.pointer("/resource/name").and_then(Value::as_str);
             if let Some(resource) = resource.filter(|resource| controlled.contains(resource)) {
-                let words = format!(
+                let message = format!(
                     "`{}` also scales by `{resource}`: they would undo each other's changes",
                     scaler.name
                 );
-                findings.add(manifest, words);
+                findings.add(manifest, message);
             }
         }
     }
 }
 
 /// Routes of a Gateway.
-fn route(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_route(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     if items(manifest.at("/spec/parentRefs")).next().is_none() {
         findings.add(manifest, "it has no Gateway");
     }
@@ -291,19 +295,19 @@ fn route(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
             let name = backend.get("name").and_then(Value::as_str).unwrap_or_default();
             let is_service = backend.get("kind").is_none_or(|kind| *kind == "Service");
             if is_service && backend.get("namespace").is_none() {
-                backend_port(manifest, known, (name, backend.get("port")), findings);
+                check_backend_port(manifest, known, (name, backend.get("port")), findings);
             }
         }
         for found in items(rule.get("matches")) {
-            path(manifest, found.pointer("/path/value"), findings);
+            check_path(manifest, found.pointer("/path/value"), findings);
         }
     }
 }
 
 /// Checks the Service and port of a route.
-fn backend_port(
+fn check_backend_port(
     manifest: &Manifest,
-    known: &Known<'_>,
+    known: &ManifestIndex<'_>,
     (name, number): (&str, Option<&Value>),
     findings: &mut Findings,
 ) {
@@ -317,13 +321,13 @@ fn backend_port(
     }
 }
 
-fn path(manifest: &Manifest, value: Option<&Value>, findings: &mut Findings) {
+fn check_path(manifest: &Manifest, value: Option<&Value>, findings: &mut Findings) {
     if !value.and_then(Value::as_str).unwrap_or("/").starts_with('/') {
         findings.add(manifest, "a path does not start with `/`");
     }
 }
 
-fn ingress(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
+fn check_ingress(manifest: &Manifest, known: &ManifestIndex<'_>, findings: &mut Findings) {
     for rule in items(manifest.at("/spec/rules")) {
         for path in items(rule.pointer("/http/paths")) {
             let service = path.pointer("/backend/service");
@@ -331,8 +335,8 @@ fn ingress(manifest: &Manifest, known: &Known<'_>, findings: &mut Findings) {
                 continue;
             };
             let number = service.and_then(|it| it.pointer("/port/number"));
-            backend_port(manifest, known, (name, number), findings);
-            self::path(manifest, path.get("path"), findings);
+            check_backend_port(manifest, known, (name, number), findings);
+            self::check_path(manifest, path.get("path"), findings);
         }
     }
 }

@@ -9,7 +9,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::overlay::DEVICE as TUN;
 use crate::spread::spread;
-use crate::sysctl::Bridged;
+use crate::sysctl::BridgeFiltering;
 use crate::table::{Ruleset, Table};
 use crate::{BRIDGE_PREFIX, clients, guard, nft, senders};
 use muster_core::model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
@@ -21,10 +21,10 @@ const ON_LINK: &str = "fe80::/10, ff00::/8";
 /// Generates the table for an intent. See [`clients::docker_bridges`] for `bridges`.
 pub(crate) fn ruleset(
     intent: &NetworkIntent,
-    bridged: Bridged,
+    bridged: BridgeFiltering,
     bridges: &BTreeSet<String>,
 ) -> Ruleset {
-    let mut table = Table::new(nft::IPV6);
+    let mut table = Table::new(nft::IPV6_TABLE);
     clients::docker_bridges(&mut table, bridges);
     sets(&mut table, intent);
     services(&mut table, intent);
@@ -71,7 +71,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent) {
         kind,
         sources.iter().map(|(key, own)| format!("{} : {own}", pair(key))),
     );
-    let together = senders::together(intent).into_iter();
+    let together = senders::block_pairs(intent).into_iter();
     let together = together.map(|(a, b)| format!("{} . {}", ipv6_subnet(a), ipv6_subnet(b)));
     table.set("set same_network", PAIRS, together);
     // As for IPv4, the kernel fills this set last.
@@ -82,7 +82,7 @@ fn sets(table: &mut Table, intent: &NetworkIntent) {
 /// For containers on several networks, returns the source address to use, by their other address and the destination.
 fn sources(intent: &NetworkIntent) -> BTreeMap<(Ipv6Addr, Ipv6Net), Ipv6Addr> {
     let mut sources = BTreeMap::new();
-    for network in senders::joined(intent) {
+    for network in senders::joined_networks(intent) {
         for (other, own) in &network.own {
             let (Some(other), Some(own)) = (intent.ipv6.get(other), intent.ipv6.get(own)) else {
                 continue;
@@ -127,7 +127,7 @@ fn port_rule(intent: &NetworkIntent, item: &Published) -> Option<String> {
     })
 }
 
-fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
+fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: BridgeFiltering) {
     let (pool, subnet) = (ipv6_range(intent.pool), ipv6_range(intent.subnet));
     // Ports with an address of their own are last in the set, and take precedence.
     let ports = intent.published.iter().rev().filter_map(|item| port_rule(intent, item));
@@ -142,7 +142,7 @@ fn nat_chains(table: &mut Table, intent: &NetworkIntent, bridged: Bridged) {
     ];
     table.chain("nat_prerouting", Some("type nat hook prerouting priority -110"), &translate);
     let mut rules = vec!["ip6 saddr . ip6 daddr @same_container masquerade".to_owned()];
-    if bridged == Bridged::Unfiltered {
+    if bridged == BridgeFiltering::Unfiltered {
         rules.push(format!("ct status dnat ip6 saddr {subnet} ip6 daddr {subnet} masquerade"));
     }
     rules.push("snat to ip6 saddr . ip6 daddr map @sources".to_owned());

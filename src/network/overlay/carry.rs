@@ -16,17 +16,19 @@ use tun_rs::{AsyncDevice, GROTable, VIRTIO_NET_HDR_LEN};
 use super::clients::{Clients, Origin};
 use super::merge::Merged;
 use super::peers::{Peer, Peers, count};
-use super::table::{Outside, admits, ends, is_client, outside, place};
+use super::table::{
+    ExternalPacket, admits, classify_external, is_client, packet_addresses, routing_address,
+};
 use muster_swarm::{Sent, Tunnel};
 
 /// Largest segment that the kernel passes at once (with GSO), including its header.
-const WHOLE: usize = VIRTIO_NET_HDR_LEN + 65_535;
+const GSO_SEGMENT_MAX: usize = VIRTIO_NET_HDR_LEN + 65_535;
 /// Maximum number of packets in such a segment.
-const PIECES: usize = 256;
+const GSO_PACKETS_MAX: usize = 256;
 /// Buffer size for one packet. The device's MTU is lower, as it depends on the tunnels.
-const PIECE: usize = 6656;
+const PACKET_BUFFER_SIZE: usize = 6656;
 /// Batch size in packets, for reads and writes.
-const TOGETHER: usize = 128;
+const BATCH_SIZE: usize = 128;
 
 /// Connections of clients outside the cluster, for both directions.
 #[derive(Debug, Clone)]
@@ -47,10 +49,10 @@ impl Gateway {
 
     /// Returns the packet to deliver for one that [`admits`] rejected, or `None` to drop it.
     fn admit(&self, theirs: Ipv4Net, ours: Ipv4Net, packet: Bytes) -> Option<Bytes> {
-        match outside(self.pool, (theirs, ours), &packet)? {
+        match classify_external(self.pool, (theirs, ours), &packet)? {
             // The kernel drops it if it is not a reply to a connection through this host.
-            Outside::Reply => Some(packet),
-            Outside::Request => self.with_clients(|clients| clients.arrived(theirs, packet)),
+            ExternalPacket::Reply => Some(packet),
+            ExternalPacket::Request => self.with_clients(|clients| clients.track(theirs, packet)),
         }
     }
 
@@ -80,7 +82,8 @@ impl Gateway {
     async fn broadcast(&self, peers: &Peers, reply: &[u8], buffer: &mut Vec<u8>) {
         if self.with_clients(|clients| clients.may_broadcast(Instant::now())) {
             let table = peers.table();
-            for peer in table.iter().filter(|peer| peer.keeps_clients() && peer.tunnel().is_some())
+            for peer in
+                table.iter().filter(|peer| peer.preserves_client_ip() && peer.tunnel().is_some())
             {
                 send(peer, &[reply], buffer).await;
             }
@@ -89,15 +92,15 @@ impl Gateway {
 }
 
 /// Forwards packets from the kernel to other hosts. Returns when the device is gone.
-pub(super) async fn outwards(
+pub(super) async fn forward_outbound(
     device: Arc<AsyncDevice>,
     peers: Arc<Peers>,
     gateway: Gateway,
 ) -> io::Error {
-    let mut whole = vec![0; WHOLE];
+    let mut whole = vec![0; GSO_SEGMENT_MAX];
     // The kernel only allocates memory for the part that is used.
-    let mut space = vec![0; (TOGETHER + PIECES) * PIECE];
-    let mut pieces: Vec<&mut [u8]> = space.chunks_mut(PIECE).collect();
+    let mut space = vec![0; (BATCH_SIZE + GSO_PACKETS_MAX) * PACKET_BUFFER_SIZE];
+    let mut pieces: Vec<&mut [u8]> = space.chunks_mut(PACKET_BUFFER_SIZE).collect();
     let mut buffer = Vec::new();
     let mut sizes = vec![0; pieces.len()];
     loop {
@@ -107,16 +110,16 @@ pub(super) async fn outwards(
         };
         let packets = pieces.iter().zip(&sizes).take(n).map(|(piece, size)| &piece[..*size]);
         let packets: Vec<&[u8]> = packets.collect();
-        let destination = |packet: &[u8]| ends(packet).map(|(_, to)| to);
+        let destination = |packet: &[u8]| packet_addresses(packet).map(|(_, to)| to);
         for packets in packets.chunk_by(|a, b| destination(a) == destination(b)) {
             let Some(to) = destination(packets[0]) else { continue };
-            match place(to).and_then(|place| peers.find(place)) {
+            match routing_address(to).and_then(|place| peers.find(place)) {
                 Some(peer) => send(&peer, packets, &mut buffer).await,
                 None => gateway.reply(&peers, to, packets, &mut buffer).await,
             }
         }
         // A container that floods the device must not keep this thread from reading the socket.
-        if n >= TOGETHER {
+        if n >= BATCH_SIZE {
             tokio::task::yield_now().await;
         }
     }
@@ -134,7 +137,7 @@ async fn read(
     sizes: &mut [usize],
 ) -> io::Result<usize> {
     let mut n = 0;
-    while n < TOGETHER {
+    while n < BATCH_SIZE {
         let (pieces, sizes) = (&mut pieces[n..], &mut sizes[n..]);
         let read = match n {
             0 => device.recv_multiple(whole, pieces, sizes, 0).await,
@@ -182,21 +185,21 @@ impl Writer {
     async fn write(&mut self, packets: &[Bytes]) {
         let (mut written, mut at) = (0, 0);
         while at < packets.len() {
-            let Some(merged) = Merged::of(&packets[at..]) else {
+            let Some(merged) = Merged::coalesce(&packets[at..]) else {
                 at += 1;
                 continue;
             };
-            self.write_others(&packets[written..at]).await;
+            self.write_unmerged(&packets[written..at]).await;
             let parts: Vec<IoSlice<'_>> = merged.parts().map(IoSlice::new).collect();
             log_rejection(self.device.send_vectored(&parts).await);
             at += merged.len();
             written = at;
         }
-        self.write_others(&packets[written..]).await;
+        self.write_unmerged(&packets[written..]).await;
     }
 
     /// Writes packets that [`Merged`] does not handle.
-    async fn write_others(&mut self, packets: &[Bytes]) {
+    async fn write_unmerged(&mut self, packets: &[Bytes]) {
         if let [packet] = packets {
             let parts = [IoSlice::new(&[0; VIRTIO_NET_HDR_LEN]), IoSlice::new(packet)];
             return log_rejection(self.device.send_vectored(&parts).await);
@@ -204,7 +207,7 @@ impl Writer {
         if self.rooms.len() < packets.len() {
             // The first of several packets is extended with the others, which requires preallocated space. The kernel
             // only allocates memory for the part that is used.
-            let room = || Vec::with_capacity(WHOLE + VIRTIO_NET_HDR_LEN);
+            let room = || Vec::with_capacity(GSO_SEGMENT_MAX + VIRTIO_NET_HDR_LEN);
             self.rooms.resize_with(packets.len(), room);
         }
         let filled = &mut self.rooms[..packets.len()];
@@ -224,23 +227,23 @@ fn log_rejection(written: io::Result<usize>) {
 }
 
 /// Closes a tunnel when its reader ends for any reason, including a panic, so that a new one is opened.
-struct Closes(Tunnel);
+struct CloseGuard(Tunnel);
 
-impl Drop for Closes {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         self.0.close();
     }
 }
 
 /// Forwards packets from a host to the kernel until the tunnel is closed.
-pub(super) async fn inwards(
+pub(super) async fn forward_inbound(
     tunnel: Tunnel,
     peer: Arc<Peer>,
     ours: Ipv4Net,
     gateway: Gateway,
     writer: Arc<Mutex<Writer>>,
 ) {
-    let _closes = Closes(tunnel.clone());
+    let _closes = CloseGuard(tunnel.clone());
     let (mut received, mut admitted) = (Vec::new(), Vec::new());
     while tunnel.receive(&mut received).await {
         let n = received.len();
@@ -253,7 +256,7 @@ pub(super) async fn inwards(
         count(&peer.counters.received, admitted.len());
         count(&peer.counters.received_bytes, admitted.iter().map(Bytes::len).sum());
         count(&peer.counters.foreign, n - admitted.len());
-        for together in admitted.chunks(TOGETHER) {
+        for together in admitted.chunks(BATCH_SIZE) {
             writer.lock().await.write(together).await;
         }
         admitted.clear();

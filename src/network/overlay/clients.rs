@@ -17,15 +17,15 @@ use ipnet::Ipv4Net;
 /// Capacity of the connection table (LRU eviction). An entry takes about 60 bytes.
 const FLOWS_MAX: usize = 128 * 1024;
 /// Number of source ports to try if the original one is in use.
-const PORTS_TRIED: u32 = 16;
+const PORT_ATTEMPTS_MAX: u32 = 16;
 /// Number of datagrams for which later fragments may still follow.
 const FRAGMENTED_MAX: usize = 64;
 /// Maximum number of replies per second that are sent to every host because the right one is unknown.
 const BROADCASTS_MAX: u32 = 1000;
 
 /// Length of an IPv4 header without options (RFC 791, 3.1) and of an IPv6 header (RFC 8200, 3), in bytes.
-const HEADER: usize = 20;
-const HEADER_IPV6: usize = 40;
+const IPV4_HEADER_LEN: usize = 20;
+const IPV6_HEADER_LEN: usize = 40;
 
 const ICMP: u8 = 1;
 const TCP: u8 = 6;
@@ -65,8 +65,8 @@ pub(super) struct Clients {
 impl Clients {
     /// Tracks a packet that a client sent through `host`. Returns the packet to deliver, with another source port if
     /// the client's is in use, or `None` if no port is free.
-    pub(super) fn arrived(&mut self, host: Ipv4Net, packet: Bytes) -> Option<Bytes> {
-        let header = Header::of(&packet)?;
+    pub(super) fn track(&mut self, host: Ipv4Net, packet: Bytes) -> Option<Bytes> {
+        let header = Header::parse(&packet)?;
         if !header.is_first() || header.is_icmp() {
             // Nothing to track: the kernel assigns it to a connection.
             return Some(packet);
@@ -90,7 +90,7 @@ impl Clients {
     /// Returns the source port that the container sees. Each lookup refreshes the entry, so that an active connection
     /// keeps its port.
     fn port_for(&mut self, origin: Origin, flow: impl Fn(u16) -> Flow) -> Option<u16> {
-        let mut ports = std::iter::once(origin.port).chain(other_ports(origin));
+        let mut ports = std::iter::once(origin.port).chain(fallback_ports(origin));
         ports.find(|port| match self.find(&flow(*port)) {
             Some(known) => known == origin,
             None => {
@@ -102,7 +102,7 @@ impl Clients {
 
     /// Returns the host to which a container's reply to a client has to go, or `None` if it is unknown.
     pub(super) fn origin(&mut self, reply: &[u8]) -> Option<Origin> {
-        let header = Header::of(reply)?;
+        let header = Header::parse(reply)?;
         let datagram = (header.source, header.destination, header.id);
         if !header.is_first() {
             let sent = self.fragmented.iter().rev().find(|(known, _)| *known == datagram);
@@ -127,9 +127,9 @@ impl Clients {
     /// An ICMP error contains the start of the client's packet that caused it.
     fn origin_of_error(&mut self, header: &Header, reply: &[u8]) -> Option<Origin> {
         /// Length of the ICMP header (RFC 792).
-        const BEFORE: usize = 8;
-        let cause = reply.get(header.length + BEFORE..)?;
-        let inner = Header::of(cause)?;
+        const ICMP_HEADER_LEN: usize = 8;
+        let cause = reply.get(header.length + ICMP_HEADER_LEN..)?;
+        let inner = Header::parse(cause)?;
         let (source, destination) = inner.ports(cause)?;
         let origin = self.find(&Flow {
             protocol: inner.protocol,
@@ -167,11 +167,11 @@ impl Clients {
 
 /// Returns alternative source ports for a connection, always in the same order. None is below 1024, because some
 /// servers trust these ports.
-fn other_ports(Origin { host, port }: Origin) -> impl Iterator<Item = u16> {
-    const FIRST: u32 = 1024;
+fn fallback_ports(Origin { host, port }: Origin) -> impl Iterator<Item = u16> {
+    const PORT_MIN: u32 = 1024;
     let start = u32::from(port) + (u32::from(host.network()) >> 12);
-    (1..=PORTS_TRIED).map(move |attempt| {
-        let port = FIRST + start.wrapping_add(attempt * 7919) % (65_536 - FIRST);
+    (1..=PORT_ATTEMPTS_MAX).map(move |attempt| {
+        let port = PORT_MIN + start.wrapping_add(attempt * 7919) % (65_536 - PORT_MIN);
         u16::try_from(port).unwrap_or(u16::MAX)
     })
 }
@@ -180,7 +180,7 @@ impl Origin {
     /// Returns a reply with the client's original port.
     pub(super) fn restore(&self, reply: &[u8]) -> Bytes {
         let mut restored = reply.to_vec();
-        let header = Header::of(reply).filter(Header::is_first);
+        let header = Header::parse(reply).filter(Header::is_first);
         if let Some(header) = header
             && header.ports(reply).is_some_and(|(_, port)| port != self.port)
         {
@@ -210,11 +210,11 @@ struct Header {
 }
 
 impl Header {
-    fn of(packet: &[u8]) -> Option<Self> {
-        let fixed: &[u8; HEADER] = packet.first_chunk()?;
-        let (source, destination) = super::table::ends(packet)?;
+    fn parse(packet: &[u8]) -> Option<Self> {
+        let fixed: &[u8; IPV4_HEADER_LEN] = packet.first_chunk()?;
+        let (source, destination) = super::table::packet_addresses(packet)?;
         if source.is_ipv6() {
-            let (length, protocol) = (HEADER_IPV6, fixed[6]);
+            let (length, protocol) = (IPV6_HEADER_LEN, fixed[6]);
             let whole = Self {
                 length,
                 source,
@@ -228,7 +228,7 @@ impl Header {
         }
         let length = usize::from(fixed[0] & 0xf) * 4;
         let fragment = u16::from_be_bytes([fixed[6], fixed[7]]);
-        (length >= HEADER).then_some(Self {
+        (length >= IPV4_HEADER_LEN).then_some(Self {
             length,
             source,
             destination,
@@ -276,7 +276,7 @@ impl Header {
         packet[at..at + 2].copy_from_slice(&port.to_be_bytes());
         // 0 means that a UDP datagram has no checksum (RFC 768).
         if self.protocol == TCP || checksum != 0 {
-            let mut adjusted = adjust(checksum, before, port);
+            let mut adjusted = adjust_checksum(checksum, before, port);
             if self.protocol == UDP && adjusted == 0 {
                 adjusted = 0xffff;
             }
@@ -286,7 +286,7 @@ impl Header {
 }
 
 /// Returns the checksum after one of the covered words has changed (RFC 1624, equation 3).
-fn adjust(checksum: u16, before: u16, after: u16) -> u16 {
+fn adjust_checksum(checksum: u16, before: u16, after: u16) -> u16 {
     let sum = u32::from(!checksum) + u32::from(!before) + u32::from(after);
     let folded = (sum & 0xffff) + (sum >> 16);
     !u16::try_from((folded & 0xffff) + (folded >> 16)).unwrap_or(u16::MAX)

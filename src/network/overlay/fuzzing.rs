@@ -8,7 +8,7 @@ use tun_rs::{VIRTIO_NET_HDR_LEN, handle_gro};
 
 use super::clients::Clients;
 use super::merge::Merged;
-use super::table::{Outside, admits, ends, is_in, outside};
+use super::table::{ExternalPacket, admits, classify_external, in_subnet, packet_addresses};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
@@ -31,14 +31,15 @@ pub fn packets_target(bytes: &[u8]) {
         let (packet, after) = after.split_at(length);
         rest = after;
         if admits(theirs, ours, packet) {
-            let (source, destination) = ends(packet).expect("it was accepted by its addresses");
-            assert!(is_in(theirs, source) && is_in(ours, destination));
+            let (source, destination) =
+                packet_addresses(packet).expect("it was accepted by its addresses");
+            assert!(in_subnet(theirs, source) && in_subnet(ours, destination));
             let mut room = Vec::with_capacity(VIRTIO_NET_HDR_LEN * 2 + 65_535);
             room.resize(VIRTIO_NET_HDR_LEN, 0);
             room.extend_from_slice(packet);
             packets.push(room);
-        } else if outside(pool, (theirs, ours), packet) == Some(Outside::Request) {
-            let seen = clients.arrived(theirs, Bytes::copy_from_slice(packet));
+        } else if classify_external(pool, (theirs, ours), packet) == Some(ExternalPacket::Request) {
+            let seen = clients.track(theirs, Bytes::copy_from_slice(packet));
             assert!(seen.is_none_or(|seen| seen.len() == packet.len()));
         } else if let Some(origin) = clients.origin(packet) {
             assert_eq!(origin.restore(packet).len(), packet.len());
@@ -64,10 +65,12 @@ fn check_merged(rooms: &[Vec<u8>]) {
     let packet = |room: &Vec<u8>| Bytes::copy_from_slice(&room[VIRTIO_NET_HDR_LEN..]);
     let packets: Vec<Bytes> = rooms.iter().map(packet).collect();
     for at in 0..packets.len() {
-        let Some(merged) = Merged::of(&packets[at..]) else { continue };
+        let Some(merged) = Merged::coalesce(&packets[at..]) else { continue };
         let whole = merged.parts().collect::<Vec<_>>().concat();
         let (whole, segments) = (&whole[VIRTIO_NET_HDR_LEN..], &packets[at..at + merged.len()]);
-        assert!(segments.iter().all(|segment| ends(segment) == ends(whole)));
+        assert!(
+            segments.iter().all(|segment| packet_addresses(segment) == packet_addresses(whole))
+        );
         assert!(whole.len() <= segments.iter().map(Bytes::len).sum(), "merging added bytes");
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tun_rs::{AsyncDevice, DeviceBuilder};
 
 use super::carry::Gateway;
-use super::peers::{Known, Peer, Peers};
+use super::peers::{Peer, Peers, TunnelEntry};
 use super::{DEVICE, carry};
 use muster_core::model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
@@ -21,19 +21,19 @@ use muster_runtime::telemetry::chain;
 use muster_swarm::{Transport, Tunnel};
 
 /// Interval between checks of all tunnels.
-const PERIOD: Duration = Duration::from_millis(250);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the host with the higher id waits for the other one to dial.
-const COURTESY: Duration = Duration::from_secs(3);
+const DIAL_DELAY: Duration = Duration::from_secs(3);
 /// Age at which duplicate tunnels are closed. By then, both sides use the newest.
-const RETIRE: Duration = Duration::from_secs(12);
+const DUPLICATE_TTL: Duration = Duration::from_secs(12);
 /// Initial maximum packet size, suitable for a path MTU of 1500 bytes.
 const PACKET_MAX: u16 = 1420;
 /// Minimum MTU of the device. RFC 791 only requires 68 bytes, but nothing works with that in practice.
 const PACKET_MIN: u16 = 576;
 /// Queue length of the device in packets of up to 64 KiB.
-const QUEUE: u32 = 500;
+const TX_QUEUE_LEN: u32 = 500;
 
-pub(super) struct Keeper {
+pub(super) struct TunnelManager {
     me: HostId,
     transport: Transport,
     peers: Arc<Peers>,
@@ -54,7 +54,7 @@ struct Device {
     gone: Arc<AtomicBool>,
 }
 
-impl Keeper {
+impl TunnelManager {
     pub(super) fn new(
         me: HostId,
         pool: Ipv4Net,
@@ -73,8 +73,8 @@ impl Keeper {
     ) {
         let (dialled, mut answers) = mpsc::channel(64);
         // Routes use this device and are added once its index is known.
-        self.look_at_device();
-        let mut look = tokio::time::interval(PERIOD);
+        self.ensure_device();
+        let mut look = tokio::time::interval(RECONCILE_INTERVAL);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             // All branches are cancel-safe.
@@ -85,18 +85,18 @@ impl Keeper {
                     }
                     let intent = intents.borrow_and_update().clone();
                     if let Some(intent) = intent {
-                        self.take_in(&intent);
+                        self.update_peers(&intent);
                     }
                 }
-                Some(tunnel) = opened.recv() => self.use_tunnel(tunnel, false),
-                Some(tunnel) = answers.recv() => self.use_tunnel(tunnel, true),
-                _ = look.tick() => self.look(&dialled),
+                Some(tunnel) = opened.recv() => self.add_tunnel(tunnel, false),
+                Some(tunnel) = answers.recv() => self.add_tunnel(tunnel, true),
+                _ = look.tick() => self.reconcile(&dialled),
             }
         }
     }
 
     /// Updates the list of other hosts.
-    fn take_in(&mut self, intent: &NetworkIntent) {
+    fn update_peers(&mut self, intent: &NetworkIntent) {
         self.ours = Some(intent.subnet);
         let before = self.peers.table();
         let peers = intent.routes.iter().map(|(subnet, hop)| {
@@ -111,13 +111,15 @@ impl Keeper {
         for gone in before.iter() {
             let stays = now.get(gone.subnet).is_some_and(|peer| Arc::ptr_eq(peer, gone));
             if !stays {
-                gone.change(|ways| ways.tunnels.drain(..).for_each(|known| known.tunnel.close()));
+                gone.update_tunnels(|ways| {
+                    ways.tunnels.drain(..).for_each(|known| known.tunnel.close())
+                });
             }
         }
     }
 
     /// Starts to use a tunnel.
-    fn use_tunnel(&mut self, tunnel: Tunnel, dialled: bool) {
+    fn add_tunnel(&mut self, tunnel: Tunnel, dialled: bool) {
         let table = self.peers.table();
         let peer = table.iter().find(|peer| peer.host == *tunnel.peer()).cloned();
         let (Some(peer), Some(ours), Some(device)) = (peer, self.ours, &self.device) else {
@@ -126,26 +128,28 @@ impl Keeper {
             return;
         };
         let since = Instant::now();
-        peer.change(|ways| ways.tunnels.push(Known { tunnel: tunnel.clone(), since, dialled }));
+        peer.update_tunnels(|ways| {
+            ways.tunnels.push(TunnelEntry { tunnel: tunnel.clone(), since, dialled })
+        });
         let (gateway, writer) = (self.gateway.clone(), Arc::clone(&device.writer));
-        let task = carry::inwards(tunnel, peer, ours, gateway, writer);
+        let task = carry::forward_inbound(tunnel, peer, ours, gateway, writer);
         self.supervisor.spawn_until_stop("packets-in", task);
     }
 
     /// Creates whatever is missing: the device, and tunnels to other hosts.
-    fn look(&mut self, dialled: &mpsc::Sender<Tunnel>) {
+    fn reconcile(&mut self, dialled: &mpsc::Sender<Tunnel>) {
         if self.ours.is_none() {
             return;
         }
-        self.look_at_device();
+        self.ensure_device();
         if self.device.is_none() {
             return;
         }
         let (now, table) = (Instant::now(), self.peers.table());
         for peer in table.iter() {
-            self.look_at_peer(peer, now, dialled);
+            self.reconcile_peer(peer, now, dialled);
         }
-        self.show_life();
+        self.send_heartbeat();
         let found = table.iter().filter_map(|peer| peer.packet_max(now)).min();
         if let (Some(found), Some(device)) = (found, &mut self.device) {
             let found = u16::try_from(found).unwrap_or(u16::MAX).max(PACKET_MIN);
@@ -159,7 +163,7 @@ impl Keeper {
     }
 
     /// The rules recognize a running agent by its IPv4 datagrams (see `ruleset`). With IPv6 paths, there may be none.
-    fn show_life(&self) {
+    fn send_heartbeat(&self) {
         if self.transport.paths().uses_ipv6()
             && let Ok(agent) = self.transport.local_address()
             && let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
@@ -169,18 +173,18 @@ impl Keeper {
         }
     }
 
-    fn look_at_peer(&self, peer: &Arc<Peer>, now: Instant, dialled: &mpsc::Sender<Tunnel>) {
+    fn reconcile_peer(&self, peer: &Arc<Peer>, now: Instant, dialled: &mpsc::Sender<Tunnel>) {
         let lower_dials = self.me < peer.host;
-        let alone = peer.change(|ways| {
+        let alone = peer.update_tunnels(|ways| {
             ways.tunnels.retain(|known| known.tunnel.is_open());
-            retire(&mut ways.tunnels, now, lower_dials);
+            close_duplicates(&mut ways.tunnels, now, lower_dials);
             if !ways.tunnels.is_empty() {
                 ways.last = now;
             }
             ways.tunnels.is_empty().then(|| now.duration_since(ways.last))
         });
         let Some(alone) = alone else { return };
-        if !lower_dials && alone < COURTESY || peer.dialling.swap(true, Ordering::Relaxed) {
+        if !lower_dials && alone < DIAL_DELAY || peer.dialling.swap(true, Ordering::Relaxed) {
             return;
         }
         let (peer, transport, dialled) =
@@ -191,7 +195,7 @@ impl Keeper {
                 Ok(tunnel) => drop(dialled.send(tunnel).await),
                 Err(error) => {
                     tracing::debug!(host = %peer.host, error = chain(&error), "no tunnel");
-                    tokio::time::sleep(PERIOD).await;
+                    tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
             }
             peer.dialling.store(false, Ordering::Relaxed);
@@ -199,19 +203,19 @@ impl Keeper {
     }
 
     /// Creates the device if there is none.
-    fn look_at_device(&mut self) {
+    fn ensure_device(&mut self) {
         if self.device.as_ref().is_some_and(|device| device.gone.load(Ordering::Relaxed)) {
             self.device = None;
         }
-        let again = self.failed.as_ref().is_none_or(|(when, _)| when.elapsed() >= COURTESY);
+        let again = self.failed.as_ref().is_none_or(|(when, _)| when.elapsed() >= DIAL_DELAY);
         if self.device.is_some() || !again {
             return;
         }
-        match make() {
+        match create_device() {
             Ok(device) => {
                 let device = Arc::new(device);
                 let (peers, gateway) = (Arc::clone(&self.peers), self.gateway.clone());
-                let reading = carry::outwards(Arc::clone(&device), peers, gateway);
+                let reading = carry::forward_outbound(Arc::clone(&device), peers, gateway);
                 let gone = Arc::new(AtomicBool::new(false));
                 let is_gone = Arc::clone(&gone);
                 self.supervisor.spawn_until_stop("packets-out", async move {
@@ -240,8 +244,8 @@ impl Keeper {
 
 /// Closes all but one of the old tunnels. Keeps the newest one opened by the host with the lower id, or else the
 /// newest.
-fn retire(tunnels: &mut Vec<Known>, now: Instant, lower_dials: bool) {
-    let old = |known: &Known| now.duration_since(known.since) >= RETIRE;
+fn close_duplicates(tunnels: &mut Vec<TunnelEntry>, now: Instant, lower_dials: bool) {
+    let old = |known: &TunnelEntry| now.duration_since(known.since) >= DUPLICATE_TTL;
     if tunnels.len() < 2 || !tunnels.iter().all(old) {
         return;
     }
@@ -252,9 +256,9 @@ fn retire(tunnels: &mut Vec<Known>, now: Instant, lower_dials: bool) {
     tunnels.push(best);
 }
 
-fn make() -> std::io::Result<AsyncDevice> {
+fn create_device() -> std::io::Result<AsyncDevice> {
     let builder =
-        DeviceBuilder::new().name(DEVICE).mtu(PACKET_MAX).tx_queue_len(QUEUE).offload(true);
+        DeviceBuilder::new().name(DEVICE).mtu(PACKET_MAX).tx_queue_len(TX_QUEUE_LEN).offload(true);
     let device = builder.build_async()?;
     device.persist()?;
     Ok(device)

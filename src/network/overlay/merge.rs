@@ -9,9 +9,9 @@ use tun_rs::{
 };
 
 /// Lengths of an IPv4 header without options, and of the shortest and longest TCP header.
-const IP: usize = 20;
-const TCP_MIN: usize = 20;
-const TCP_MAX: usize = 60;
+const IP_HEADER_LEN: usize = 20;
+const TCP_HEADER_MIN: usize = 20;
+const TCP_HEADER_MAX: usize = 60;
 const PROTOCOL_TCP: u8 = 6;
 
 /// Offsets of fields in the packet (RFC 791, 3.1; RFC 9293, 3.1).
@@ -20,10 +20,10 @@ const FRAGMENT: usize = 6;
 const PROTOCOL: usize = 9;
 const IP_CHECKSUM: usize = 10;
 const ADDRESSES: usize = 12;
-const SEQUENCE: usize = IP + 4;
-const DATA_OFFSET: usize = IP + 12;
-const FLAGS: usize = IP + 13;
-const TCP_CHECKSUM: usize = IP + 16;
+const SEQUENCE: usize = IP_HEADER_LEN + 4;
+const DATA_OFFSET: usize = IP_HEADER_LEN + 12;
+const FLAGS: usize = IP_HEADER_LEN + 13;
+const TCP_CHECKSUM: usize = IP_HEADER_LEN + 16;
 
 const DONT_FRAGMENT: u16 = 0x4000;
 const ACK: u8 = 0x10;
@@ -35,7 +35,7 @@ const NEEDS_CHECKSUM: u8 = 1;
 #[derive(Debug)]
 pub(super) struct Merged<'p> {
     /// The virtio header, and those of IP and TCP.
-    header: [u8; VIRTIO_NET_HDR_LEN + IP + TCP_MAX],
+    header: [u8; VIRTIO_NET_HDR_LEN + IP_HEADER_LEN + TCP_HEADER_MAX],
     /// Length of the IP and TCP headers.
     headers: usize,
     segments: &'p [Bytes],
@@ -43,9 +43,9 @@ pub(super) struct Merged<'p> {
 
 impl<'p> Merged<'p> {
     /// Merges as many of the first packets as possible. Returns `None` unless there are at least two.
-    pub(super) fn of(packets: &'p [Bytes]) -> Option<Self> {
+    pub(super) fn coalesce(packets: &'p [Bytes]) -> Option<Self> {
         let [first, _, ..] = packets else { return None };
-        let headers = headers_of(first)?;
+        let headers = headers_len(first)?;
         let (mut n, mut length) = (1, first.len());
         while let [before, next, ..] = &packets[n - 1..]
             && before.len() == first.len()
@@ -83,13 +83,16 @@ fn sequence(packet: &[u8]) -> u32 {
 
 /// Returns the sum of the TCP pseudo-header for a packet of `length` bytes.
 fn pseudo_header(packet: &[u8], length: usize) -> u64 {
-    checksum_no_fold(&packet[ADDRESSES..IP], u64::from(PROTOCOL_TCP) + (length - IP) as u64)
+    checksum_no_fold(
+        &packet[ADDRESSES..IP_HEADER_LEN],
+        u64::from(PROTOCOL_TCP) + (length - IP_HEADER_LEN) as u64,
+    )
 }
 
 /// Returns the combined IP and TCP header length if the packet is a plain TCP data segment.
-fn headers_of(packet: &[u8]) -> Option<usize> {
-    let headers = IP + usize::from(packet.get(DATA_OFFSET)? >> 4) * 4;
-    let is_plain = (IP + TCP_MIN..packet.len()).contains(&headers)
+fn headers_len(packet: &[u8]) -> Option<usize> {
+    let headers = IP_HEADER_LEN + usize::from(packet.get(DATA_OFFSET)? >> 4) * 4;
+    let is_plain = (IP_HEADER_LEN + TCP_HEADER_MIN..packet.len()).contains(&headers)
         && (packet[0], packet[PROTOCOL], packet[FLAGS] & !PSH) == (0x45, PROTOCOL_TCP, ACK)
         && usize::from(u16_at(packet, LENGTH)) == packet.len()
         && u16_at(packet, FRAGMENT) == DONT_FRAGMENT;
@@ -98,8 +101,8 @@ fn headers_of(packet: &[u8]) -> Option<usize> {
 
 /// Returns true if both checksums of a segment are valid. The kernel does not verify those of a merged packet.
 fn is_intact(segment: &[u8]) -> bool {
-    checksum(&segment[..IP], 0) == u16::MAX
-        && checksum(&segment[IP..], pseudo_header(segment, segment.len())) == u16::MAX
+    checksum(&segment[..IP_HEADER_LEN], 0) == u16::MAX
+        && checksum(&segment[IP_HEADER_LEN..], pseudo_header(segment, segment.len())) == u16::MAX
 }
 
 /// Returns true if `next` continues the stream of `before`, with the same headers and a payload that is no larger.
@@ -117,7 +120,7 @@ fn follows(before: &[u8], next: &[u8], headers: usize) -> bool {
         && before[FLAGS] == ACK
         && sequence(next) == sequence(before).wrapping_add((before.len() - headers) as u32)
         && same.into_iter().all(|field| before[field.clone()] == next[field])
-        && headers_of(next) == Some(headers)
+        && headers_len(next) == Some(headers)
         && is_intact(next)
 }
 
@@ -126,7 +129,7 @@ fn header(
     segments: &[Bytes],
     headers: usize,
     length: u16,
-) -> [u8; VIRTIO_NET_HDR_LEN + IP + TCP_MAX] {
+) -> [u8; VIRTIO_NET_HDR_LEN + IP_HEADER_LEN + TCP_HEADER_MAX] {
     let (first, last) = (&segments[0], &segments[segments.len() - 1]);
     let mut header = [0; _];
     let (virtio, packet) = header.split_at_mut(VIRTIO_NET_HDR_LEN);
@@ -135,8 +138,8 @@ fn header(
         gso_type: VIRTIO_NET_HDR_GSO_TCPV4,
         hdr_len: headers as u16,
         gso_size: (first.len() - headers) as u16,
-        csum_start: IP as u16,
-        csum_offset: (TCP_CHECKSUM - IP) as u16,
+        csum_start: IP_HEADER_LEN as u16,
+        csum_offset: (TCP_CHECKSUM - IP_HEADER_LEN) as u16,
     };
     offload.encode(virtio).expect("the buffer has the length of that header");
     let set = |packet: &mut [u8], at: usize, value: u16| {
@@ -146,7 +149,7 @@ fn header(
     packet[FLAGS] = last[FLAGS];
     set(packet, LENGTH, length);
     set(packet, IP_CHECKSUM, 0);
-    set(packet, IP_CHECKSUM, !checksum(&packet[..IP], 0));
+    set(packet, IP_CHECKSUM, !checksum(&packet[..IP_HEADER_LEN], 0));
     set(packet, TCP_CHECKSUM, checksum(&[], pseudo_header(packet, length.into())));
     header
 }
@@ -158,7 +161,7 @@ mod tests {
     use super::*;
 
     /// With 12 bytes of TCP options.
-    const HEADERS: usize = IP + 32;
+    const HEADERS: usize = IP_HEADER_LEN + 32;
     const SIZE: usize = 1000;
 
     /// Builds segment `n` of a test stream that crosses the sequence number wraparound. Applies `change` before
@@ -175,9 +178,9 @@ mod tests {
         packet[SEQUENCE..][..4].copy_from_slice(&sequence.to_be_bytes());
         packet[DATA_OFFSET..=FLAGS].copy_from_slice(&[8 << 4, ACK]);
         change(&mut packet);
-        let ip = !checksum(&packet[..IP], 0);
+        let ip = !checksum(&packet[..IP_HEADER_LEN], 0);
         packet[IP_CHECKSUM..][..2].copy_from_slice(&ip.to_be_bytes());
-        let tcp = !checksum(&packet[IP..], pseudo_header(&packet, packet.len()));
+        let tcp = !checksum(&packet[IP_HEADER_LEN..], pseudo_header(&packet, packet.len()));
         packet[TCP_CHECKSUM..][..2].copy_from_slice(&tcp.to_be_bytes());
         packet.into()
     }
@@ -189,13 +192,13 @@ mod tests {
     /// Checks how many packets are merged, and that splitting the result restores them.
     #[track_caller]
     fn check(packets: &[Bytes], n: usize) {
-        let merged = Merged::of(packets);
+        let merged = Merged::coalesce(packets);
         assert_eq!(merged.as_ref().map_or(0, Merged::len), n);
         let Some(merged) = merged else { return };
         let mut written = merged.parts().collect::<Vec<_>>().concat();
         let (virtio, whole) = written.split_at_mut(VIRTIO_NET_HDR_LEN);
         assert_eq!(usize::from(u16_at(whole, LENGTH)), whole.len());
-        assert_eq!(checksum(&whole[..IP], 0), u16::MAX);
+        assert_eq!(checksum(&whole[..IP_HEADER_LEN], 0), u16::MAX);
         let (mut pieces, mut sizes) = (vec![vec![0; 2 * SIZE]; n], vec![0; n]);
         let virtio = VirtioNetHdr::decode(virtio).unwrap();
         assert_eq!(gso_split(whole, virtio, &mut pieces, &mut sizes, 0, false).unwrap(), n);
@@ -212,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn a_short_or_pushed_segment_is_the_last() {
+    fn short_or_psh_segment_ends_the_merge() {
         check(&[full(0), segment(1, 7, |_| ()), full(2)], 2);
         check(&[full(0), segment(1, SIZE, |packet| packet[FLAGS] |= PSH), full(2)], 2);
     }
 
     #[test]
-    fn gaps_and_segments_without_data_or_with_more_are_not_merged() {
+    fn gaps_and_empty_or_larger_segments_are_not_merged() {
         for next in [full(0), full(2), segment(1, 0, |_| ()), segment(1, SIZE + 1, |_| ())] {
             check(&[full(0), next], 0);
         }
@@ -230,7 +233,7 @@ mod tests {
         for at in (0..HEADERS).filter(|at| !checksums.contains(at)) {
             let is_id = (LENGTH + 2..FRAGMENT).contains(&at);
             let packets = [full(0), segment(1, SIZE, |packet| packet[at] ^= 1)];
-            assert_eq!(Merged::of(&packets).is_some(), is_id, "byte {at} differs");
+            assert_eq!(Merged::coalesce(&packets).is_some(), is_id, "byte {at} differs");
         }
     }
 

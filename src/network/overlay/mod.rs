@@ -30,14 +30,14 @@ use muster_core::model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Transport, Tunnel};
 
-use keeper::Keeper;
+use keeper::TunnelManager;
 use peers::Peers;
 pub use peers::{Counts, PeerState};
 
 /// The TUN device.
 pub const DEVICE: &str = "muster1";
 /// Device file for creating TUN devices.
-const MAKER: &str = "/dev/net/tun";
+const TUN_PATH: &str = "/dev/net/tun";
 
 /// State of the tunnels. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -64,7 +64,7 @@ pub fn start(
     // Tasks spawned here run on that thread.
     let thread = transport.packet_thread().clone();
     let _on = thread.enter();
-    let keeper = Keeper::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
+    let keeper = TunnelManager::new(me, pool, transport, Arc::clone(&peers), supervisor.clone());
     supervisor.spawn_essential("tunnels", keeper.run(intents, opened));
     Tunnels { peers }
 }
@@ -75,5 +75,5 @@ pub fn start(
 ///
 /// The error if it does not.
 pub fn preflight() -> io::Result<()> {
-    std::fs::OpenOptions::new().read(true).write(true).open(MAKER).map(drop)
+    std::fs::OpenOptions::new().read(true).write(true).open(TUN_PATH).map(drop)
 }

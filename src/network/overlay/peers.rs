@@ -12,7 +12,7 @@ use muster_core::model::{HostId, NextHop};
 use muster_swarm::Tunnel;
 
 /// Age at which a tunnel has discovered its maximum packet size.
-const SETTLED: Duration = Duration::from_secs(2);
+const MTU_DISCOVERY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Traffic counters of one host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub struct PeerState {
 
 /// A tunnel with its start time, and whether this host opened it.
 #[derive(Debug, Clone)]
-pub(super) struct Known {
+pub(super) struct TunnelEntry {
     pub(super) tunnel: Tunnel,
     pub(super) since: Instant,
     pub(super) dialled: bool,
@@ -97,9 +97,9 @@ pub(super) struct Known {
 
 /// The tunnels to one host.
 #[derive(Debug)]
-pub(super) struct Ways {
+pub(super) struct PeerTunnels {
     /// Tunnels in the order in which they were opened. The last open one is used for sending.
-    pub(super) tunnels: Vec<Known>,
+    pub(super) tunnels: Vec<TunnelEntry>,
     /// When there was last an open tunnel; initially, when the host became known.
     pub(super) last: Instant,
 }
@@ -111,7 +111,7 @@ pub(super) struct Peer {
     pub(super) subnet: Ipv4Net,
     address: Mutex<SocketAddr>,
     keeps_clients: AtomicBool,
-    ways: RwLock<Ways>,
+    ways: RwLock<PeerTunnels>,
     /// A connection attempt is in progress.
     pub(super) dialling: AtomicBool,
     pub(super) counters: Counters,
@@ -124,56 +124,55 @@ impl Peer {
             subnet,
             address: Mutex::new(address),
             keeps_clients: AtomicBool::new(false),
-            ways: RwLock::new(Ways { tunnels: Vec::new(), last: Instant::now() }),
+            ways: RwLock::new(PeerTunnels { tunnels: Vec::new(), last: Instant::now() }),
             dialling: AtomicBool::new(false),
             counters: Counters::default(),
         })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
-        *self.locked()
+        *self.lock_address()
     }
 
     /// Updates the host's data.
     pub(super) fn update(&self, hop: &NextHop) {
-        *self.locked() = hop.address;
+        *self.lock_address() = hop.address;
         self.keeps_clients.store(hop.own_addresses.is_some(), Ordering::Relaxed);
     }
 
     /// Returns true if clients that connect through it may keep their address, because it accepts replies to them.
-    pub(super) fn keeps_clients(&self) -> bool {
+    pub(super) fn preserves_client_ip(&self) -> bool {
         self.keeps_clients.load(Ordering::Relaxed)
     }
 
-    fn locked(&self) -> MutexGuard<'_, SocketAddr> {
+    fn lock_address(&self) -> MutexGuard<'_, SocketAddr> {
         // A panic leaves no partial value.
         self.address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the tunnel to use for sending.
     pub(super) fn tunnel(&self) -> Option<Tunnel> {
-        let ways = self.ways();
+        let ways = self.tunnels();
         let open = ways.tunnels.iter().rev().find(|known| known.tunnel.is_open());
         open.map(|known| known.tunnel.clone())
     }
 
-    fn ways(&self) -> RwLockReadGuard<'_, Ways> {
+    fn tunnels(&self) -> RwLockReadGuard<'_, PeerTunnels> {
         self.ways.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the list of tunnels.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Ways) -> T) -> T {
+    pub(super) fn update_tunnels<T>(&self, change: impl FnOnce(&mut PeerTunnels) -> T) -> T {
         // A panic leaves no partial entries.
         change(&mut self.ways.write().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the maximum packet size of its tunnel once it is known.
     pub(super) fn packet_max(&self, now: Instant) -> Option<usize> {
-        let ways = self.ways();
-        let settled = ways
-            .tunnels
-            .iter()
-            .filter(|known| known.tunnel.is_open() && now.duration_since(known.since) >= SETTLED);
+        let ways = self.tunnels();
+        let settled = ways.tunnels.iter().filter(|known| {
+            known.tunnel.is_open() && now.duration_since(known.since) >= MTU_DISCOVERY_PERIOD
+        });
         settled.map(|known| known.tunnel.packet_max()).min()
     }
 

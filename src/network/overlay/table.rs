@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use muster_core::model::ipv4_origin;
 
 /// Returns source and destination of an IP packet, or `None` if it is not one or is truncated.
-pub(super) fn ends(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
+pub(super) fn packet_addresses(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
     fn pair<const N: usize>(bytes: &[u8]) -> Option<(IpAddr, IpAddr)>
     where
         IpAddr: From<[u8; N]>,
@@ -24,7 +24,7 @@ pub(super) fn ends(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
 }
 
 /// Returns the IPv4 address that decides which host an address belongs to.
-pub(super) fn place(address: IpAddr) -> Option<Ipv4Addr> {
+pub(super) fn routing_address(address: IpAddr) -> Option<Ipv4Addr> {
     match address {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(address) => ipv4_origin(address),
@@ -32,8 +32,8 @@ pub(super) fn place(address: IpAddr) -> Option<Ipv4Addr> {
 }
 
 /// Returns true if an address belongs to a part of the pool.
-pub(super) fn is_in(part: Ipv4Net, address: IpAddr) -> bool {
-    place(address).is_some_and(|place| part.contains(&place))
+pub(super) fn in_subnet(part: Ipv4Net, address: IpAddr) -> bool {
+    routing_address(address).is_some_and(|place| part.contains(&place))
 }
 
 /// Returns true if an address may be that of a client outside the cluster.
@@ -43,19 +43,20 @@ pub(super) fn is_client(pool: Ipv4Net, address: IpAddr) -> bool {
         IpAddr::V6(address) => address.is_unicast_link_local(),
     };
     let is_special = address.is_unspecified() || address.is_loopback() || address.is_multicast();
-    !is_local && !is_special && !is_in(pool, address)
+    !is_local && !is_special && !in_subnet(pool, address)
 }
 
 /// Returns true if the host with the subnet `theirs` may send this packet to this one with `ours`: the source has to be
 /// in its subnet, and the destination in ours.
 pub(super) fn admits(theirs: Ipv4Net, ours: Ipv4Net, packet: &[u8]) -> bool {
-    ends(packet)
-        .is_some_and(|(source, destination)| is_in(theirs, source) && is_in(ours, destination))
+    packet_addresses(packet).is_some_and(|(source, destination)| {
+        in_subnet(theirs, source) && in_subnet(ours, destination)
+    })
 }
 
 /// A packet of a connection from a client outside the cluster to a container, through a port published on another host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outside {
+pub(super) enum ExternalPacket {
     /// From the client to a container of ours.
     Request,
     /// From a container of the other host to a client of ours.
@@ -63,16 +64,16 @@ pub(super) enum Outside {
 }
 
 /// Classifies a packet that [`admits`] rejected. Returns `None` if the other host may not send it at all.
-pub(super) fn outside(
+pub(super) fn classify_external(
     pool: Ipv4Net,
     (theirs, ours): (Ipv4Net, Ipv4Net),
     packet: &[u8],
-) -> Option<Outside> {
-    let (source, destination) = ends(packet)?;
-    if is_client(pool, source) && is_in(ours, destination) {
-        return Some(Outside::Request);
+) -> Option<ExternalPacket> {
+    let (source, destination) = packet_addresses(packet)?;
+    if is_client(pool, source) && in_subnet(ours, destination) {
+        return Some(ExternalPacket::Request);
     }
-    (is_in(theirs, source) && is_client(pool, destination)).then_some(Outside::Reply)
+    (in_subnet(theirs, source) && is_client(pool, destination)).then_some(ExternalPacket::Reply)
 }
 
 /// Maps subnets to values.
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_finds_the_host_whose_slice_it_is_for() {
+    fn packet_is_routed_by_destination_subnet() {
         let subnets = [("10.208.16.0/20", 1), ("10.208.48.0/20", 3)];
         let table: Table<u8> =
             subnets.into_iter().map(|(subnet, item)| (net(subnet), item)).collect();
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_speaks_for_its_own_slice_and_to_ours_alone() {
+    fn peer_may_only_send_from_its_subnet_to_ours() {
         let (theirs, ours) = (net("10.208.16.0/20"), net("10.208.0.0/20"));
         let admits = |source, destination| admits(theirs, ours, &packet(source, destination));
         assert!(admits("10.208.16.66", "10.208.0.66"));
@@ -165,11 +166,12 @@ mod tests {
     fn clients_outside_the_pool_reach_our_containers_and_get_replies() {
         let pool = net("10.208.0.0/12");
         let subnets = (net("10.208.16.0/20"), net("10.208.0.0/20"));
-        let outside = |source, destination| outside(pool, subnets, &packet(source, destination));
-        assert_eq!(outside("192.0.2.1", "10.208.0.66"), Some(Outside::Request));
-        assert_eq!(outside("10.208.16.66", "192.0.2.1"), Some(Outside::Reply));
-        assert_eq!(outside("2001:db8::1", "fd6d:7573:ad0:40::2"), Some(Outside::Request));
-        assert_eq!(outside("fd6d:7573:ad0:1040::2", "2001:db8::1"), Some(Outside::Reply));
+        let outside =
+            |source, destination| classify_external(pool, subnets, &packet(source, destination));
+        assert_eq!(outside("192.0.2.1", "10.208.0.66"), Some(ExternalPacket::Request));
+        assert_eq!(outside("10.208.16.66", "192.0.2.1"), Some(ExternalPacket::Reply));
+        assert_eq!(outside("2001:db8::1", "fd6d:7573:ad0:40::2"), Some(ExternalPacket::Request));
+        assert_eq!(outside("fd6d:7573:ad0:1040::2", "2001:db8::1"), Some(ExternalPacket::Reply));
         for (source, destination) in [
             ("fe80::1", "fd6d:7573:ad0:40::2"),
             ("fd6d:7573:ad0:1040::2", "ff02::1"),
@@ -187,13 +189,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_packet_has_no_ends() {
-        assert_eq!(ends(&[]), None);
+    fn malformed_packet_has_no_addresses() {
+        assert_eq!(packet_addresses(&[]), None);
         let whole = packet("10.208.16.66", "10.208.0.66");
-        assert!(ends(&whole).is_some());
-        assert_eq!(ends(&whole[..19]), None);
+        assert!(packet_addresses(&whole).is_some());
+        assert_eq!(packet_addresses(&whole[..19]), None);
         let mut six = whole;
         six[0] = 0x60;
-        assert_eq!(ends(&six), None);
+        assert_eq!(packet_addresses(&six), None);
     }
 }

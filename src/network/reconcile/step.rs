@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::PERIOD;
+use super::RECONCILE_INTERVAL;
 use crate::NetworkError;
 
 /// Maximum backoff for a failed step.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// Result of an attempt to run a step.
 pub(super) enum Attempt<T> {
@@ -46,9 +46,10 @@ impl Step {
                 Attempt::Done(done)
             }
             Err(error) => {
-                let pause = self.failed.as_ref().map_or(PERIOD, |failed| failed.pause * 2);
-                let pause = pause.min(PAUSE_MAX);
-                let words = error.words();
+                let pause =
+                    self.failed.as_ref().map_or(RECONCILE_INTERVAL, |failed| failed.pause * 2);
+                let pause = pause.min(BACKOFF_MAX);
+                let words = error.describe();
                 let again = Instant::now() + pause;
                 self.failed = Some(Failed { words: words.clone(), pause, again });
                 Attempt::Failed(words)
@@ -70,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_fails_is_tried_less_and_less_often_until_it_works() {
+    async fn failed_step_is_retried_with_backoff() {
         let mut step = Step::default();
         let mut tries = Vec::new();
         let start = Instant::now();
@@ -86,13 +87,13 @@ mod tests {
             if tried {
                 tries.push(start.elapsed().as_secs());
             }
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(RECONCILE_INTERVAL).await;
         }
         let pauses: Vec<u64> = tries.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert!(pauses.is_sorted(), "{pauses:?}");
         assert_eq!(pauses.first(), Some(&1));
         assert_eq!(pauses.last(), Some(&60));
-        tokio::time::sleep(PAUSE_MAX).await;
+        tokio::time::sleep(BACKOFF_MAX).await;
         assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
         assert!(matches!(step.attempt(succeed()).await, Attempt::Done(())));
     }

@@ -13,7 +13,7 @@ pub(super) struct Targets {
 }
 
 impl Targets {
-    pub(super) fn of(item: &Published) -> Self {
+    pub(super) fn new(item: &Published) -> Self {
         let endpoints = item.endpoints.iter().map(|(at, port)| SocketAddrV4::new(*at, *port));
         Self { endpoints: endpoints.collect(), affinity: item.affinity }
     }
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn each_endpoint_has_its_turn() {
+    fn endpoints_are_chosen_round_robin() {
         let targets = targets(Affinity::None, 3);
         let firsts: Vec<u8> =
             (0..6).map(|turn| targets.order(client(1), turn)[0].ip().octets()[3]).collect();
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_stays_with_its_endpoint_when_another_one_goes() {
+    fn affinity_survives_removal_of_another_endpoint() {
         let (all, fewer) = (targets(Affinity::Client, 3), targets(Affinity::Client, 2));
         let mut seen = [0; 3];
         for n in 0..300 {

@@ -11,57 +11,57 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::targets::Targets;
-use super::{Room, end_of};
-use crate::sockets::{Place, Shares, bound};
-use crate::tell;
+use super::{PortContext, wait_closed};
+use crate::send_if_changed;
+use crate::sockets::{BindAddress, ReuseMode, bind};
 
 /// Maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1024;
 /// Maximum number of endpoints to try per connection, as some may just have stopped.
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 /// Timeout per attempt. An endpoint in the same cluster responds within milliseconds or not at all.
-const TRY: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Idle time before TCP keep-alive probes, so that vanished clients do not use up the limit.
-const SILENCE: Duration = Duration::from_secs(60);
+const KEEP_ALIVE_DELAY: Duration = Duration::from_secs(60);
 /// Pause after an error, which might otherwise repeat in a tight loop.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// A port. While it has no endpoint, its socket stays bound and refuses connections.
 #[derive(Debug)]
 pub(super) struct Port {
     socket: TcpListener,
-    room: Room,
+    room: PortContext,
     /// Sends endpoints to the accepting task; `None` if there is no such task.
     targets: Option<watch::Sender<Targets>>,
 }
 
 impl Port {
-    pub(super) fn open(place: Place, room: Room) -> io::Result<Self> {
+    pub(super) fn open(place: BindAddress, room: PortContext) -> io::Result<Self> {
         // Otherwise, connections in TIME_WAIT from an earlier use would prevent binding.
-        let socket = bound(place, Shares::WithLikeMinded)?.into();
+        let socket = bind(place, ReuseMode::WithLikeMinded)?.into();
         Ok(Self { socket, room, targets: None })
     }
 
     pub(super) fn set(&mut self, targets: Targets) -> io::Result<()> {
         if targets.is_empty() {
-            self.refuse();
+            self.stop_accepting();
             return Ok(());
         }
         if let Some(sender) = &self.targets {
-            tell(sender, targets);
+            send_if_changed(sender, targets);
             return Ok(());
         }
         rustix::net::listen(&self.socket, BACKLOG)?;
         let listener = tokio::net::TcpListener::from_std(self.socket.try_clone()?)?;
         let (sender, receiver) = watch::channel(targets);
         self.targets = Some(sender);
-        let taking = take_in(listener, receiver, self.room.clone());
+        let taking = accept_loop(listener, receiver, self.room.clone());
         self.room.supervisor.spawn_until_stop("relay", taking);
         Ok(())
     }
 
     /// Stops accepting connections. Established ones continue.
-    fn refuse(&mut self) {
+    fn stop_accepting(&mut self) {
         if self.targets.take().is_some() {
             // Shutting down a listening socket ends the listening but keeps the address reserved.
             if let Err(error) = rustix::net::shutdown(&self.socket, Shutdown::Read) {
@@ -73,23 +73,23 @@ impl Port {
 
 impl Drop for Port {
     fn drop(&mut self) {
-        self.refuse();
+        self.stop_accepting();
     }
 }
 
 /// Accepts connections until the port has no endpoint or is no longer published.
-async fn take_in(
+async fn accept_loop(
     listener: tokio::net::TcpListener,
     mut targets: watch::Receiver<Targets>,
-    room: Room,
+    room: PortContext,
 ) {
     let mut turn = 0;
     let now = targets.clone();
     loop {
         let next = tokio::select! {
             // Both branches are cancel-safe: connections that are not accepted yet stay queued.
-            () = end_of(&mut targets) => return,
-            next = next(&listener, &room) => next,
+            () = wait_closed(&mut targets) => return,
+            next = accept_next(&listener, &room) => next,
         };
         match next {
             Ok((client, from, permits)) => {
@@ -97,23 +97,23 @@ async fn take_in(
                 let order = now.borrow().order(from.ip(), turn);
                 room.supervisor.spawn_until_stop("relayed", async move {
                     let _permits = permits;
-                    if let Err(error) = carry(client, &order).await {
+                    if let Err(error) = proxy(client, &order).await {
                         tracing::debug!(%from, %error, "a relayed connection failed");
                     }
                 });
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection");
-                tokio::time::sleep(ERROR_PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
             }
         }
     }
 }
 
 /// Accepts a connection once the limit allows it.
-async fn next(
+async fn accept_next(
     listener: &tokio::net::TcpListener,
-    room: &Room,
+    room: &PortContext,
 ) -> io::Result<(TcpStream, SocketAddr, [OwnedSemaphorePermit; 2])> {
     let closed = |_| io::Error::other("the room is closed");
     let own = room.own.clone().acquire_owned().await.map_err(closed)?;
@@ -123,10 +123,10 @@ async fn next(
 }
 
 /// Copies data in both directions until both have ended.
-async fn carry(mut client: TcpStream, order: &[std::net::SocketAddrV4]) -> io::Result<()> {
+async fn proxy(mut client: TcpStream, order: &[std::net::SocketAddrV4]) -> io::Result<()> {
     let mut failed = io::Error::from(io::ErrorKind::NotConnected);
-    for endpoint in order.iter().take(TRIES) {
-        let connected = tokio::time::timeout(TRY, TcpStream::connect(endpoint)).await;
+    for endpoint in order.iter().take(ATTEMPTS_MAX) {
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(endpoint)).await;
         match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(mut server) => {
                 prepare(&client)?;
@@ -144,5 +144,5 @@ async fn carry(mut client: TcpStream, order: &[std::net::SocketAddrV4]) -> io::R
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream.as_fd(), true)?;
-    Ok(sockopt::set_tcp_keepidle(stream.as_fd(), SILENCE)?)
+    Ok(sockopt::set_tcp_keepidle(stream.as_fd(), KEEP_ALIVE_DELAY)?)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::*;
 use muster_core::model::Affinity;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn published(host_ip: &str, protocol: Protocol, port: u16, endpoints: &[u16]) -> Published {
     let endpoints = endpoints.iter().map(|port| (Ipv4Addr::LOCALHOST, *port)).collect();
@@ -39,12 +39,12 @@ fn endpoint(name: &'static str) -> u16 {
 
 fn connect(port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((Ipv6Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(LIMIT))?;
+    stream.set_read_timeout(Some(TEST_TIMEOUT))?;
     Ok(stream)
 }
 
 /// Returns the response after everything was sent.
-fn rest(mut stream: TcpStream) -> io::Result<String> {
+fn read_response(mut stream: TcpStream) -> io::Result<String> {
     stream.write_all(b"!")?;
     stream.shutdown(Shutdown::Write)?;
     let mut answer = String::new();
@@ -77,11 +77,11 @@ impl Host {
 }
 
 #[test]
-fn each_side_may_end_its_half_first() {
+fn either_side_can_half_close_first() {
     let (mut host, port) = (Host::new(), free_port());
     host.publish(&[published("::1", Protocol::Tcp, port, &[endpoint("a")])]);
     // The response only starts after the end of the client's data.
-    assert_eq!(rest(connect(port).unwrap()).unwrap(), "a!");
+    assert_eq!(read_response(connect(port).unwrap()).unwrap(), "a!");
 }
 
 #[test]
@@ -95,19 +95,19 @@ fn connections_outlive_their_endpoint_and_their_port() {
     for stream in [&mut first, &mut second] {
         stream.write_all(b"1").unwrap();
     }
-    wait_for(|| host.relays.room.available_permits() <= ROOM - 3);
+    wait_for(|| host.relays.room.available_permits() <= CONNECTIONS_MAX - 3);
     host.publish(&[published("::1", Protocol::Tcp, port, &[two])]);
-    assert_eq!(rest(connect(port).unwrap()).unwrap(), "two!");
-    assert_eq!(rest(first).unwrap(), "one1!");
+    assert_eq!(read_response(connect(port).unwrap()).unwrap(), "two!");
+    assert_eq!(read_response(first).unwrap(), "one1!");
     host.publish(&[]);
-    assert_eq!(rest(second).unwrap(), "one1!");
+    assert_eq!(read_response(second).unwrap(), "one1!");
     wait_for(|| connect(port).is_err());
     // Closed connections free their slots.
-    wait_for(|| host.relays.room.available_permits() == ROOM);
+    wait_for(|| host.relays.room.available_permits() == CONNECTIONS_MAX);
 }
 
 #[test]
-fn without_an_endpoint_a_client_is_refused_and_with_one_it_is_let_in_again() {
+fn port_refuses_connections_until_it_has_an_endpoint() {
     let (mut host, port) = (Host::new(), free_port());
     let one = endpoint("one");
     for _ in 0..3 {
@@ -115,20 +115,20 @@ fn without_an_endpoint_a_client_is_refused_and_with_one_it_is_let_in_again() {
         let error = connect(port).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         host.publish(&[published("::1", Protocol::Tcp, port, &[one])]);
-        assert_eq!(rest(connect(port).unwrap()).unwrap(), "one!");
+        assert_eq!(read_response(connect(port).unwrap()).unwrap(), "one!");
     }
 }
 
 #[test]
-fn an_endpoint_that_has_just_gone_is_passed_over_and_none_is_a_reset() {
+fn dead_endpoint_is_skipped_and_client_is_reset_if_none_remain() {
     let (mut host, port) = (Host::new(), free_port());
     let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     host.publish(&[published("::1", Protocol::Tcp, port, &[gone, endpoint("there")])]);
     for _ in 0..4 {
-        assert_eq!(rest(connect(port).unwrap()).unwrap(), "there!");
+        assert_eq!(read_response(connect(port).unwrap()).unwrap(), "there!");
     }
     host.publish(&[published("::1", Protocol::Tcp, port, &[gone])]);
-    let error = rest(connect(port).unwrap()).unwrap_err();
+    let error = read_response(connect(port).unwrap()).unwrap_err();
     let is_cut = matches!(
         error.kind(),
         io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::NotConnected
@@ -137,24 +137,24 @@ fn an_endpoint_that_has_just_gone_is_passed_over_and_none_is_a_reset() {
 }
 
 #[test]
-fn a_connection_waits_while_there_is_no_room_for_it() {
+fn connection_waits_at_the_connection_limit() {
     let (host, port) = (Host::new(), free_port());
     let _inside = host.runtime.enter();
     let (all, own) = (Arc::new(Semaphore::new(5)), Arc::new(Semaphore::new(1)));
-    let room = Room { supervisor: Supervisor::new(), all: Arc::clone(&all), own };
+    let room = PortContext { supervisor: Supervisor::new(), all: Arc::clone(&all), own };
     let place = (Protocol::Tcp, (Ipv6Addr::LOCALHOST, port).into());
     let mut relay = tcp::Port::open(place, room).unwrap();
-    relay.set(Targets::of(&published("::1", Protocol::Tcp, port, &[endpoint("a")]))).unwrap();
+    relay.set(Targets::new(&published("::1", Protocol::Tcp, port, &[endpoint("a")]))).unwrap();
     let [first, second] = [connect(port).unwrap(), connect(port).unwrap()];
     wait_for(|| all.available_permits() == 4);
-    let waiting = std::thread::spawn(move || rest(second).unwrap());
+    let waiting = std::thread::spawn(move || read_response(second).unwrap());
     assert_eq!(all.available_permits(), 4, "the kernel has the second one");
-    assert_eq!(rest(first).unwrap(), "a!");
+    assert_eq!(read_response(first).unwrap(), "a!");
     assert_eq!(waiting.join().unwrap(), "a!");
 }
 
 #[test]
-fn a_port_of_another_program_is_named_and_left_to_it() {
+fn port_in_use_is_reported_and_skipped() {
     let other = TcpListener::bind("[::1]:0").unwrap();
     let port = other.local_addr().unwrap().port();
     let host = Host::new();
@@ -166,11 +166,11 @@ fn a_port_of_another_program_is_named_and_left_to_it() {
     assert!(holder.ends_with(&format!("(process {})", std::process::id())), "{holder}");
     drop(other);
     assert!(relays.ensure(&items).is_empty());
-    assert_eq!(rest(connect(port).unwrap()).unwrap(), "a!");
+    assert_eq!(read_response(connect(port).unwrap()).unwrap(), "a!");
 }
 
 /// Starts a UDP server that responds with its name.
-fn datagrams(name: &'static str) -> u16 {
+fn udp_endpoint(name: &'static str) -> u16 {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let port = socket.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -183,10 +183,10 @@ fn datagrams(name: &'static str) -> u16 {
 }
 
 #[test]
-fn a_client_that_keeps_its_port_follows_the_endpoint_over_udp() {
+fn udp_client_follows_an_endpoint_change() {
     let (mut host, port) = (Host::new(), free_port());
     let client = UdpSocket::bind("[::1]:0").unwrap();
-    client.set_read_timeout(Some(LIMIT)).unwrap();
+    client.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     client.connect((Ipv6Addr::LOCALHOST, port)).unwrap();
     let ask = || {
         let mut buffer = [0; 16];
@@ -195,21 +195,21 @@ fn a_client_that_keeps_its_port_follows_the_endpoint_over_udp() {
         String::from_utf8_lossy(&buffer[..length]).into_owned()
     };
     for name in ["one", "two"] {
-        host.publish(&[published("::1", Protocol::Udp, port, &[datagrams(name)])]);
+        host.publish(&[published("::1", Protocol::Udp, port, &[udp_endpoint(name)])]);
         assert_eq!(ask(), name);
         assert_eq!(ask(), name);
     }
 }
 
 #[test]
-fn what_is_relayed_follows_from_the_addresses() {
+fn relayed_ports_depend_on_the_addresses() {
     let own = || vec![Ipv6Addr::LOCALHOST, "fd00::1".parse().unwrap()];
     let item = |host_ip: Option<&str>, protocol| Published {
         host_ip: host_ip.map(|text| text.parse().unwrap()),
         ..published("::", protocol, 80, &[])
     };
     let check = |items: &[Published], expected: &[&str]| {
-        let (wanted, _) = wanted(&items.iter().cloned().collect(), own);
+        let (wanted, _) = desired_ports(&items.iter().cloned().collect(), own);
         let places: Vec<String> = wanted.keys().map(|(_, at)| at.to_string()).collect();
         assert_eq!(places, expected, "{items:?}");
     };
@@ -222,17 +222,17 @@ fn what_is_relayed_follows_from_the_addresses() {
 }
 
 #[test]
-fn the_kernel_s_list_of_addresses_is_read() {
+fn if_inet6_addresses_are_parsed() {
     let line = "fd000000000000000000000000000001 02 40 00 80     eth0";
-    assert_eq!(listed(line), Some("fd00::1".parse().unwrap()));
-    assert_eq!(listed("fd00 02"), None);
+    assert_eq!(parse_address(line), Some("fd00::1".parse().unwrap()));
+    assert_eq!(parse_address("fd00 02"), None);
 }
 
 #[track_caller]
 fn wait_for(condition: impl Fn() -> bool) {
     let start = Instant::now();
     while !condition() {
-        assert!(start.elapsed() < LIMIT, "in vain");
+        assert!(start.elapsed() < TEST_TIMEOUT, "in vain");
         std::thread::yield_now();
     }
 }

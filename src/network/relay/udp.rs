@@ -10,18 +10,18 @@ use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, watch};
 
 use super::targets::Targets;
-use super::{ROOM_OF_ONE, Room, end_of};
-use crate::sockets::{Place, Shares, bound};
-use crate::tell;
+use super::{CONNECTIONS_PER_PORT_MAX, PortContext, wait_closed};
+use crate::send_if_changed;
+use crate::sockets::{BindAddress, ReuseMode, bind};
 
 /// Time after which an inactive client is removed, like the kernel's timeout for UDP flows with replies.
-const SILENCE: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Queue length per client in datagrams. When it is full, datagrams are dropped.
-const WAITING: usize = 64;
+const QUEUE_LEN: usize = 64;
 /// Maximum size of a datagram in bytes.
-const LARGEST: usize = 65_535;
+const DATAGRAM_MAX: usize = 65_535;
 /// Pause after an error, which might otherwise repeat in a tight loop.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
 /// A port on one address.
 #[derive(Debug)]
@@ -30,36 +30,40 @@ pub(super) struct Port {
 }
 
 impl Port {
-    pub(super) fn open(place: Place, room: Room) -> io::Result<Self> {
-        let socket = UdpSocket::from_std(bound(place, Shares::Never)?.into())?;
+    pub(super) fn open(place: BindAddress, room: PortContext) -> io::Result<Self> {
+        let socket = UdpSocket::from_std(bind(place, ReuseMode::Never)?.into())?;
         let (targets, receiver) = watch::channel(Targets::default());
         let supervisor = room.supervisor.clone();
-        supervisor.spawn_until_stop("relay", take_in(Arc::new(socket), receiver, room));
+        supervisor.spawn_until_stop("relay", receive_loop(Arc::new(socket), receiver, room));
         Ok(Self { targets })
     }
 
     pub(super) fn set(&mut self, targets: Targets) {
-        tell(&self.targets, targets);
+        send_if_changed(&self.targets, targets);
     }
 }
 
 /// Receives datagrams until the port is no longer published.
-async fn take_in(socket: Arc<UdpSocket>, mut targets: watch::Receiver<Targets>, room: Room) {
+async fn receive_loop(
+    socket: Arc<UdpSocket>,
+    mut targets: watch::Receiver<Targets>,
+    room: PortContext,
+) {
     let mut clients: HashMap<SocketAddr, mpsc::Sender<Vec<u8>>> = HashMap::new();
     let now = targets.clone();
-    let mut buffer = vec![0; LARGEST];
+    let mut buffer = vec![0; DATAGRAM_MAX];
     let mut turn = 0;
     loop {
         let received = tokio::select! {
             // Both branches are cancel-safe.
-            () = end_of(&mut targets) => return,
+            () = wait_closed(&mut targets) => return,
             received = socket.recv_from(&mut buffer) => received,
         };
         let (length, from) = match received {
             Ok(received) => received,
             Err(error) => {
                 tracing::debug!(%error, "cannot receive");
-                tokio::time::sleep(ERROR_PAUSE).await;
+                tokio::time::sleep(ERROR_DELAY).await;
                 continue;
             }
         };
@@ -69,21 +73,21 @@ async fn take_in(socket: Arc<UdpSocket>, mut targets: watch::Receiver<Targets>, 
             Some(Err(mpsc::error::TrySendError::Closed(datagram))) => datagram,
             None => buffer[..length].to_vec(),
         };
-        if clients.len() >= ROOM_OF_ONE {
+        if clients.len() >= CONNECTIONS_PER_PORT_MAX {
             clients.retain(|_, client| !client.is_closed());
         }
         // If the limit is reached, drop the datagram.
         let Ok(all) = room.all.clone().try_acquire_owned() else { continue };
         let Ok(own) = room.own.clone().try_acquire_owned() else { continue };
         turn += 1;
-        let (sender, datagrams) = mpsc::channel(WAITING);
+        let (sender, datagrams) = mpsc::channel(QUEUE_LEN);
         // The queue is empty, so there is space for the first datagram.
         let _ = sender.try_send(datagram);
         clients.insert(from, sender);
         let client = Client { from, turn, outside: Arc::clone(&socket), targets: now.clone() };
         room.supervisor.spawn_until_stop("relayed", async move {
             let _permits = [all, own];
-            if let Err(error) = client.carry(datagrams).await {
+            if let Err(error) = client.proxy(datagrams).await {
                 tracing::debug!(%from, %error, "stopped relaying datagrams");
             }
         });
@@ -100,10 +104,10 @@ struct Client {
 
 impl Client {
     /// Copies datagrams in both directions until the client is inactive.
-    async fn carry(self, mut datagrams: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
+    async fn proxy(self, mut datagrams: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
         let inside = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
         let mut endpoint: Option<SocketAddrV4> = None;
-        let mut buffer = vec![0; LARGEST];
+        let mut buffer = vec![0; DATAGRAM_MAX];
         loop {
             tokio::select! {
                 // All branches are cancel-safe.
@@ -126,7 +130,7 @@ impl Client {
                         self.outside.send_to(&buffer[..length], self.from).await?;
                     }
                 }
-                () = tokio::time::sleep(SILENCE) => return Ok(()),
+                () = tokio::time::sleep(IDLE_TIMEOUT) => return Ok(()),
             }
         }
     }

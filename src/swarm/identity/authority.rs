@@ -9,14 +9,14 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 
-use super::HOST_LIFE;
-use crate::subject::{NAME, ROLE_MEMBER, host_of_key};
+use super::HOST_CERTIFICATE_TTL;
+use crate::subject::{NAME_OID, ROLE_MEMBER, host_id_from_spki};
 use muster_core::model::{AuthorityId, HostId, WallSeconds, sha256_hex};
 
 /// Certificates are backdated by this much, to tolerate clock differences between hosts.
-pub(super) const BACKDATED: Duration = Duration::from_secs(24 * 3600);
+pub(super) const BACKDATE_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// Lifetime of the authority's certificate. Nobody checks it: the certificate is trusted by its hash.
-const AUTHORITY_LIFE: Duration = Duration::from_secs(40 * 365 * 24 * 3600);
+const AUTHORITY_TTL: Duration = Duration::from_secs(40 * 365 * 24 * 3600);
 /// Maximum number of former authorities to keep. A host that was offline for more rotations has to join again.
 pub(super) const FORMER_MAX: usize = 16;
 /// Subject of every authority. It must never change, as it has to equal the issuer in host certificates.
@@ -50,7 +50,7 @@ pub(super) struct Subject<'a> {
 impl<'a> Subject<'a> {
     /// Returns the subject of a host.
     pub(super) fn member(cluster: &'a str) -> Self {
-        Self { cluster, role: ROLE_MEMBER, name: None, life: HOST_LIFE }
+        Self { cluster, role: ROLE_MEMBER, name: None, life: HOST_CERTIFICATE_TTL }
     }
 }
 
@@ -68,10 +68,10 @@ impl PublicKeyData for PublicKey {
 }
 
 impl Authority {
-    pub(super) fn make(now: WallSeconds) -> Result<Self, rcgen::Error> {
+    pub(super) fn generate(now: WallSeconds) -> Result<Self, rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut params = Self::params();
-        set_validity(&mut params, now, AUTHORITY_LIFE);
+        set_validity(&mut params, now, AUTHORITY_TTL);
         let certificate = params.self_signed(&key)?.der().clone();
         let (crosses, former, known) = (Vec::new(), Vec::new(), BTreeSet::new());
         Ok(Self { key, certificate, number: 1, crosses, former, known })
@@ -83,11 +83,11 @@ impl Authority {
         known: BTreeSet<HostId>,
         now: WallSeconds,
     ) -> Result<Self, rcgen::Error> {
-        let made = Self::make(now)?;
+        let made = Self::generate(now)?;
         let mut params = Self::params();
         // The old authority signs the new one.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        set_validity(&mut params, now, AUTHORITY_LIFE);
+        set_validity(&mut params, now, AUTHORITY_TTL);
         let issuer = Issuer::new(Self::params(), &self.key);
         let cross = params.signed_by(&made.key, &issuer)?.der().clone();
         let before = |first: CertificateDer<'static>, rest: &[CertificateDer<'static>]| {
@@ -124,14 +124,14 @@ impl Authority {
         now: WallSeconds,
     ) -> Result<CertificateDer<'static>, rcgen::Error> {
         let Subject { cluster, role, name, life } = *subject;
-        let host = host_of_key(&key.subject_public_key_info());
+        let host = host_id_from_spki(&key.subject_public_key_info());
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, host.as_str());
         params.distinguished_name.push(DnType::OrganizationName, cluster);
         params.distinguished_name.push(DnType::OrganizationalUnitName, role);
         if let Some(name) = name {
-            params.distinguished_name.push(DnType::CustomDnType(NAME.to_vec()), name);
+            params.distinguished_name.push(DnType::CustomDnType(NAME_OID.to_vec()), name);
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -148,6 +148,6 @@ impl Authority {
 fn set_validity(params: &mut CertificateParams, now: WallSeconds, life: Duration) {
     let now = Duration::from_secs(now.0);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(BACKDATED);
+    params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
     params.not_after = epoch + now + life;
 }

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use super::authority::{PublicKey, Subject};
 use super::{HostKey, Identity, IdentityError, read_key};
 use crate::subject::unit_of;
-use crate::tls::{self, Bearer, Standing};
+use crate::tls::{self, Bearer, BearerRole};
 use muster_core::model::{HostId, Role, WallSeconds};
 
 /// Lifetime of an operator certificate, which is renewed after half of it. Once expired, a new invitation is needed,
 /// because somebody who was inactive that long may have left.
-const LIFE: Duration = Duration::from_secs(90 * 24 * 3600);
+const CERTIFICATE_TTL: Duration = Duration::from_secs(90 * 24 * 3600);
 
-type Unusable = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// What an invited operator receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,8 @@ impl Identity {
         now: WallSeconds,
     ) -> Result<Grant, IdentityError> {
         let cluster = self.cluster();
-        let subject = Subject { cluster, role: unit_of(role), name: Some(name), life: LIFE };
+        let subject =
+            Subject { cluster, role: unit_of(role), name: Some(name), life: CERTIFICATE_TTL };
         let authority = &self.inner.authority;
         let certificate = authority.sign(&PublicKey(public_key), &subject, now)?;
         Ok(Grant {
@@ -55,7 +56,7 @@ impl Identity {
 
 /// The file format.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct CredentialsFile {
     key: String,
     #[serde(flatten)]
     grant: Grant,
@@ -63,7 +64,7 @@ struct Kept {
 
 /// An operator's key and certificates. Whoever has them can act as the operator.
 #[derive(Serialize, Deserialize)]
-#[serde(try_from = "Kept", into = "Kept")]
+#[serde(try_from = "CredentialsFile", into = "CredentialsFile")]
 pub struct Credentials {
     key: HostKey,
     grant: Grant,
@@ -93,15 +94,15 @@ impl Clone for Credentials {
     }
 }
 
-impl TryFrom<Kept> for Credentials {
-    type Error = Unusable;
+impl TryFrom<CredentialsFile> for Credentials {
+    type Error = BoxError;
 
-    fn try_from(kept: Kept) -> Result<Self, Unusable> {
+    fn try_from(kept: CredentialsFile) -> Result<Self, BoxError> {
         Self::new(HostKey(read_key(&kept.key)?), kept.grant)
     }
 }
 
-impl From<Credentials> for Kept {
+impl From<Credentials> for CredentialsFile {
     fn from(credentials: Credentials) -> Self {
         let key = BASE64.encode(credentials.key.0.serialized_der());
         Self { key, grant: credentials.grant }
@@ -110,11 +111,11 @@ impl From<Credentials> for Kept {
 
 impl Credentials {
     /// Combines `key` with its grant.
-    pub(crate) fn new(key: HostKey, grant: Grant) -> Result<Self, Unusable> {
+    pub(crate) fn new(key: HostKey, grant: Grant) -> Result<Self, BoxError> {
         let certificate = CertificateDer::from(BASE64.decode(grant.certificate.as_bytes())?);
         let authority = BASE64.decode(grant.authority_certificate.as_bytes())?.into();
         let Bearer { id, standing, public_key } = tls::bearer_of(&certificate, None)?;
-        let Standing::Operator { role, name } = standing else {
+        let BearerRole::Operator { role, name } = standing else {
             return Err("the certificate does not belong to an operator".into());
         };
         if public_key != *key.0.der_bytes() {
@@ -129,7 +130,7 @@ impl Credentials {
     /// # Errors
     ///
     /// If the grant is invalid or for another key.
-    pub fn renewed(&self, grant: Grant) -> Result<Self, Unusable> {
+    pub fn renewed(&self, grant: Grant) -> Result<Self, BoxError> {
         Self::new(self.key.copy()?, grant)
     }
 
@@ -170,7 +171,7 @@ impl Credentials {
     }
 
     /// Returns the key and certificates to present to members.
-    pub(crate) fn certified(&self) -> Result<CertifiedKey, rustls::Error> {
+    pub(crate) fn certified_key(&self) -> Result<CertifiedKey, rustls::Error> {
         tls::certified_key(&self.key.private_key(), vec![self.certificate.clone()])
     }
 }

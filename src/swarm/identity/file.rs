@@ -13,11 +13,11 @@ use crate::key_files::write_private;
 /// The file in the data directory. A single file, so that a crash leaves either the old or the new identity.
 pub(super) const FILE: &str = "identity.json";
 /// Format of the first authority of a cluster.
-const FIRST_AUTHORITY: u32 = 1;
+const FORMAT_INITIAL: u32 = 1;
 /// Format of later authorities: older versions would take the cluster for another one.
-const LATER_AUTHORITY: u32 = 2;
+const FORMAT_ROTATED: u32 = 2;
 /// Format of an encrypted file, which contains one of the others. A higher one is refused.
-pub(super) const ENCRYPTED: u32 = 3;
+pub(super) const FORMAT_ENCRYPTED: u32 = 3;
 
 /// The format alone, read before the rest.
 #[derive(Deserialize)]
@@ -27,7 +27,7 @@ struct Format {
 
 /// The identity in plaintext.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct PlainIdentity {
     format: u32,
     key: String,
     #[serde(flatten)]
@@ -38,7 +38,7 @@ struct Kept {
 
 /// The encrypted identity.
 #[derive(Serialize, Deserialize)]
-struct Encrypted {
+struct EncryptedIdentity {
     format: u32,
     /// File with the key, so that later starts find it without an option.
     key_file: PathBuf,
@@ -57,8 +57,8 @@ impl Identity {
             path: path.clone(),
             cause,
         };
-        let text = if format == ENCRYPTED {
-            let Encrypted { format: _, key_file, encrypted } =
+        let text = if format == FORMAT_ENCRYPTED {
+            let EncryptedIdentity { format: _, key_file, encrypted } =
                 serde_json::from_slice(&text).map_err(|e| broken(e.into()))?;
             let encrypted = BASE64.decode(encrypted.as_bytes()).map_err(|e| broken(e.into()))?;
             let key = encryption.key();
@@ -68,10 +68,10 @@ impl Identity {
         } else {
             text
         };
-        let kept: Kept = serde_json::from_slice(&text).map_err(|e| broken(e.into()))?;
+        let kept: PlainIdentity = serde_json::from_slice(&text).map_err(|e| broken(e.into()))?;
         let key = read_key(&kept.key).map_err(&broken)?;
-        let identity = Self::admitted(HostKey(key), &kept.admission).map_err(broken)?;
-        Ok(Some(identity.in_place_of(kept.former_hosts)))
+        let identity = Self::from_admission(HostKey(key), &kept.admission).map_err(broken)?;
+        Ok(Some(identity.with_former_hosts(kept.former_hosts)))
     }
 
     /// Writes the identity to `dir` with permissions for its owner only, and waits for the disk. This makes the host a
@@ -96,16 +96,16 @@ impl Identity {
     pub fn replace(&self, dir: &Path, encryption: &Encryption) -> Result<(), IdentityError> {
         let path = dir.join(FILE);
         let is_first = self.inner.authority.number == 1;
-        let kept = Kept {
-            format: if is_first { FIRST_AUTHORITY } else { LATER_AUTHORITY },
+        let kept = PlainIdentity {
+            format: if is_first { FORMAT_INITIAL } else { FORMAT_ROTATED },
             key: BASE64.encode(self.inner.key.serialized_der()),
-            admission: self.kept(),
+            admission: self.to_admission(),
             former_hosts: self.inner.former_hosts.clone(),
         };
         let mut text = json(&kept);
         if let Some(key) = encryption.writing_key() {
-            text = json(&Encrypted {
-                format: ENCRYPTED,
+            text = json(&EncryptedIdentity {
+                format: FORMAT_ENCRYPTED,
                 key_file: PathBuf::from(key.file().to_string_lossy().into_owned()),
                 encrypted: BASE64.encode(&key.encrypt(Purpose::Identity, &text)),
             });
@@ -144,8 +144,8 @@ impl Identity {
 ///
 /// If the identity cannot be read.
 pub(crate) fn key_file(dir: &Path) -> Result<Option<PathBuf>, IdentityError> {
-    let Some((path, text, ENCRYPTED)) = read(dir)? else { return Ok(None) };
-    let encrypted: Result<Encrypted, _> = serde_json::from_slice(&text);
+    let Some((path, text, FORMAT_ENCRYPTED)) = read(dir)? else { return Ok(None) };
+    let encrypted: Result<EncryptedIdentity, _> = serde_json::from_slice(&text);
     let encrypted =
         encrypted.map_err(|cause| IdentityError::Broken { path, cause: cause.into() })?;
     Ok(Some(encrypted.key_file))
@@ -160,7 +160,9 @@ fn read(dir: &Path) -> Result<Option<(PathBuf, Vec<u8>, u32)>, IdentityError> {
         Err(cause) => return Err(IdentityError::File { doing: "read", path, cause }),
     };
     match serde_json::from_slice(&text) {
-        Ok(Format { format }) if format > ENCRYPTED => Err(IdentityError::Newer { path, format }),
+        Ok(Format { format }) if format > FORMAT_ENCRYPTED => {
+            Err(IdentityError::Newer { path, format })
+        }
         Ok(Format { format }) => Ok(Some((path, text, format))),
         Err(cause) => Err(IdentityError::Broken { path, cause: cause.into() }),
     }

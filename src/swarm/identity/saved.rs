@@ -12,9 +12,9 @@ use rcgen::PublicKeyData;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::{Deserialize, Serialize};
 
-use super::authority::{BACKDATED, Subject};
+use super::authority::{BACKDATE_PERIOD, Subject};
 use super::{HostKey, Identity, IdentityError, Inner, Succession, private, read_key};
-use crate::subject::host_of_key;
+use crate::subject::host_id_from_spki;
 use crate::tls;
 use muster_core::model::{HostId, WallSeconds};
 
@@ -60,11 +60,11 @@ impl Identity {
     /// If keys are invalid or do not match each other.
     pub fn restored(saved: &SavedKeys, now: WallSeconds) -> Result<Self, IdentityError> {
         let (cluster, authority) = saved.authority.read().map_err(unusable)?;
-        let key = HostKey::make()?;
+        let key = HostKey::generate()?;
         let certificate = authority.sign(&key.0, &Subject::member(&cluster), now)?;
         let made = Self::assemble(key, certificate, cluster, authority);
-        let made = made.in_place_of(saved.hosts.clone());
-        made.agrees().map_err(unusable)?;
+        let made = made.with_former_hosts(saved.hosts.clone());
+        made.check_keys().map_err(unusable)?;
         made.former_hosts()?;
         Ok(made)
     }
@@ -75,7 +75,7 @@ impl Identity {
     }
 
     /// Returns this identity with the keys of former hosts for which it answers operators.
-    pub(super) fn in_place_of(self, former_hosts: Vec<String>) -> Self {
+    pub(super) fn with_former_hosts(self, former_hosts: Vec<String>) -> Self {
         let inner = Arc::into_inner(self.inner).expect("it was created just now");
         Self { inner: Arc::new(Inner { former_hosts, ..inner }) }
     }
@@ -84,12 +84,12 @@ impl Identity {
     pub(crate) fn former_hosts(&self) -> Result<Vec<FormerHost>, IdentityError> {
         let Inner { cluster, certificate, authority, former_hosts, .. } = &*self.inner;
         let (begins, _) = tls::validity(certificate).unwrap_or_default();
-        let made = WallSeconds(begins + BACKDATED.as_secs());
+        let made = WallSeconds(begins + BACKDATE_PERIOD.as_secs());
         let [_, shown @ ..] = &self.chain()[..] else { return Ok(Vec::new()) };
         let hosts = former_hosts.iter().map(|text| {
             let key = read_key(text).map_err(unusable)?;
             let own_certificate = authority.sign(&key, &Subject::member(cluster), made)?;
-            let id = host_of_key(&key.subject_public_key_info());
+            let id = host_id_from_spki(&key.subject_public_key_info());
             let chain = std::iter::once(own_certificate).chain(shown.iter().cloned()).collect();
             Ok(FormerHost { id, key: private(&key), chain })
         });

@@ -11,10 +11,10 @@ use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, FORMER_MAX, Subject};
-use super::{HostKey, Identity, IdentityError, cluster_of, own, read_key};
+use super::{HostKey, Identity, IdentityError, cluster_of, expect_valid, read_key};
 use muster_core::model::{AuthorityId, HostId, WallSeconds};
 
-type Unusable = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An authority with its private key, as stored on disk and sent to joining hosts and members. Secret.
 #[derive(Clone, Serialize, Deserialize)]
@@ -53,8 +53,8 @@ impl Succession {
     }
 
     /// Parses the cluster id and its authority.
-    pub(super) fn read(&self) -> Result<(String, Authority), Unusable> {
-        let der = |text: &String| -> Result<CertificateDer<'static>, Unusable> {
+    pub(super) fn read(&self) -> Result<(String, Authority), BoxError> {
+        let der = |text: &String| -> Result<CertificateDer<'static>, BoxError> {
             Ok(BASE64.decode(text.as_bytes())?.into())
         };
         let certificate = der(&self.authority_certificate)?;
@@ -113,7 +113,7 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let known = known.into_iter().chain(self.inner.authority.known.iter().cloned()).collect();
         let next = self.inner.authority.successor(known, now)?;
-        self.under(next, now)
+        self.certified_by(next, now)
     }
 
     /// Returns this host's identity under an authority received from another member, or `None` if its own takes
@@ -129,9 +129,9 @@ impl Identity {
         now: WallSeconds,
     ) -> Result<Option<Self>, IdentityError> {
         let mine = &self.inner.authority;
-        let (cluster, mut next) = succession.read().map_err(own)?;
+        let (cluster, mut next) = succession.read().map_err(expect_valid)?;
         if cluster != self.inner.cluster {
-            return Err(own("the authority belongs to another cluster".into()));
+            return Err(expect_valid("the authority belongs to another cluster".into()));
         }
         if next.id() <= mine.id() {
             return Ok(None);
@@ -148,17 +148,18 @@ impl Identity {
                 next.former.push(certificate.clone());
             }
         }
-        self.under(next, now).map(Some)
+        self.certified_by(next, now).map(Some)
     }
 
     /// Returns this host's identity, certified by this authority.
-    fn under(&self, authority: Authority, now: WallSeconds) -> Result<Self, IdentityError> {
+    fn certified_by(&self, authority: Authority, now: WallSeconds) -> Result<Self, IdentityError> {
         let inner = &self.inner;
         let subject = Subject::member(&inner.cluster);
         let certificate = authority.sign(&inner.key, &subject, now)?;
-        let key = HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(own)?);
+        let key =
+            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(expect_valid)?);
         let made = Self::assemble(key, certificate, inner.cluster.clone(), authority);
-        made.agrees().map_err(own)?;
-        Ok(made.in_place_of(inner.former_hosts.clone()))
+        made.check_keys().map_err(expect_valid)?;
+        Ok(made.with_former_hosts(inner.former_hosts.clone()))
     }
 }

@@ -13,7 +13,7 @@ const NOW: WallSeconds = WallSeconds(1_790_000_000);
 impl Identity {
     /// A valid certificate with another role.
     pub(crate) fn with_role(&self, role: &str, now: WallSeconds) -> Self {
-        let key = HostKey::make().unwrap();
+        let key = HostKey::generate().unwrap();
         let subject = Subject { role, ..Subject::member(&self.inner.cluster) };
         let leaf = self.inner.authority.sign(&key.0, &subject, now).unwrap();
         let (cluster, authority) = self.succession().read().unwrap();
@@ -22,8 +22,8 @@ impl Identity {
 
     /// A certificate for this host with the correct cluster id, but signed by another authority.
     pub(crate) fn forged(&self, now: WallSeconds) -> Self {
-        let key = HostKey::make().unwrap();
-        let other = Authority::make(now).unwrap();
+        let key = HostKey::generate().unwrap();
+        let other = Authority::generate(now).unwrap();
         let certificate = self.inner.authority.certificate.clone();
         let forger = Authority { certificate, ..other };
         let leaf = forger.sign(&key.0, &Subject::member(&self.inner.cluster), now).unwrap();
@@ -31,17 +31,17 @@ impl Identity {
     }
 }
 
-fn found(dir: &Path) -> Result<Identity, IdentityError> {
+fn create_identity(dir: &Path) -> Result<Identity, IdentityError> {
     let identity = Identity::make(NOW)?;
     identity.save(dir, &Encryption::default())?;
     Ok(identity)
 }
 
 #[test]
-fn an_identity_is_the_same_after_it_was_kept() {
+fn identity_round_trips_through_disk() {
     let dir = tempfile::tempdir().unwrap();
     assert!(Identity::load(dir.path(), &Encryption::default()).unwrap().is_none());
-    let made = found(dir.path()).unwrap();
+    let made = create_identity(dir.path()).unwrap();
     let kept = Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap();
     assert_eq!(made.host(), kept.host());
     assert_eq!(made.cluster(), kept.cluster());
@@ -53,11 +53,11 @@ fn an_identity_is_the_same_after_it_was_kept() {
 }
 
 #[test]
-fn the_file_is_its_owners_alone_and_nothing_is_left_beside() {
+fn save_writes_a_private_file_and_leaves_no_temp_file() {
     let dir = tempfile::tempdir().unwrap();
     // A crash left this file, which everybody can read.
     std::fs::write(dir.path().join("identity.new"), "x").unwrap();
-    found(dir.path()).unwrap();
+    create_identity(dir.path()).unwrap();
     let mode = std::fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
@@ -65,10 +65,10 @@ fn the_file_is_its_owners_alone_and_nothing_is_left_beside() {
 }
 
 #[test]
-fn an_identity_is_never_overwritten() {
+fn identity_is_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
-    let first = found(dir.path()).unwrap();
-    let error = found(dir.path()).unwrap_err();
+    let first = create_identity(dir.path()).unwrap();
+    let error = create_identity(dir.path()).unwrap_err();
     assert!(matches!(error, IdentityError::Exists { .. }), "{error:?}");
     assert_eq!(
         Identity::load(dir.path(), &Encryption::default()).unwrap().unwrap().host(),
@@ -77,9 +77,9 @@ fn an_identity_is_never_overwritten() {
 }
 
 #[test]
-fn a_damaged_file_is_told() {
+fn corrupt_file_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    found(dir.path()).unwrap();
+    create_identity(dir.path()).unwrap();
     let path = dir.path().join(FILE);
     let whole = std::fs::read(&path).unwrap();
     for length in 0..whole.len() - 1 {
@@ -93,10 +93,10 @@ fn a_damaged_file_is_told() {
 }
 
 #[test]
-fn parts_of_two_identities_do_not_fit_together() {
+fn mismatched_identity_parts_are_rejected() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    found(one.path()).unwrap();
-    found(two.path()).unwrap();
+    create_identity(one.path()).unwrap();
+    create_identity(two.path()).unwrap();
     let read = |dir: &tempfile::TempDir| -> serde_json::Value {
         serde_json::from_slice(&std::fs::read(dir.path().join(FILE)).unwrap()).unwrap()
     };
@@ -111,16 +111,16 @@ fn parts_of_two_identities_do_not_fit_together() {
 }
 
 #[test]
-fn the_words_for_logs_hold_no_key() {
+fn debug_output_contains_no_key() {
     let dir = tempfile::tempdir().unwrap();
-    let identity = found(dir.path()).unwrap();
-    let words = format!("{identity:?}");
-    assert!(!words.contains(&BASE64.encode(identity.inner.key.serialized_der())), "{words}");
-    assert!(words.contains(identity.host().as_str()), "{words}");
+    let identity = create_identity(dir.path()).unwrap();
+    let message = format!("{identity:?}");
+    assert!(!message.contains(&BASE64.encode(identity.inner.key.serialized_der())), "{message}");
+    assert!(message.contains(identity.host().as_str()), "{message}");
 }
 
 #[test]
-fn row_35_a_certificate_is_renewed_at_half_its_life_and_whenever_its_dates_are_wrong() {
+fn row_35_certificate_renews_at_half_lifetime_or_on_invalid_dates() {
     const DAY: u64 = 24 * 3600;
     let identity = Identity::make(NOW).unwrap();
     let at = |identity: &Identity, days: i64| {

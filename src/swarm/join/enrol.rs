@@ -7,7 +7,7 @@ use bytes::Bytes;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Granted, JoinError, Proof, connect, converse};
+use super::{Granted, JoinError, JoinResponse, Proof, connect, exchange};
 use crate::identity::{Credentials, HostKey};
 use crate::token::Token;
 use muster_core::model::HostId;
@@ -42,23 +42,23 @@ pub struct Enrolled {
 ///
 /// See [`JoinError`].
 pub async fn enrol(token: &Token) -> Result<Enrolled, JoinError> {
-    let key = HostKey::make()?;
+    let key = HostKey::generate()?;
     let (connection, address) = connect(token).await?;
-    let question = Proof::make(&connection, token, &key).map(|proof| {
+    let question = Proof::new(&connection, token, &key).map(|proof| {
         let question = Enrolment { version: OPERATOR_VERSION, proof };
         serde_json::to_vec(&question).expect("strings and numbers")
     });
-    match converse(&connection, address, question).await? {
-        Answer::Granted(granted) => judge(token, key, address, *granted),
-        Answer::Version(_) => {
+    match exchange(&connection, address, question).await? {
+        JoinResponse::Granted(granted) => handle_response(token, key, address, *granted),
+        JoinResponse::Version(_) => {
             let reason = "its muster version is too old to support operators".to_owned();
             Err(JoinError::Unable { address, reason })
         }
-        other => Err(other.refusal(address)),
+        other => Err(other.into_error(address)),
     }
 }
 
-fn judge(
+fn handle_response(
     token: &Token,
     key: HostKey,
     address: SocketAddr,

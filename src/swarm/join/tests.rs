@@ -3,20 +3,20 @@
 use std::path::Path;
 
 use super::*;
-use crate::audit::{Audit, By};
+use crate::audit::{Actor, Audit};
 use crate::clock::WallClock;
 use crate::encryption::Encryption;
 use crate::incoming::Incoming;
 use crate::store::Store;
-use crate::testing::{Host, founder, now, soon};
-use crate::tokens::{Terms, Tokens};
+use crate::testing::{Host, founder, now, with_timeout};
+use crate::tokens::{TokenLimits, Tokens};
 use crate::transport::{Transport, TransportStart};
 use muster_runtime::supervisor::Supervisor;
 
-const LIFETIME: Duration = Duration::from_secs(900);
+const TOKEN_TTL: Duration = Duration::from_secs(900);
 
-fn ask() -> JoinAsk {
-    JoinAsk {
+fn join_params() -> JoinParams {
+    JoinParams {
         name: Some("attic".to_owned()),
         port: 7400,
         advertise: None,
@@ -29,12 +29,12 @@ fn token(host: &Host) -> Token {
 }
 
 fn token_for(host: &Host, now: muster_core::model::WallSeconds, uses: u32) -> Token {
-    let terms = Terms { now, lifetime: LIFETIME, uses };
-    host.tokens.issue(&host.identity, vec![host.address()], terms, &By::local()).unwrap()
+    let terms = TokenLimits { now, lifetime: TOKEN_TTL, uses };
+    host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
 }
 
 /// Returns the results of attempts to use a token from the issuer's audit log.
-fn audited(host: &Host) -> Vec<String> {
+fn audit_results(host: &Host) -> Vec<String> {
     let checked = host.audit().check(99).unwrap();
     assert_eq!(checked.broken, None);
     let tries = checked.entries.into_iter().filter(|entry| entry.mutation.what == "token redeem");
@@ -45,7 +45,7 @@ fn audited(host: &Host) -> Vec<String> {
 async fn join_with(
     host: &mut Host,
     token: &Token,
-    ask: JoinAsk,
+    ask: JoinParams,
     verdict: Result<Bytes, JoinRefused>,
 ) -> (Result<Joined, JoinError>, Option<(SocketAddr, JoinHello)>) {
     let mut asked = None;
@@ -58,7 +58,7 @@ async fn join_with(
         }
     };
     let joined = tokio::select! {
-        joined = soon("an answer", join(token, ask)) => joined,
+        joined = with_timeout("an answer", join(token, ask)) => joined,
         () = agent => panic!("the inbox ended"),
     };
     (joined, asked)
@@ -69,10 +69,10 @@ fn welcome() -> Result<Bytes, JoinRefused> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_joins_and_is_a_member_like_any_other() {
+async fn joined_host_is_a_full_member() {
     let mut a = founder();
     let text = token(&a).to_string();
-    let (joined, asked) = join_with(&mut a, &text.parse().unwrap(), ask(), welcome()).await;
+    let (joined, asked) = join_with(&mut a, &text.parse().unwrap(), join_params(), welcome()).await;
     let joined = joined.unwrap();
     assert_eq!(joined.identity.cluster(), a.identity.cluster());
     assert_eq!(joined.issuer, *a.id());
@@ -104,23 +104,23 @@ async fn a_host_joins_and_is_a_member_like_any_other() {
     assert_eq!(a.message().await, (identity.host().clone(), Bytes::from_static(b"I am in")));
     let mut b = Host { identity, transport, inbox, tokens, clock, supervisor, dir };
     let token = token(&b);
-    let (third, _) = join_with(&mut b, &token, ask(), welcome()).await;
+    let (third, _) = join_with(&mut b, &token, join_params(), welcome()).await;
     assert_eq!(third.unwrap().identity.cluster(), a.identity.cluster());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_advertised_address_counts() {
+async fn advertised_address_is_used() {
     let mut a = founder();
     let token = token(&a);
     let advertise: SocketAddr = "203.0.113.5:9000".parse().unwrap();
-    let ask = JoinAsk { advertise: Some(advertise), ..ask() };
+    let ask = JoinParams { advertise: Some(advertise), ..join_params() };
     let (joined, asked) = join_with(&mut a, &token, ask, welcome()).await;
     assert_eq!(joined.unwrap().address, advertise);
     assert_eq!(asked.unwrap().0, advertise);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_a_token_works_once_even_for_two_at_once() {
+async fn row_34_single_use_token_admits_one_of_two_concurrent_joins() {
     let mut a = founder();
     let token = token(&a);
     let agent = async {
@@ -130,9 +130,9 @@ async fn row_34_a_token_works_once_even_for_two_at_once() {
             }
         }
     };
-    let both = async { tokio::join!(join(&token, ask()), join(&token, ask())) };
+    let both = async { tokio::join!(join(&token, join_params()), join(&token, join_params())) };
     let (first, second) = tokio::select! {
-        both = soon("answers", both) => both,
+        both = with_timeout("answers", both) => both,
         () = agent => panic!("the inbox ended"),
     };
     let refused = match (first, second) {
@@ -140,33 +140,33 @@ async fn row_34_a_token_works_once_even_for_two_at_once() {
         other => panic!("not one of two: {other:?}"),
     };
     assert!(matches!(refused, JoinError::Used), "{refused:?}");
-    let (third, asked) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (third, asked) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert!(matches!(third, Err(JoinError::Used)), "{third:?}");
     assert_eq!(asked, None, "the agent was asked for a spent token");
-    let mut tries = audited(&a);
+    let mut tries = audit_results(&a);
     tries.sort();
     let used = "refused: this token was already used";
     assert_eq!(tries, ["done", used, used]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_a_reusable_token_is_good_for_so_many_hosts_and_no_more() {
+async fn row_34_reusable_token_enforces_its_use_limit() {
     let mut a = founder();
     let token = token_for(&a, now(), 2);
     let refused = JoinRefused { message: "no".to_owned(), hint: None };
     // A host that the agent rejects does not count.
-    let (joined, _) = join_with(&mut a, &token, ask(), Err(refused)).await;
+    let (joined, _) = join_with(&mut a, &token, join_params(), Err(refused)).await;
     assert!(matches!(joined, Err(JoinError::Refused(_))), "{joined:?}");
     for _ in 0..2 {
-        let (joined, _) = join_with(&mut a, &token, ask(), welcome()).await;
+        let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
         joined.unwrap();
     }
-    let (third, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (third, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert!(matches!(third, Err(JoinError::Used)), "{third:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_secrets_are_kept_hashed() {
+async fn row_34_secrets_are_stored_hashed() {
     let a = founder();
     let token = token(&a);
     let text = token.to_string();
@@ -185,35 +185,35 @@ async fn row_34_secrets_are_kept_hashed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spent_token_stays_spent_after_a_restart() {
+async fn spent_token_stays_spent_after_a_restart() {
     let mut a = founder();
     let token = token(&a);
-    let (first, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (first, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     first.unwrap();
     let address = a.address();
     a.restart(address).await;
-    let (second, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (second, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert!(matches!(second, Err(JoinError::Used)), "{second:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_an_expired_token_is_told() {
+async fn row_34_expired_token_is_reported() {
     let mut a = founder();
     let past = muster_core::model::WallSeconds(now().0 - 1000);
     let token = token_for(&a, past, 1);
-    let (joined, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::Expired), "{error:?}");
-    assert_eq!(audited(&a), ["refused: this token has expired"]);
+    assert_eq!(audit_results(&a), ["refused: this token has expired"]);
     assert!(error.hint().unwrap().contains("muster token"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_redeemed_at_its_issuer_only() {
+async fn token_is_valid_only_at_its_issuer() {
     let mut a = founder();
     let b = crate::testing::member(&a);
     let token = Token { addresses: vec![a.address()], ..token(&b) };
-    let (joined, asked) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (joined, asked) = join_with(&mut a, &token, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::Unknown { .. }), "{error:?}");
     assert!(error.hint().unwrap().contains("only the host that created"));
@@ -221,55 +221,55 @@ async fn a_token_is_redeemed_at_its_issuer_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_a_token_of_another_cluster_is_told_and_its_secret_not_shown() {
+async fn row_34_wrong_cluster_is_reported_without_sending_the_secret() {
     let mut a = founder();
     let other = founder();
     let stray = Token { addresses: vec![a.address()], ..token(&other) };
-    let (joined, asked) = join_with(&mut a, &stray, ask(), welcome()).await;
+    let (joined, asked) = join_with(&mut a, &stray, join_params(), welcome()).await;
     let error = joined.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
     assert_eq!(asked, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_the_agent_refuses_may_try_the_same_token_again() {
+async fn rejected_host_can_reuse_its_token() {
     let mut a = founder();
     let token = token(&a);
     let refused = JoinRefused {
         message: "the name `attic` is taken".to_owned(),
         hint: Some("choose another with `--name`".to_owned()),
     };
-    let (joined, _) = join_with(&mut a, &token, ask(), Err(refused.clone())).await;
+    let (joined, _) = join_with(&mut a, &token, join_params(), Err(refused.clone())).await;
     let error = joined.unwrap_err();
     assert_eq!(error.to_string(), refused.message);
     assert_eq!(error.hint(), refused.hint);
-    let (joined, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     joined.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_address_of_the_token_is_good_enough() {
+async fn join_falls_back_to_another_token_address() {
     let mut a = founder();
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let mut token = token(&a);
     token.addresses.insert(0, silent.local_addr().unwrap());
-    let (joined, _) = join_with(&mut a, &token, ask(), welcome()).await;
+    let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     assert_eq!(joined.unwrap().issuer_address, a.address());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silence_is_told_within_its_time() {
+async fn unresponsive_issuer_times_out() {
     let a = founder();
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
     let token = Token { addresses: vec![address], ..token(&a) };
-    let error = soon("an answer", join(&token, ask())).await.unwrap_err();
+    let error = with_timeout("an answer", join(&token, join_params())).await.unwrap_err();
     assert_eq!(error.to_string(), format!("no response from UDP {address}"));
     assert!(error.hint().unwrap().contains(&address.port().to_string()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_strangers_leave_members_alone_and_joining_hosts_a_word() {
+async fn idle_clients_do_not_affect_members_and_joins_report_busy() {
     let a = founder();
     let mut b = crate::testing::member(&a);
     let token = token(&a);
@@ -277,7 +277,7 @@ async fn idle_strangers_leave_members_alone_and_joining_hosts_a_word() {
     let error = loop {
         // A silent client keeps its slot for a while.
         idle.push(connect(&token).await.unwrap());
-        if let Err(error @ JoinError::Unable { .. }) = quick(&token).await {
+        if let Err(error @ JoinError::Unable { .. }) = join_with_unknown_secret(&token).await {
             break error;
         }
         assert!(idle.len() < 40, "places are not bounded");
@@ -289,22 +289,22 @@ async fn idle_strangers_leave_members_alone_and_joining_hosts_a_word() {
 }
 
 /// Joins with an unknown secret. The issuer rejects it without asking the agent.
-async fn quick(token: &Token) -> Result<Joined, JoinError> {
+async fn join_with_unknown_secret(token: &Token) -> Result<Joined, JoinError> {
     let wrong = Token { secret: crate::Secret::random(), ..token.clone() };
-    soon("an answer", join(&wrong, ask())).await
+    with_timeout("an answer", join(&wrong, join_params())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_must_be_proven() {
+async fn join_requires_proof_of_key_possession() {
     let a = founder();
     let token = token(&a);
     let (connection, _) = connect(&token).await.unwrap();
-    let key = HostKey::make().unwrap();
-    let question = Question {
+    let key = HostKey::generate().unwrap();
+    let question = JoinRequest {
         version: VERSION,
         proof: Proof {
             secret: HEXLOWER.encode(&token.secret.0),
-            public_key: BASE64.encode(key.public()),
+            public_key: BASE64.encode(key.public_key()),
             // Valid, but for another session.
             proof: BASE64.encode(&key.sign(&[7; 32]).unwrap()),
         },
@@ -313,23 +313,23 @@ async fn a_key_must_be_proven() {
         advertise: None,
         agent_version: String::new(),
     };
-    let answer = raw_answer(&connection, &serde_json::to_vec(&question).unwrap()).await;
-    let Answer::Unable(reason) = answer else { panic!("it was not refused") };
+    let answer = raw_response(&connection, &serde_json::to_vec(&question).unwrap()).await;
+    let JoinResponse::Unable(reason) = answer else { panic!("it was not refused") };
     assert_eq!(reason, "the client did not prove possession of its key");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_version_is_told() {
+async fn version_mismatch_is_reported() {
     let a = founder();
     let (connection, _) = connect(&token(&a)).await.unwrap();
-    let answer = raw_answer(&connection, b"{\"version\":99,\"all\":\"different\"}").await;
-    assert!(matches!(answer, Answer::Version(VERSION)));
+    let answer = raw_response(&connection, b"{\"version\":99,\"all\":\"different\"}").await;
+    assert!(matches!(answer, JoinResponse::Version(VERSION)));
 }
 
-async fn raw_answer(connection: &Connection, question: &[u8]) -> Answer {
+async fn raw_response(connection: &Connection, question: &[u8]) -> JoinResponse {
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
     send.write_all(question).await.unwrap();
     send.finish().unwrap();
-    let answer = soon("an answer", receive.read_to_end(MESSAGE_MAX)).await.unwrap();
+    let answer = with_timeout("an answer", receive.read_to_end(MESSAGE_MAX)).await.unwrap();
     serde_json::from_slice(&answer).unwrap()
 }

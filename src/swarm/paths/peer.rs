@@ -11,27 +11,27 @@ use std::time::{Duration, Instant};
 use muster_core::model::NEARBY;
 
 /// Ping interval on a working path. Keeps NAT mappings alive; they can expire after 30 s.
-const HEARTBEAT: Duration = Duration::from_secs(20);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 /// Retry interval for unanswered pings.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Response timeout, on top of two round trips. When it expires, the path is pinged; after twice as long, it is marked
 /// down.
-const PATIENCE: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// Number of packets without a response that count as silence. Each of the two connections may end an exchange with an
 /// acknowledgement, which is never answered.
 const UNANSWERED_MIN: u32 = 3;
 /// Maximum interval between searches: without a path, with a relayed one, and with a direct one.
-const SEARCH_DOWN: Duration = Duration::from_secs(2);
-const SEARCH_RELAYED: Duration = Duration::from_secs(10);
-const SEARCH_DIRECT: Duration = Duration::from_secs(120);
+const DOWN_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
+const RELAYED_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
+const DIRECT_SEARCH_INTERVAL: Duration = Duration::from_secs(120);
 /// Number of searches in quick succession after a change, even if a direct path is found. One lost packet must not hide
 /// a faster path.
 const SEARCHES_MIN: u32 = 3;
 /// How long an unused path stays associated with the member.
-const EXPIRY: Duration = Duration::from_secs(90);
+const PATH_TTL: Duration = Duration::from_secs(90);
 /// Rate limit for checks that the member's pings trigger. Without it, two hosts on different paths would ping each
 /// other in a loop.
-const RECHECK: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of round-trip samples kept. The minimum is used, because queueing and CPU load only add delay.
 const SAMPLES_MAX: usize = 16;
 /// Number of round trips before a member counts as distant.
@@ -45,7 +45,7 @@ const MISSED_MAX: u32 = 8;
 
 /// One way to reach a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum PathAddress {
     Direct(SocketAddr),
     /// Through the member with this index.
     Relay(usize),
@@ -53,7 +53,7 @@ pub(super) enum Way {
 
 #[derive(Debug)]
 struct Candidate {
-    way: Way,
+    way: PathAddress,
     /// Whether the member announces this address.
     is_listed: bool,
     /// The address of this host that the member uses. Its firewall may reject packets from another one.
@@ -85,7 +85,7 @@ impl Candidate {
 pub(super) struct Peer {
     candidates: Vec<Candidate>,
     /// Where packets go. It stays when the path fails, because that path is the most likely to return.
-    active: Option<Way>,
+    active: Option<PathAddress>,
     is_up: bool,
     /// Number of packets sent since the last one arrived, and the time at which there were [`UNANSWERED_MIN`].
     unanswered: (u32, Instant),
@@ -114,17 +114,17 @@ impl Peer {
     }
 
     /// Returns the path for packets, even if it has failed.
-    pub(super) fn active(&self) -> Option<Way> {
+    pub(super) fn active(&self) -> Option<PathAddress> {
         self.active
     }
 
     /// Returns the path for packets if it works.
-    pub(super) fn working(&self) -> Option<Way> {
+    pub(super) fn working(&self) -> Option<PathAddress> {
         self.active.filter(|_| self.is_up)
     }
 
-    pub(super) fn seen(&self) -> Option<SocketAddr> {
-        self.seen.filter(|_| matches!(self.working(), Some(Way::Direct(_))))
+    pub(super) fn observed_address(&self) -> Option<SocketAddr> {
+        self.seen.filter(|_| matches!(self.working(), Some(PathAddress::Direct(_))))
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
@@ -137,23 +137,24 @@ impl Peer {
     }
 
     /// Returns the source address for packets on a path, or `None` to let the kernel choose.
-    pub(super) fn local(&self, way: Way) -> Option<IpAddr> {
+    pub(super) fn local(&self, way: PathAddress) -> Option<IpAddr> {
         self.find(way)?.local
     }
 
     /// Returns true if packets from `address` belong to this member.
     pub(super) fn owns(&self, now: Instant, address: SocketAddr) -> bool {
-        let way = Way::Direct(address);
-        self.active == Some(way) || self.find(way).is_some_and(|one| one.has_answered(now, EXPIRY))
+        let way = PathAddress::Direct(address);
+        self.active == Some(way)
+            || self.find(way).is_some_and(|one| one.has_answered(now, PATH_TTL))
     }
 
     pub(super) fn has_ipv6(&self) -> bool {
-        self.candidates.iter().any(|one| matches!(one.way, Way::Direct(SocketAddr::V6(_))))
+        self.candidates.iter().any(|one| matches!(one.way, PathAddress::Direct(SocketAddr::V6(_))))
     }
 
     /// Sets the addresses that the member announces.
-    pub(super) fn list(&mut self, now: Instant, addresses: &[SocketAddr]) {
-        let ways: Vec<Way> = addresses.iter().copied().map(Way::Direct).collect();
+    pub(super) fn set_announced(&mut self, now: Instant, addresses: &[SocketAddr]) {
+        let ways: Vec<PathAddress> = addresses.iter().copied().map(PathAddress::Direct).collect();
         let is_new = ways.iter().any(|way| self.find(*way).is_none_or(|one| !one.is_listed));
         let active = self.active;
         self.candidates.retain_mut(|one| {
@@ -164,28 +165,28 @@ impl Peer {
             self.entry(way).is_listed = true;
         }
         if is_new {
-            self.search_again(now);
+            self.restart_search(now);
         }
     }
 
     /// Adds an address from which the member has connected.
     pub(super) fn learn(&mut self, now: Instant, address: SocketAddr) {
-        if self.find(Way::Direct(address)).is_none() {
-            self.entry(Way::Direct(address));
-            self.search_again(now);
+        if self.find(PathAddress::Direct(address)).is_none() {
+            self.entry(PathAddress::Direct(address));
+            self.restart_search(now);
         }
     }
 
     /// Searches at once, and restarts the backoff.
-    pub(super) fn search_again(&mut self, now: Instant) {
+    pub(super) fn restart_search(&mut self, now: Instant) {
         (self.next_search, self.n_searches) = (now, 0);
     }
 
     /// Uses `address` as the active path while no path works.
     pub(super) fn fall_back(&mut self, address: SocketAddr) {
         if !self.is_up {
-            self.entry(Way::Direct(address));
-            self.active = Some(Way::Direct(address));
+            self.entry(PathAddress::Direct(address));
+            self.active = Some(PathAddress::Direct(address));
         }
     }
 
@@ -194,28 +195,28 @@ impl Peer {
         (self.is_up, self.checking) = (false, None);
         // This host may have lost the address.
         self.candidates.iter_mut().for_each(|one| one.local = None);
-        self.search_again(now);
+        self.restart_search(now);
     }
 
     /// Records a packet sent to the member.
-    pub(super) fn sent(&mut self, now: Instant) {
+    pub(super) fn record_sent(&mut self, now: Instant) {
         let (n, since) = self.unanswered;
         self.unanswered = (n.saturating_add(1), if n < UNANSWERED_MIN { now } else { since });
     }
 
     /// Records a packet received from the member.
-    pub(super) fn heard(&mut self) {
+    pub(super) fn record_received(&mut self) {
         self.unanswered.0 = 0;
     }
 
     /// Returns how long packets have been without a response.
-    pub(super) fn silence(&self, now: Instant) -> Duration {
+    pub(super) fn unanswered_for(&self, now: Instant) -> Duration {
         let (n_unanswered, since) = self.unanswered;
         if n_unanswered >= UNANSWERED_MIN { now - since } else { Duration::ZERO }
     }
 
     /// Records an outgoing ping.
-    pub(super) fn pinged(&mut self, now: Instant, way: Way, number: u64) {
+    pub(super) fn record_ping(&mut self, now: Instant, way: PathAddress, number: u64) {
         let pending = &mut self.entry(way).pending;
         pending.truncate(PENDING_MAX - 1);
         pending.push_front((number, now));
@@ -223,24 +224,25 @@ impl Peer {
 
     /// Processes a ping. Returns true if its path has to be pinged too: anybody could have replayed the ping, so only a
     /// response proves that the member is there.
-    pub(super) fn handle_ping(&mut self, now: Instant, way: Way) -> bool {
+    pub(super) fn handle_ping(&mut self, now: Instant, way: PathAddress) -> bool {
         let is_recent = self.active.and_then(|active| self.find(active));
-        let is_recent = is_recent.is_some_and(|active| active.has_answered(now, RECHECK));
+        let is_recent = is_recent.is_some_and(|active| active.has_answered(now, RECHECK_INTERVAL));
         // The member is probing another path, so our packets may not be arriving.
         if self.is_up && self.active != Some(way) && !is_recent {
             self.check(now);
         }
         let is_up = self.is_up;
         let candidate = self.entry(way);
-        let is_proven = is_up && candidate.has_answered(now, EXPIRY / 2);
-        !is_proven && candidate.pending.front().is_none_or(|(_, at)| now - *at >= RETRY / 4)
+        let is_proven = is_up && candidate.has_answered(now, PATH_TTL / 2);
+        !is_proven
+            && candidate.pending.front().is_none_or(|(_, at)| now - *at >= RETRY_INTERVAL / 4)
     }
 
     /// Processes a pong that arrived at the address `local`. Returns false if it answers no pending ping.
     pub(super) fn handle_pong(
         &mut self,
         now: Instant,
-        (way, local): (Way, Option<IpAddr>),
+        (way, local): (PathAddress, Option<IpAddr>),
         number: u64,
         seen: Option<SocketAddr>,
     ) -> bool {
@@ -257,24 +259,28 @@ impl Peer {
         (candidate.answered, candidate.local, candidate.n_missed) = (Some(now), local, 0);
         if !self.is_up || self.active == Some(way) || self.is_better(way) {
             (self.active, self.is_up, self.checking, self.seen) = (Some(way), true, None, seen);
-            self.heard();
+            self.record_received();
         }
         true
     }
 
     /// Returns the paths to ping now. `relays` returns members that might relay, given the number of searches so far.
-    pub(super) fn due(&mut self, now: Instant, relays: impl FnOnce(u32) -> Vec<usize>) -> Vec<Way> {
-        let mut due: Vec<Way> = self.watch(now).into_iter().collect();
+    pub(super) fn due_pings(
+        &mut self,
+        now: Instant,
+        relays: impl FnOnce(u32) -> Vec<usize>,
+    ) -> Vec<PathAddress> {
+        let mut due: Vec<PathAddress> = self.poll_active(now).into_iter().collect();
         if now < self.next_search {
             return due;
         }
         let pause_max = match self.working() {
-            None => SEARCH_DOWN,
-            Some(Way::Relay(_)) => SEARCH_RELAYED,
-            Some(Way::Direct(_)) => SEARCH_DIRECT,
+            None => DOWN_SEARCH_INTERVAL,
+            Some(PathAddress::Relay(_)) => RELAYED_SEARCH_INTERVAL,
+            Some(PathAddress::Direct(_)) => DIRECT_SEARCH_INTERVAL,
         };
-        let backoff = RETRY.saturating_mul(1 << self.n_searches.min(16));
-        let is_settled = pause_max == SEARCH_DIRECT && self.n_searches >= SEARCHES_MIN;
+        let backoff = RETRY_INTERVAL.saturating_mul(1 << self.n_searches.min(16));
+        let is_settled = pause_max == DIRECT_SEARCH_INTERVAL && self.n_searches >= SEARCHES_MIN;
         self.next_search = now + if is_settled { pause_max } else { backoff.min(pause_max) };
         let active = self.active;
         self.candidates.retain_mut(|one| {
@@ -282,11 +288,12 @@ impl Peer {
             one.is_listed || Some(one.way) == active || one.n_missed <= MISSED_MAX
         });
         let direct = self.candidates.iter().map(|one| one.way);
-        let mut ways: Vec<Way> = direct.filter(|way| matches!(way, Way::Direct(_))).collect();
+        let mut ways: Vec<PathAddress> =
+            direct.filter(|way| matches!(way, PathAddress::Direct(_))).collect();
         // The member may just be starting, so direct paths get a head start.
         let is_first = self.active.is_none() && self.n_searches == 0;
-        if pause_max != SEARCH_DIRECT && !is_first {
-            ways.extend(relays(self.n_searches).into_iter().map(Way::Relay));
+        if pause_max != DIRECT_SEARCH_INTERVAL && !is_first {
+            ways.extend(relays(self.n_searches).into_iter().map(PathAddress::Relay));
         }
         self.n_searches = self.n_searches.saturating_add(1);
         ways.retain(|way| !due.contains(way));
@@ -294,17 +301,18 @@ impl Peer {
         due
     }
 
-    /// Returns true while [`Peer::due`] should be called more often than usual.
+    /// Returns true while [`Peer::due_pings`] should be called more often than usual.
     pub(super) fn is_busy(&self) -> bool {
         self.checking.is_some() || self.n_searches <= SEARCHES_MIN
     }
 
     /// Returns the active path if a ping is due. Marks it down if the check has timed out.
-    fn watch(&mut self, now: Instant) -> Option<Way> {
+    fn poll_active(&mut self, now: Instant) -> Option<PathAddress> {
         let active = self.find(self.working()?)?;
-        let patience = PATIENCE + active.round_trip().unwrap_or_default() * 2;
-        let is_silent = self.silence(now) >= patience;
-        if is_silent || !active.has_answered(now, HEARTBEAT) || active.distance().is_none() {
+        let patience = RESPONSE_TIMEOUT + active.round_trip().unwrap_or_default() * 2;
+        let is_silent = self.unanswered_for(now) >= patience;
+        if is_silent || !active.has_answered(now, HEARTBEAT_INTERVAL) || active.distance().is_none()
+        {
             self.check(now);
         }
         if now - self.checking? >= patience * 2 {
@@ -314,7 +322,7 @@ impl Peer {
         if now < self.next_ping {
             return None;
         }
-        self.next_ping = now + RETRY;
+        self.next_ping = now + RETRY_INTERVAL;
         self.active
     }
 
@@ -323,24 +331,24 @@ impl Peer {
     }
 
     /// A direct path beats a relayed one. Among equals, a path must be clearly faster, so that noise causes no switch.
-    fn is_better(&self, way: Way) -> bool {
+    fn is_better(&self, way: PathAddress) -> bool {
         let time = |way| self.find(way).and_then(Candidate::round_trip);
         match (way, self.active) {
-            (Way::Direct(_), Some(Way::Relay(_))) | (_, None) => true,
-            (Way::Relay(_), Some(Way::Direct(_))) => false,
+            (PathAddress::Direct(_), Some(PathAddress::Relay(_))) | (_, None) => true,
+            (PathAddress::Relay(_), Some(PathAddress::Direct(_))) => false,
             (_, Some(active)) => time(way)
                 .zip(time(active))
                 .is_some_and(|(new, old)| new * 4 / 3 + Duration::from_millis(1) < old),
         }
     }
 
-    fn find(&self, way: Way) -> Option<&Candidate> {
+    fn find(&self, way: PathAddress) -> Option<&Candidate> {
         self.candidates.iter().find(|one| one.way == way)
     }
 
     /// Returns the candidate for `way`, inserting it if missing. At [`LEARNED_MAX`], evicts the learned path with the
     /// oldest response.
-    fn entry(&mut self, way: Way) -> &mut Candidate {
+    fn entry(&mut self, way: PathAddress) -> &mut Candidate {
         if let Some(at) = self.candidates.iter().position(|one| one.way == way) {
             return &mut self.candidates[at];
         }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use super::wire::Session;
 
 /// Maximum number of batches that wait for a tunnel's reader: several reads of the socket, and at most 16 MiB.
-const QUEUE: usize = 256;
+const QUEUE_LEN: usize = 256;
 
 /// Packets of one session that arrived together.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Sessions {
         let mut queues = self.queues();
         queues.retain(|_, queue| !queue.is_closed());
         let Entry::Vacant(entry) = queues.entry(session) else { return None };
-        let (queue, receiver) = mpsc::channel(QUEUE);
+        let (queue, receiver) = mpsc::channel(QUEUE_LEN);
         entry.insert(queue);
         Some(receiver)
     }
@@ -68,15 +68,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_has_one_reader_that_gets_its_packets_without_the_relays_header() {
+    fn session_has_one_reader_and_strips_the_relay_header() {
         let sessions = Sessions::default();
         let mut queue = sessions.add(Session(1)).unwrap();
         assert!(sessions.add(Session(1)).is_none());
         sessions.deliver(Session(2), b"other", 5, 0);
         sessions.deliver(Session(1), b"-abc-def-g", 4, 1);
         assert_eq!(queue.try_recv().unwrap().collect::<Vec<_>>(), ["abc", "def", "g"]);
-        (0..2 * QUEUE).for_each(|_| sessions.deliver(Session(1), b"x", 1, 0));
-        assert_eq!(queue.len(), QUEUE);
+        (0..2 * QUEUE_LEN).for_each(|_| sessions.deliver(Session(1), b"x", 1, 0));
+        assert_eq!(queue.len(), QUEUE_LEN);
         drop(queue);
         assert!(sessions.add(Session(1)).is_some());
     }

@@ -14,16 +14,16 @@ use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::sync::{Notify, watch};
 
-use super::peer::Way;
+use super::peer::PathAddress;
 use super::sessions::Sessions;
 use super::table::{Hop, Outbox, Path, Table, index_of};
-use super::wire::{self, HEADER, Kind, OwnKey, Session, Tag};
+use super::wire::{self, HEADER_LEN, Kind, LocalKey, Session, Tag};
 use crate::random::random_bytes;
 use muster_core::model::{Contact, HostId};
 
 /// Tick intervals: short during path checks and searches, long when idle.
-const TICK_BUSY: Duration = Duration::from_millis(50);
-const TICK_IDLE: Duration = Duration::from_millis(250);
+const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);
+const IDLE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum number of bytes that the kernel accepts at once, even with GSO.
 const SEND_MAX: usize = 65_507;
 
@@ -63,7 +63,7 @@ pub(crate) fn is_alias(address: SocketAddr) -> bool {
 fn classify(packet: &[u8]) -> (Option<(Kind, Tag)>, Option<Session>) {
     let header = wire::parse(packet);
     let is_relayed = matches!(header, Some((Kind::Forwarded, _)));
-    (header, wire::session(if is_relayed { &packet[HEADER..] } else { packet }))
+    (header, wire::session(if is_relayed { &packet[HEADER_LEN..] } else { packet }))
 }
 
 impl Paths {
@@ -73,7 +73,7 @@ impl Paths {
         me: &HostId,
         secret: [u8; 32],
     ) -> io::Result<Self> {
-        let table = Table::new(me, OwnKey::new(secret), u64::from_ne_bytes(random_bytes()));
+        let table = Table::new(me, LocalKey::new(secret), u64::from_ne_bytes(random_bytes()));
         Ok(Self {
             is_ipv6: socket.local_addr()?.is_ipv6(),
             socket,
@@ -87,34 +87,34 @@ impl Paths {
 
     /// Returns the public key that other members need; see [`Contact::key`].
     pub fn key(&self) -> String {
-        self.with(|table| table.public_key())
+        self.with_table(|table| table.public_key())
     }
 
     /// Sets the members to maintain paths to.
     pub fn set_contacts(&self, contacts: &BTreeMap<HostId, Contact>) {
-        self.with(|table| table.set_contacts(Instant::now(), contacts));
+        self.with_table(|table| table.set_contacts(Instant::now(), contacts));
         self.wake.notify_one();
     }
 
     /// Adds a candidate address for a member.
     pub fn learn(&self, host: &HostId, address: SocketAddr) {
-        self.with(|table| table.learn(Instant::now(), host, canonical(address)));
+        self.with_table(|table| table.learn(Instant::now(), host, canonical(address)));
     }
 
     /// Searches all paths again, after an address of this host has changed.
     pub fn search_again(&self) {
-        self.with(|table| table.search_again(Instant::now()));
+        self.with_table(|table| table.restart_search(Instant::now()));
         self.wake.notify_one();
     }
 
     /// Returns the paths to all members that have announced a key.
     pub fn all(&self) -> BTreeMap<HostId, Path> {
-        self.with(|table| table.paths())
+        self.with_table(|table| table.paths())
     }
 
     /// Returns true if a member is reached over IPv6.
     pub fn uses_ipv6(&self) -> bool {
-        self.with(|table| table.uses_ipv6())
+        self.with_table(|table| table.uses_ipv6())
     }
 
     /// Returns a receiver that is notified whenever a path changes.
@@ -124,29 +124,29 @@ impl Paths {
 
     /// See [`Table::is_searching`].
     pub(crate) fn is_searching(&self, host: &HostId) -> bool {
-        self.with(|table| table.is_searching(host))
+        self.with_table(|table| table.is_searching(host))
     }
 
     /// See [`Table::target`].
     pub(crate) fn target(&self, host: &HostId, hint: SocketAddr) -> Option<SocketAddr> {
-        self.with(|table| table.target(host, canonical(hint)))
+        self.with_table(|table| table.target(host, canonical(hint)))
     }
 
     /// See [`Table::is_owned`].
     pub(crate) fn is_owned(&self, address: SocketAddr) -> bool {
-        self.with(|table| table.is_owned(canonical(address)))
+        self.with_table(|table| table.is_owned(canonical(address)))
     }
 
     /// For an alias, returns how long its packets have been without a response.
-    pub(crate) fn silence(&self, address: SocketAddr) -> Duration {
-        let silence = |index| self.with(|table| table.silence(Instant::now(), index));
+    pub(crate) fn unanswered_for(&self, address: SocketAddr) -> Duration {
+        let silence = |index| self.with_table(|table| table.unanswered_for(Instant::now(), index));
         index_of(canonical(address)).map(silence).unwrap_or_default()
     }
 
     /// For an alias, returns where its packets go next, and whether they might use IPv6 later.
     pub(crate) fn next_hop(&self, address: SocketAddr) -> Option<(SocketAddr, bool)> {
         let index = index_of(canonical(address))?;
-        let (hop, has_ipv6) = self.with(|table| table.describe(index))?;
+        let (hop, has_ipv6) = self.with_table(|table| table.describe(index))?;
         Some((hop.to, has_ipv6 && self.is_ipv6))
     }
 
@@ -167,7 +167,7 @@ impl Paths {
 
     /// Returns how many packets of `size` bytes can be sent at once, on any path.
     pub(crate) fn segments_max(&self, size: usize) -> usize {
-        self.socket.max_transmit_segments().min(SEND_MAX / (size + HEADER)).max(1)
+        self.socket.max_transmit_segments().min(SEND_MAX / (size + HEADER_LEN)).max(1)
     }
 
     /// Sends probes until dropped.
@@ -177,14 +177,14 @@ impl Paths {
             // Ignore errors: QUIC uses the same socket and reports them.
             let _ = std::future::poll_fn(|cx| poller.as_mut().poll_writable(cx)).await;
             let mut out = Outbox::new();
-            let is_busy = self.with(|table| table.tick(Instant::now(), &mut out));
+            let is_busy = self.with_table(|table| table.tick(Instant::now(), &mut out));
             self.send_probes(out);
-            let pause = if is_busy { TICK_BUSY } else { TICK_IDLE };
+            let pause = if is_busy { BUSY_TICK_INTERVAL } else { IDLE_TICK_INTERVAL };
             let _ = tokio::time::timeout(pause, self.wake.notified()).await;
         }
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
+    fn with_table<T>(&self, work: impl FnOnce(&mut Table) -> T) -> T {
         // A panic leaves no partial entries.
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         let before = table.changes();
@@ -198,7 +198,7 @@ impl Paths {
     }
 
     /// Converts an address to the family of the socket.
-    fn native(&self, address: SocketAddr) -> SocketAddr {
+    fn to_socket_family(&self, address: SocketAddr) -> SocketAddr {
         match address {
             SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
             SocketAddr::V4(_) | SocketAddr::V6(_) => address,
@@ -222,21 +222,21 @@ impl Paths {
             None => (packets, size),
             Some(tag) => {
                 let each = packets.chunks(size.unwrap_or(packets.len()).max(1));
-                framed.reserve(packets.len() + each.len() * HEADER);
+                framed.reserve(packets.len() + each.len() * HEADER_LEN);
                 for packet in each {
                     framed.extend_from_slice(&wire::header(Kind::Forward, tag));
                     framed.extend_from_slice(packet);
                 }
-                (framed.as_slice(), size.map(|size| size + HEADER))
+                (framed.as_slice(), size.map(|size| size + HEADER_LEN))
             }
         };
-        let (destination, src_ip) = (self.native(hop.to), hop.from);
+        let (destination, src_ip) = (self.to_socket_family(hop.to), hop.from);
         self.socket.try_send(&Transmit { destination, ecn: None, contents, segment_size, src_ip })
     }
 
     /// Handles the packets in a buffer that are not for QUIC, and moves the others to its start. The kernel merges
     /// consecutive packets from one address (GRO), whatever they contain.
-    fn sort(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
+    fn demultiplex(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
         let (from, stride) = (canonical(meta.addr), meta.stride.max(1));
         let received = *meta;
         meta.len = 0;
@@ -252,22 +252,31 @@ impl Paths {
             start = run.end;
             match class {
                 (None, Some(session)) => {
-                    self.with(|table| table.incoming(from));
+                    self.with_table(|table| table.incoming(from));
                     self.sessions.deliver(session, &buffer[run], stride, 0);
                 }
                 (Some((_, source)), Some(session)) => {
-                    let (now, first) = (Instant::now(), &buffer[run.start + HEADER..run.end]);
-                    self.with(|table| table.forwarded(now, (from, source), first, &mut out));
-                    self.sessions.deliver(session, &buffer[run], stride, HEADER);
+                    let (now, first) = (Instant::now(), &buffer[run.start + HEADER_LEN..run.end]);
+                    self.with_table(|table| {
+                        table.handle_relayed(now, (from, source), first, &mut out)
+                    });
+                    self.sessions.deliver(session, &buffer[run], stride, HEADER_LEN);
                 }
                 (None, None) => {
-                    let addr = self.native(self.with(|table| table.incoming(from)));
-                    self.keep(buffer, meta, RecvMeta { addr, len: length, ..received }, run.start);
+                    let addr = self.to_socket_family(self.with_table(|table| table.incoming(from)));
+                    self.append_packets(
+                        buffer,
+                        meta,
+                        RecvMeta { addr, len: length, ..received },
+                        run.start,
+                    );
                 }
                 (Some((Kind::Probe, _)), None) => {
-                    let path = (Way::Direct(from), received.dst_ip);
+                    let path = (PathAddress::Direct(from), received.dst_ip);
                     for packet in buffer[run].chunks(stride) {
-                        self.with(|table| table.probe(Instant::now(), path, packet, &mut out));
+                        self.with_table(|table| {
+                            table.handle_probe(Instant::now(), path, packet, &mut out)
+                        });
                     }
                 }
                 (Some((Kind::Forward, target)), None) => {
@@ -275,14 +284,16 @@ impl Paths {
                 }
                 (Some((Kind::Forwarded, source)), None) => {
                     for at in run.clone().step_by(stride) {
-                        let inner = at + HEADER..run.end.min(at + stride);
+                        let inner = at + HEADER_LEN..run.end.min(at + stride);
                         let (len, packet) = (inner.len(), &buffer[inner]);
-                        let alias = self.with(|table| {
-                            table.forwarded(Instant::now(), (from, source), packet, &mut out)
+                        let alias = self.with_table(|table| {
+                            table.handle_relayed(Instant::now(), (from, source), packet, &mut out)
                         });
-                        let Some(addr) = alias.map(|alias| self.native(alias)) else { continue };
+                        let Some(addr) = alias.map(|alias| self.to_socket_family(alias)) else {
+                            continue;
+                        };
                         let packet = RecvMeta { addr, len, stride: len.max(1), ..received };
-                        self.keep(buffer, meta, packet, at + HEADER);
+                        self.append_packets(buffer, meta, packet, at + HEADER_LEN);
                     }
                 }
             }
@@ -291,7 +302,7 @@ impl Paths {
     }
 
     /// Appends the packets `more` at `start` to those that `kept` describes, or else to the backlog.
-    fn keep(&self, buffer: &mut [u8], kept: &mut RecvMeta, more: RecvMeta, start: usize) {
+    fn append_packets(&self, buffer: &mut [u8], kept: &mut RecvMeta, more: RecvMeta, start: usize) {
         let bytes = start..start + more.len;
         if kept.len == 0 {
             *kept = RecvMeta { len: 0, ..more };
@@ -310,10 +321,10 @@ impl Paths {
 
     /// Relays packets of `stride` bytes each. Drops them if the send buffer is full.
     fn relay(&self, packets: &mut [u8], stride: usize, from: SocketAddr, target: Tag) {
-        let found = self.with(|table| table.forward(Instant::now(), from, target));
+        let found = self.with_table(|table| table.forward(Instant::now(), from, target));
         let Some((hop, sender)) = found else { return };
         for packet in packets.chunks_mut(stride) {
-            packet[..HEADER].copy_from_slice(&wire::header(Kind::Forwarded, sender));
+            packet[..HEADER_LEN].copy_from_slice(&wire::header(Kind::Forwarded, sender));
         }
         for batch in packets.chunks(stride * self.socket.max_transmit_segments()) {
             let _ = self.send(hop, batch, (batch.len() > stride).then_some(stride));
@@ -326,7 +337,7 @@ impl AsyncUdpSocket for Paths {
         let Some(index) = index_of(canonical(transmit.destination)) else {
             return self.socket.try_send(transmit);
         };
-        match self.with(|table| table.outgoing(Instant::now(), index)) {
+        match self.with_table(|table| table.outgoing(Instant::now(), index)) {
             Some(hop) => self.send(hop, transmit.contents, transmit.segment_size),
             // To QUIC, this is a lost packet.
             None => Ok(()),
@@ -347,7 +358,7 @@ impl AsyncUdpSocket for Paths {
         }
         let n = ready!(self.socket.poll_recv(cx, buffers, metas))?;
         for (buffer, meta) in buffers.iter_mut().zip(metas).take(n) {
-            self.sort(buffer, meta);
+            self.demultiplex(buffer, meta);
         }
         Poll::Ready(Ok(n))
     }

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use data_encoding::HEXLOWER;
 
-use super::peer::{Peer, Way};
-use super::wire::{self, Kind, OwnKey, Probe, SharedKey, Tag};
+use super::peer::{PathAddress, Peer};
+use super::wire::{self, Kind, LocalKey, Probe, SharedKey, Tag};
 use muster_core::model::{Contact, HostId};
 
 /// Number of relays that one search tries: the nearest one, and two others in turn.
-const RELAYS_TRIED: usize = 3;
+const RELAYS_PER_SEARCH: usize = 3;
 /// Maximum number of announced addresses per member that are tried.
-const LISTED_MAX: usize = 24;
+const ANNOUNCED_MAX: usize = 24;
 
 /// How packets reach a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ struct Member {
 /// The paths to all members.
 pub(super) struct Table {
     me: Tag,
-    key: OwnKey,
+    key: LocalKey,
     /// Never shrinks, because aliases contain the index.
     members: Vec<Member>,
     by_tag: HashMap<Tag, usize>,
@@ -87,9 +87,9 @@ pub(super) fn index_of(address: SocketAddr) -> Option<usize> {
 impl Table {
     /// Creates an empty table. Pings are numbered from `number`, which must be random so that old pongs cannot be
     /// replayed.
-    pub(super) fn new(me: &HostId, key: OwnKey, number: u64) -> Self {
+    pub(super) fn new(me: &HostId, key: LocalKey, number: u64) -> Self {
         let (members, by_tag, owners) = Default::default();
-        Self { me: Tag::of(me), key, members, by_tag, owners, number, changes: 0 }
+        Self { me: Tag::from_host(me), key, members, by_tag, owners, number, changes: 0 }
     }
 
     pub(super) fn changes(&self) -> u64 {
@@ -107,7 +107,7 @@ impl Table {
             member.peer.fail(now);
         }
         for (host, Contact { key, addresses, names: _ }) in contacts {
-            let tag = Tag::of(host);
+            let tag = Tag::from_host(host);
             let index = *self.by_tag.entry(tag).or_insert_with(|| {
                 let (host, peer) = (host.clone(), Peer::new(now));
                 self.members.push(Member { host, tag, keys: None, peer });
@@ -116,11 +116,11 @@ impl Table {
             let member = &mut self.members[index];
             if member.keys.as_ref().is_none_or(|(known, _)| known != key) {
                 let public = HEXLOWER.decode(key.as_bytes()).ok().and_then(|k| k.try_into().ok());
-                let shared = public.and_then(|public| self.key.share(public));
+                let shared = public.and_then(|public| self.key.shared_key(public));
                 member.keys = shared.map(|shared| (key.clone(), shared));
             }
             let real = addresses.iter().copied().filter(|address| index_of(*address).is_none());
-            member.peer.list(now, &real.take(LISTED_MAX).collect::<Vec<_>>());
+            member.peer.set_announced(now, &real.take(ANNOUNCED_MAX).collect::<Vec<_>>());
         }
     }
 
@@ -132,20 +132,20 @@ impl Table {
     }
 
     /// Searches all paths again.
-    pub(super) fn search_again(&mut self, now: Instant) {
-        self.members.iter_mut().for_each(|member| member.peer.search_again(now));
+    pub(super) fn restart_search(&mut self, now: Instant) {
+        self.members.iter_mut().for_each(|member| member.peer.restart_search(now));
     }
 
     /// Returns the paths to all members with a key.
     pub(super) fn paths(&self) -> BTreeMap<HostId, Path> {
         let path = |peer: &Peer| Path {
             route: peer.working().map(|way| match way {
-                Way::Direct(address) => Route::Direct(address),
-                Way::Relay(relay) => Route::Relayed(self.members[relay].host.clone()),
+                PathAddress::Direct(address) => Route::Direct(address),
+                PathAddress::Relay(relay) => Route::Relayed(self.members[relay].host.clone()),
             }),
             round_trip: peer.round_trip(),
             distance: peer.distance(),
-            seen: peer.seen(),
+            seen: peer.observed_address(),
         };
         let keyed = self.members.iter().filter(|member| member.keys.is_some());
         keyed.map(|member| (member.host.clone(), path(&member.peer))).collect()
@@ -153,7 +153,7 @@ impl Table {
 
     pub(super) fn uses_ipv6(&self) -> bool {
         let mut ways = self.members.iter().filter_map(|member| member.peer.active());
-        ways.any(|way| matches!(way, Way::Direct(SocketAddr::V6(_))))
+        ways.any(|way| matches!(way, PathAddress::Direct(SocketAddr::V6(_))))
     }
 
     /// Returns true if a member has a key but no working path.
@@ -175,7 +175,11 @@ impl Table {
                 self.members[owner].peer.fall_back(hint);
                 Some(alias(owner))
             }
-            Some(owner) if self.members[owner].peer.working() == Some(Way::Direct(hint)) => None,
+            Some(owner)
+                if self.members[owner].peer.working() == Some(PathAddress::Direct(hint)) =>
+            {
+                None
+            }
             Some(_) => {
                 self.owners.remove(&hint);
                 Some(hint)
@@ -189,8 +193,8 @@ impl Table {
     }
 
     /// Returns how long the packets for a member have been without a response.
-    pub(super) fn silence(&self, now: Instant, index: usize) -> Duration {
-        self.members.get(index).map(|member| member.peer.silence(now)).unwrap_or_default()
+    pub(super) fn unanswered_for(&self, now: Instant, index: usize) -> Duration {
+        self.members.get(index).map(|member| member.peer.unanswered_for(now)).unwrap_or_default()
     }
 
     /// Returns where the packets for a member go, and whether it has an IPv6 address.
@@ -202,7 +206,7 @@ impl Table {
     /// Returns where to send a packet for a member.
     pub(super) fn outgoing(&mut self, now: Instant, index: usize) -> Option<Hop> {
         let peer = &mut self.members.get_mut(index)?.peer;
-        peer.sent(now);
+        peer.record_sent(now);
         let way = peer.active()?;
         self.hop(index, way)
     }
@@ -223,13 +227,13 @@ impl Table {
         let sender = self.sender(from)?;
         let Member { tag, keys: Some(_), .. } = self.members[sender] else { return None };
         let target = *self.by_tag.get(&target)?;
-        let Way::Direct(_) = self.members[target].peer.working()? else { return None };
+        let PathAddress::Direct(_) = self.members[target].peer.working()? else { return None };
         Some((self.outgoing(now, target)?, tag))
     }
 
     /// Processes a packet that the member at `from` has relayed for `source`. Returns the address under which QUIC sees
     /// it, or `None` if it is not for QUIC.
-    pub(super) fn forwarded(
+    pub(super) fn handle_relayed(
         &mut self,
         now: Instant,
         (from, source): (SocketAddr, Tag),
@@ -238,26 +242,26 @@ impl Table {
     ) -> Option<SocketAddr> {
         let relay = self.sender(from)?;
         if wire::parse(packet).is_some() {
-            self.probe(now, (Way::Relay(relay), None), packet, out);
+            self.handle_probe(now, (PathAddress::Relay(relay), None), packet, out);
             return None;
         }
         let source = *self.by_tag.get(&source)?;
-        self.members[source].peer.heard();
+        self.members[source].peer.record_received();
         Some(alias(source))
     }
 
     /// Processes a probe that arrived on `way` at the address `local`.
-    pub(super) fn probe(
+    pub(super) fn handle_probe(
         &mut self,
         now: Instant,
-        (way, local): (Way, Option<IpAddr>),
+        (way, local): (PathAddress, Option<IpAddr>),
         packet: &[u8],
         out: &mut Outbox,
     ) -> Option<()> {
         let (Kind::Probe, tag) = wire::parse(packet)? else { return None };
         let index = *self.by_tag.get(&tag)?;
         let Member { keys, peer, .. } = &mut self.members[index];
-        let direct = if let Way::Direct(address) = way { Some(address) } else { None };
+        let direct = if let PathAddress::Direct(address) = way { Some(address) } else { None };
         match keys.as_ref()?.1.open(packet)? {
             Probe::Ping { number } => {
                 // Send our ping first, so that we know the path before the member uses it.
@@ -283,7 +287,7 @@ impl Table {
     /// Sends the pings that are due. Returns true if the next ones are due soon.
     pub(super) fn tick(&mut self, now: Instant, out: &mut Outbox) -> bool {
         let direct = self.members.iter().enumerate().filter_map(|(index, member)| {
-            let Way::Direct(_) = member.peer.working()? else { return None };
+            let PathAddress::Direct(_) = member.peer.working()? else { return None };
             Some((member.peer.round_trip(), index))
         });
         let direct: Vec<_> = direct.collect();
@@ -291,7 +295,7 @@ impl Table {
         for index in 0..self.members.len() {
             let Member { keys: Some(_), peer, .. } = &mut self.members[index] else { continue };
             let before = peer.working();
-            let due = peer.due(now, |turn| relays(&direct, index, turn as usize));
+            let due = peer.due_pings(now, |turn| relays(&direct, index, turn as usize));
             self.changes += u64::from(peer.working() != before);
             is_busy |= peer.is_busy();
             for way in due {
@@ -304,13 +308,25 @@ impl Table {
         is_busy
     }
 
-    fn ping(&mut self, now: Instant, index: usize, path: (Way, Option<IpAddr>), out: &mut Outbox) {
+    fn ping(
+        &mut self,
+        now: Instant,
+        index: usize,
+        path: (PathAddress, Option<IpAddr>),
+        out: &mut Outbox,
+    ) {
         self.number = self.number.wrapping_add(1);
-        self.members[index].peer.pinged(now, path.0, self.number);
+        self.members[index].peer.record_ping(now, path.0, self.number);
         self.send(index, path, Probe::Ping { number: self.number }, out);
     }
 
-    fn send(&self, index: usize, path: (Way, Option<IpAddr>), probe: Probe, out: &mut Outbox) {
+    fn send(
+        &self,
+        index: usize,
+        path: (PathAddress, Option<IpAddr>),
+        probe: Probe,
+        out: &mut Outbox,
+    ) {
         let (Some(hop), Some((_, key))) = (self.hop(index, path.0), &self.members[index].keys)
         else {
             return;
@@ -319,26 +335,26 @@ impl Table {
         out.push((Hop { from, ..hop }, key.seal(self.me, probe)));
     }
 
-    fn hop(&self, index: usize, way: Way) -> Option<Hop> {
+    fn hop(&self, index: usize, way: PathAddress) -> Option<Hop> {
         let (first, way, relayed_to) = match way {
-            Way::Direct(_) => (index, way, None),
-            Way::Relay(relay) => {
+            PathAddress::Direct(_) => (index, way, None),
+            PathAddress::Relay(relay) => {
                 (relay, self.members[relay].peer.active()?, Some(self.members[index].tag))
             }
         };
-        let Way::Direct(to) = way else { return None };
+        let PathAddress::Direct(to) = way else { return None };
         Some(Hop { to, from: self.members[first].peer.local(way), relayed_to })
     }
 
     /// Returns the member that sent a packet from `from`, and notes that it was heard.
     fn sender(&mut self, from: SocketAddr) -> Option<usize> {
         let index = *self.owners.get(&from)?;
-        self.members[index].peer.heard();
+        self.members[index].peer.record_received();
         Some(index)
     }
 
     fn index(&self, host: &HostId) -> Option<usize> {
-        self.by_tag.get(&Tag::of(host)).copied()
+        self.by_tag.get(&Tag::from_host(host)).copied()
     }
 }
 
@@ -349,7 +365,7 @@ fn relays(direct: &[(Option<Duration>, usize)], target: usize, turn: usize) -> V
     if let [_, others @ ..] = all.as_mut_slice()
         && !others.is_empty()
     {
-        others.rotate_left(turn.wrapping_mul(RELAYS_TRIED - 1) % others.len());
+        others.rotate_left(turn.wrapping_mul(RELAYS_PER_SEARCH - 1) % others.len());
     }
-    all.into_iter().take(RELAYS_TRIED).map(|(_, index)| *index).collect()
+    all.into_iter().take(RELAYS_PER_SEARCH).map(|(_, index)| *index).collect()
 }

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::peer::Way;
+use super::peer::PathAddress;
 use super::table::{Hop, Outbox, Route, Table, index_of};
-use super::wire::{self, HEADER, Kind, OwnKey};
+use super::wire::{self, HEADER_LEN, Kind, LocalKey};
 use crate::incoming::Incoming;
-use crate::testing::{Host, check_carries, founder, member, opened, soon};
+use crate::testing::{Host, assert_delivers, founder, member, tunnel_pair, with_timeout};
 use muster_core::model::{Contact, HostId};
 
-const STEP: Duration = Duration::from_millis(10);
+const TICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What is between a host and the internet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +55,7 @@ fn public(at: u8, port: u16) -> SocketAddr {
 impl Network {
     fn new(routers: &[Router]) -> Self {
         let node = |(n, router): (usize, &Router)| Node {
-            table: Table::new(&id(n), OwnKey::new([n as u8 + 1; 32]), (n as u64) << 32),
+            table: Table::new(&id(n), LocalKey::new([n as u8 + 1; 32]), (n as u64) << 32),
             router: *router,
             at: n as u8,
             mappings: BTreeSet::new(),
@@ -82,7 +82,7 @@ impl Network {
     fn run(&mut self, time: Duration, talk: bool) {
         let end = self.now + time;
         while self.now < end {
-            self.now += STEP;
+            self.now += TICK_INTERVAL;
             for (from, hop, packet) in std::mem::take(&mut self.flying) {
                 self.deliver(from, hop, packet);
             }
@@ -130,17 +130,17 @@ impl Network {
         match wire::parse(&packet) {
             None => _ = table.incoming(source),
             Some((Kind::Probe, _)) => {
-                table.probe(now, (Way::Direct(source), None), &packet, &mut out);
+                table.handle_probe(now, (PathAddress::Direct(source), None), &packet, &mut out);
             }
             Some((Kind::Forward, target)) => {
                 let relayed =
-                    |tag| [&wire::header(Kind::Forwarded, tag), &packet[HEADER..]].concat();
+                    |tag| [&wire::header(Kind::Forwarded, tag), &packet[HEADER_LEN..]].concat();
                 out.extend(
                     table.forward(now, source, target).map(|(hop, tag)| (hop, relayed(tag))),
                 );
             }
             Some((Kind::Forwarded, tag)) => {
-                table.forwarded(now, (source, tag), &packet[HEADER..], &mut out);
+                table.handle_relayed(now, (source, tag), &packet[HEADER_LEN..], &mut out);
             }
         }
         self.send(to, out);
@@ -160,7 +160,7 @@ impl Network {
 }
 
 #[test]
-fn hosts_behind_routers_connect_directly_unless_a_router_changes_ports() {
+fn hosts_behind_nat_connect_directly_unless_ports_are_remapped() {
     use Router::{Cone, None, Symmetric};
     for (a, b, expected) in [
         (None, None, "direct"),
@@ -175,7 +175,7 @@ fn hosts_behind_routers_connect_directly_unless_a_router_changes_ports() {
 }
 
 #[test]
-fn a_path_that_breaks_in_any_direction_is_replaced_and_used_again_when_it_returns() {
+fn broken_path_fails_over_and_is_reused_after_recovery() {
     for blocked in [vec![(1, 2), (2, 1)], vec![(1, 2)], vec![(2, 1)]] {
         let mut network = Network::new(&[Router::None; 3]);
         network.blocked.extend(&blocked);
@@ -189,7 +189,7 @@ fn a_path_that_breaks_in_any_direction_is_replaced_and_used_again_when_it_return
 }
 
 #[test]
-fn the_only_useful_relay_is_found_among_many() {
+fn single_working_relay_is_found_among_many() {
     let mut routers = [Router::Symmetric; 12];
     routers[..8].fill(Router::None);
     let mut network = Network::new(&routers);
@@ -199,7 +199,7 @@ fn the_only_useful_relay_is_found_among_many() {
 }
 
 #[test]
-fn a_host_that_moves_is_followed_and_keeps_its_alias() {
+fn roaming_host_stays_reachable_and_keeps_its_alias() {
     let mut network = Network::new(&[Router::None, Router::Cone]);
     let alias = network.nodes[0].table.incoming(public(1, 7400));
     assert!(index_of(alias).is_some());
@@ -216,12 +216,12 @@ fn a_host_that_moves_is_followed_and_keeps_its_alias() {
 }
 
 #[test]
-fn replayed_probes_and_strangers_get_no_path_and_no_relay() {
+fn replayed_probes_and_unknown_hosts_get_no_path_or_relay() {
     let mut network = Network::new(&[Router::None; 3]);
-    network.nodes[1].table.search_again(network.now);
+    network.nodes[1].table.restart_search(network.now);
     let mut recorded = Vec::new();
     for _ in 0..5 {
-        network.run(STEP, false);
+        network.run(TICK_INTERVAL, false);
         recorded.extend(network.flying.iter().map(|(.., packet)| packet.clone()));
     }
     assert!(recorded.len() >= 4, "pings and pongs");
@@ -229,20 +229,25 @@ fn replayed_probes_and_strangers_get_no_path_and_no_relay() {
     for node in &mut network.nodes {
         let before = node.table.paths();
         for packet in &recorded {
-            node.table.probe(now, (Way::Direct(stranger), None), packet, &mut Outbox::new());
+            node.table.handle_probe(
+                now,
+                (PathAddress::Direct(stranger), None),
+                packet,
+                &mut Outbox::new(),
+            );
         }
         assert_eq!((node.table.incoming(stranger), node.table.paths()), (stranger, before));
-        assert_eq!(node.table.forward(now, stranger, wire::Tag::of(&id(1))), None);
+        assert_eq!(node.table.forward(now, stranger, wire::Tag::from_host(&id(1))), None);
     }
 }
 
 #[test]
-fn a_removed_member_gets_no_relay() {
+fn removed_member_gets_no_relay() {
     let mut network = Network::new(&[Router::None; 3]);
     let (now, table) = (network.now, &mut network.nodes[0].table);
-    let target = wire::Tag::of(&id(2));
+    let target = wire::Tag::from_host(&id(2));
     assert!(table.forward(now, public(1, 7400), target).is_some());
-    let key = OwnKey::new([3; 32]).public().map(|byte| format!("{byte:02x}")).concat();
+    let key = LocalKey::new([3; 32]).public().map(|byte| format!("{byte:02x}")).concat();
     let contact = Contact { key, addresses: vec![public(2, 7400)], names: Vec::new() };
     table.set_contacts(now, &[(id(2), contact)].into());
     assert_eq!(table.forward(now, public(1, 7400), target), None);
@@ -272,11 +277,13 @@ fn introduce(hosts: &[&Host], knows: impl Fn(usize, usize) -> bool) {
 async fn await_route(from: &Host, to: &Host, route: Route) {
     let (paths, route) = (from.transport.paths(), Some(route));
     let mut changes = paths.changes();
-    soon("the route", changes.wait_for(|_| paths.all()[to.id()].route == route)).await.unwrap();
+    with_timeout("the route", changes.wait_for(|_| paths.all()[to.id()].route == route))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
-async fn a_stream_starts_through_a_relay_and_continues_on_the_direct_path() {
+async fn stream_migrates_from_relay_to_direct_path() {
     let mut relay = founder();
     let (a, mut b) = (member(&relay), member(&relay));
     introduce(&[&relay, &a, &b], |_, of| of == 0);
@@ -284,7 +291,7 @@ async fn a_stream_starts_through_a_relay_and_continues_on_the_direct_path() {
     let nowhere = "127.0.0.1:9".parse().unwrap();
     let (mut send, _receive) = a.transport.open(b.id(), nowhere, Bytes::new()).await.unwrap();
     let Some(Incoming::Stream { mut receive, send: _send, .. }) =
-        soon("the stream", b.inbox.recv()).await
+        with_timeout("the stream", b.inbox.recv()).await
     else {
         panic!("not a stream");
     };
@@ -300,30 +307,30 @@ async fn a_stream_starts_through_a_relay_and_continues_on_the_direct_path() {
         }
         let both =
             async { tokio::try_join!(send.write_all(&sent), receive.read_exact(&mut received)) };
-        soon("the data", both).await.unwrap();
+        with_timeout("the data", both).await.unwrap();
         assert!(received == sent);
     }
 }
 
 #[tokio::test]
-async fn a_tunnel_starts_through_a_relay_and_continues_on_the_direct_path() {
+async fn tunnel_migrates_from_relay_to_direct_path() {
     let mut relay = founder();
     let (a, mut b) = (member(&relay), member(&relay));
     introduce(&[&relay, &a, &b], |_, of| of == 0);
     await_route(&a, &b, Route::Relayed(relay.id().clone())).await;
     await_route(&b, &a, Route::Relayed(relay.id().clone())).await;
-    let (at_a, at_b) = opened(&a, &mut b).await;
-    check_carries(&at_a, &at_b, &[1100; 70]).await;
-    check_carries(&at_b, &at_a, &[1100, 1100, 40, 40]).await;
+    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
+    assert_delivers(&at_a, &at_b, &[1100; 70]).await;
+    assert_delivers(&at_b, &at_a, &[1100, 1100, 40, 40]).await;
     introduce(&[&relay, &a, &b], |_, _| true);
     await_route(&a, &b, Route::Direct(b.address())).await;
     await_route(&b, &a, Route::Direct(a.address())).await;
     relay.stop().await;
-    check_carries(&at_a, &at_b, &[1100; 70]).await;
+    assert_delivers(&at_a, &at_b, &[1100; 70]).await;
 }
 
 #[tokio::test]
-async fn messages_continue_when_two_connected_hosts_learn_each_others_keys() {
+async fn messages_continue_during_path_key_exchange() {
     let a = founder();
     let mut b = member(&a);
     for round in ["before", "after"] {

@@ -3,7 +3,7 @@
 //! Each starts like a long QUIC header with an unassigned version, so it cannot be mistaken for QUIC: one byte for its
 //! kind, [`MAGIC`], and the [`Tag`] of a host. Probes end with a MAC that only the two hosts can compute.
 //!
-//! Container packets have a different header of the same length: [`DATA`] (2 bytes), the [`Session`] (4 bytes) and the
+//! Container packets have a different header of the same length: [`DATA_MAGIC`] (2 bytes), the [`Session`] (4 bytes) and the
 //! packet number (7 bytes).
 
 use std::net::{IpAddr, SocketAddr};
@@ -15,21 +15,21 @@ use muster_core::model::{HostId, stable_hash};
 
 const MAGIC: [u8; 4] = *b"mstP";
 /// Length of the header in bytes. A relayed packet of QUIC's minimum size still fits into an MTU of 1280.
-pub(crate) const HEADER: usize = 1 + MAGIC.len() + 8;
+pub(crate) const HEADER_LEN: usize = 1 + MAGIC.len() + 8;
 /// Length of the truncated HMAC-SHA-256 in bytes.
-const MAC: usize = 16;
+const MAC_LEN: usize = 16;
 
 /// First bytes of a container packet. No version of QUIC starts with the second one.
-const DATA: [u8; 2] = [0xc4, b'd'];
+const DATA_MAGIC: [u8; 2] = [0xc4, b'd'];
 
 /// Identifies one direction of a tunnel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Session(pub(crate) u32);
 
 /// Returns the header of a container packet. `number` must fit into 56 bits.
-pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER] {
-    let mut header = [0; HEADER];
-    header[..2].copy_from_slice(&DATA);
+pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER_LEN] {
+    let mut header = [0; HEADER_LEN];
+    header[..2].copy_from_slice(&DATA_MAGIC);
     header[2..6].copy_from_slice(&session.0.to_be_bytes());
     header[6..].copy_from_slice(&number.to_be_bytes()[1..]);
     header
@@ -37,14 +37,14 @@ pub(crate) fn data_header(session: Session, number: u64) -> [u8; HEADER] {
 
 /// Returns the session of a container packet, or `None` for any other packet.
 pub(super) fn session(packet: &[u8]) -> Option<Session> {
-    let session = packet.strip_prefix(&DATA)?.first_chunk()?;
+    let session = packet.strip_prefix(&DATA_MAGIC)?.first_chunk()?;
     Some(Session(u32::from_be_bytes(*session)))
 }
 
 /// Returns the number in the header of a container packet.
 pub(crate) fn packet_number(packet: &[u8]) -> Option<u64> {
     let mut number = [0; 8];
-    number[1..].copy_from_slice(packet.get(6..HEADER)?);
+    number[1..].copy_from_slice(packet.get(6..HEADER_LEN)?);
     Some(u64::from_be_bytes(number))
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn packet_number(packet: &[u8]) -> Option<u64> {
 pub(super) struct Tag(u64);
 
 impl Tag {
-    pub(super) fn of(host: &HostId) -> Self {
+    pub(super) fn from_host(host: &HostId) -> Self {
         Self(stable_hash(&[host.as_str()]))
     }
 }
@@ -70,8 +70,8 @@ pub(super) enum Kind {
 }
 
 /// Returns a header.
-pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER] {
-    let mut header = [kind as u8; HEADER];
+pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER_LEN] {
+    let mut header = [kind as u8; HEADER_LEN];
     header[1..5].copy_from_slice(&MAGIC);
     header[5..].copy_from_slice(&tag.0.to_be_bytes());
     header
@@ -79,7 +79,7 @@ pub(super) fn header(kind: Kind, tag: Tag) -> [u8; HEADER] {
 
 /// Parses the header of a packet. Returns `None` for QUIC and anything else.
 pub(super) fn parse(packet: &[u8]) -> Option<(Kind, Tag)> {
-    let [kind, m0, m1, m2, m3, tag @ ..] = *packet.first_chunk::<HEADER>()?;
+    let [kind, m0, m1, m2, m3, tag @ ..] = *packet.first_chunk::<HEADER_LEN>()?;
     if [m0, m1, m2, m3] != MAGIC {
         return None;
     }
@@ -102,9 +102,9 @@ pub(super) enum Probe {
 }
 
 /// This host's X25519 key.
-pub(super) struct OwnKey(StaticSecret);
+pub(super) struct LocalKey(StaticSecret);
 
-impl OwnKey {
+impl LocalKey {
     pub(super) fn new(secret: [u8; 32]) -> Self {
         Self(secret.into())
     }
@@ -114,7 +114,7 @@ impl OwnKey {
     }
 
     /// Returns the key that this host shares with the owner of `public`, or `None` if that is a weak key.
-    pub(super) fn share(&self, public: [u8; 32]) -> Option<SharedKey> {
+    pub(super) fn shared_key(&self, public: [u8; 32]) -> Option<SharedKey> {
         let shared = self.0.diffie_hellman(&public.into());
         let key = || hmac::Key::new(hmac::HMAC_SHA256, shared.as_bytes());
         shared.was_contributory().then(|| SharedKey(key()))
@@ -143,19 +143,19 @@ impl SharedKey {
             }
         }
         let mac = hmac::sign(&self.0, &packet);
-        packet.extend(&mac.as_ref()[..MAC]);
+        packet.extend(&mac.as_ref()[..MAC_LEN]);
         packet
     }
 
     /// Decodes a probe. Returns `None` if it is forged or malformed.
     pub(super) fn open(&self, packet: &[u8]) -> Option<Probe> {
-        let (signed, mac) = packet.split_last_chunk::<MAC>()?;
+        let (signed, mac) = packet.split_last_chunk::<MAC_LEN>()?;
         let expected = hmac::sign(&self.0, signed);
         // A single integer comparison does not leak which byte differs.
         if u128::from_ne_bytes(*mac) != u128::from_ne_bytes(*expected.as_ref().first_chunk()?) {
             return None;
         }
-        let (kind, rest) = signed.get(HEADER..)?.split_first()?;
+        let (kind, rest) = signed.get(HEADER_LEN..)?.split_first()?;
         let (number, rest) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
         match kind {
@@ -178,9 +178,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_two_hosts_can_make_and_read_their_probes() {
-        let [a, b, c] = [1, 2, 3].map(|n| OwnKey::new([n; 32]));
-        let shared = |own: &OwnKey, other: &OwnKey| own.share(other.public()).unwrap();
+    fn probes_are_authenticated_per_host_pair() {
+        let [a, b, c] = [1, 2, 3].map(|n| LocalKey::new([n; 32]));
+        let shared = |own: &LocalKey, other: &LocalKey| own.shared_key(other.public()).unwrap();
         let pong = |seen: &str| Probe::Pong { number: 7, seen: seen.parse().ok() };
         let ping = Probe::Ping { number: u64::MAX };
         for probe in [ping, pong(""), pong("192.0.2.1:7400"), pong("[2001:db8::1]:9")] {
@@ -195,7 +195,7 @@ mod tests {
                 assert_eq!(shared(&b, &a).open(&packet[..at]), None, "only {at} bytes");
             }
         }
-        assert!(a.share([0; 32]).is_none(), "everybody could compute that key");
+        assert!(a.shared_key([0; 32]).is_none(), "everybody could compute that key");
     }
 
     #[test]
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_packet_has_its_session_and_number_and_is_no_probe() {
+    fn data_header_carries_session_and_number_and_is_not_a_probe() {
         let header = data_header(Session(0x0102_0304), 0x05_0607_0809_0a0b);
         assert_eq!(header, [0xc4, b'd', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
         assert_eq!(session(&header), Some(Session(0x0102_0304)));

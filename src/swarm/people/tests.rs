@@ -9,39 +9,39 @@ use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
 use super::*;
-use crate::audit::By;
+use crate::audit::Actor;
 use crate::clock::WallClock;
 use crate::encryption::Encryption;
 use crate::identity::{Credentials, HostKey};
-use crate::join::{Enrolled, JoinAsk, JoinError, JoinRefused, enrol, join};
+use crate::join::{Enrolled, JoinError, JoinParams, JoinRefused, enrol, join};
 use crate::remote::{Remote, RemoteError};
-use crate::testing::{Host, founder, member, now, soon};
-use crate::tls::{self, ALPN_API, ALPN_MEMBER, Ground, Members};
+use crate::testing::{Host, founder, member, now, with_timeout};
+use crate::tls::{self, ALPN_API, ALPN_MEMBER, Members, TlsContext};
 use crate::token::Token;
-use crate::tokens::{Invitation, Terms};
+use crate::tokens::{Invitation, TokenLimits};
 use muster_core::model::{HostId, Role, WallSeconds};
 
-const LIFETIME: Duration = Duration::from_secs(900);
+const TOKEN_TTL: Duration = Duration::from_secs(900);
 
-fn terms(now: WallSeconds) -> Terms {
-    Terms { now, lifetime: LIFETIME, uses: 1 }
+fn terms(now: WallSeconds) -> TokenLimits {
+    TokenLimits { now, lifetime: TOKEN_TTL, uses: 1 }
 }
 
 fn invitation(host: &Host, role: Role, now: WallSeconds) -> Token {
     let (name, invited_by) = ("anna".to_owned(), "local".to_owned());
     let invitation = Invitation { name, role, invited_by };
     let addresses = vec![host.address()];
-    host.tokens.invite(&host.identity, addresses, terms(now), invitation, &By::local()).unwrap()
+    host.tokens.invite(&host.identity, addresses, terms(now), invitation, &Actor::local()).unwrap()
 }
 
 fn host_token(host: &Host) -> Token {
-    host.tokens.issue(&host.identity, vec![host.address()], terms(now()), &By::local()).unwrap()
+    host.tokens.issue(&host.identity, vec![host.address()], terms(now()), &Actor::local()).unwrap()
 }
 
 /// Returns an operator of `host`'s cluster, certified at `now`.
 fn operator(host: &Host, role: Role, now: WallSeconds) -> Credentials {
-    let key = HostKey::make().unwrap();
-    let public_key = key.public().try_into().unwrap();
+    let key = HostKey::generate().unwrap();
+    let public_key = key.public_key().try_into().unwrap();
     let grant = host.identity.grant(public_key, "anna", role, now).unwrap();
     Credentials::new(key, grant).unwrap()
 }
@@ -51,11 +51,11 @@ async fn serve(host: &mut Host) {
     while let Some(incoming) = host.inbox.recv().await {
         match incoming {
             Incoming::Call { caller, mut stream } => {
-                let words = format!("{} {} {}", caller.id, caller.name, caller.role);
+                let message = format!("{} {} {}", caller.id, caller.name, caller.role);
                 let mut said = [0; 2];
                 // The caller may be gone.
                 if stream.read_exact(&mut said).await.is_ok() {
-                    let _ = stream.write_all(words.as_bytes()).await;
+                    let _ = stream.write_all(message.as_bytes()).await;
                     let _ = stream.shutdown().await;
                 }
             }
@@ -73,7 +73,7 @@ async fn serve(host: &mut Host) {
 /// Runs something while the host serves requests.
 async fn while_serving<T>(host: &mut Host, what: impl Future<Output = T>) -> T {
     tokio::select! {
-        done = soon("an answer", what) => done,
+        done = with_timeout("an answer", what) => done,
         () = serve(host) => panic!("the inbox ended"),
     }
 }
@@ -81,18 +81,18 @@ async fn while_serving<T>(host: &mut Host, what: impl Future<Output = T>) -> T {
 /// Makes an API call. Returns the response, or the error.
 async fn call(remote: &Remote) -> Result<String, RemoteError> {
     let mut stream = remote.open().await?;
-    let mut words = String::new();
+    let mut message = String::new();
     let spoken = async {
         stream.write_all(b"hi").await?;
-        stream.read_to_string(&mut words).await
+        stream.read_to_string(&mut message).await
     };
     match spoken.await {
-        Ok(_) => Ok(words),
+        Ok(_) => Ok(message),
         Err(error) => Err(remote.end().unwrap_or_else(|| panic!("it lives, and yet: {error}"))),
     }
 }
 
-async fn reach_and_call(
+async fn connect_and_call(
     credentials: &Credentials,
     members: &[(HostId, SocketAddr)],
 ) -> Result<String, RemoteError> {
@@ -103,13 +103,13 @@ fn at(host: &Host) -> (HostId, SocketAddr) {
     (host.id().clone(), host.address())
 }
 
-fn audited(host: &Host, what: &str) -> Vec<String> {
+fn audit_results(host: &Host, what: &str) -> Vec<String> {
     let entries = host.audit().check(99).unwrap().entries.into_iter();
     entries.filter(|one| one.mutation.what == what).map(|one| one.mutation.result).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invitation_makes_what_it_says_of_a_key_made_elsewhere_and_gives_no_authority() {
+async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
     for role in Role::ALL {
         let mut a = founder();
         let token = invitation(&a, role, now());
@@ -130,18 +130,19 @@ async fn an_invitation_makes_what_it_says_of_a_key_made_elsewhere_and_gives_no_a
         assert!(text.contains(file["authority_certificate"].as_str().unwrap()));
         let kept: Credentials = serde_json::from_str(&text).unwrap();
         let another = [(HostId::from("00000000000000aa"), issuer_address)];
-        let said = while_serving(&mut a, reach_and_call(&kept, &another)).await;
+        let said = while_serving(&mut a, connect_and_call(&kept, &another)).await;
         assert!(matches!(said, Err(RemoteError::Refused { .. })), "another host's id");
         let members = [at(&a)];
-        let said = while_serving(&mut a, reach_and_call(&kept, &members)).await.unwrap();
+        let said = while_serving(&mut a, connect_and_call(&kept, &members)).await.unwrap();
         assert_eq!(said, format!("{} anna {role}", credentials.id()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_a_token_lets_in_what_it_was_made_for_and_nothing_else() {
+async fn row_34_token_is_valid_only_for_its_purpose() {
     let mut a = founder();
-    let ask = || JoinAsk { name: None, port: 7400, advertise: None, agent_version: String::new() };
+    let ask =
+        || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let (for_host, for_viewer) = (host_token(&a), invitation(&a, Role::Viewer, now()));
     let error = while_serving(&mut a, enrol(&for_host)).await.unwrap_err();
     assert_eq!(error.to_string(), "this token is for a host");
@@ -149,7 +150,7 @@ async fn row_34_a_token_lets_in_what_it_was_made_for_and_nothing_else() {
     assert_eq!(error.to_string(), "this token is for an operator");
     assert!(error.hint().unwrap().contains("muster context add"), "{:?}", error.hint());
     let expected = ["refused: this token is for a host", "refused: this token is for an operator"];
-    assert_eq!(audited(&a, "token redeem"), expected);
+    assert_eq!(audit_results(&a, "token redeem"), expected);
     // Neither token is used up.
     while_serving(&mut a, join(&for_host, ask())).await.unwrap();
     let enrolled = while_serving(&mut a, enrol(&for_viewer)).await.unwrap();
@@ -160,7 +161,7 @@ async fn row_34_a_token_lets_in_what_it_was_made_for_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_34_an_invitation_that_is_over_or_of_another_cluster_is_told() {
+async fn row_34_expired_or_wrong_cluster_invitation_is_reported() {
     let mut a = founder();
     let past = invitation(&a, Role::Operator, WallSeconds(now().0 - 1000));
     let error = while_serving(&mut a, enrol(&past)).await.unwrap_err();
@@ -178,7 +179,7 @@ async fn row_34_an_invitation_that_is_over_or_of_another_cluster_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_the_agent_refuses_may_try_the_same_invitation_again() {
+async fn rejected_operator_can_reuse_the_invitation() {
     let mut a = founder();
     let token = invitation(&a, Role::Operator, now());
     let refused = JoinRefused { message: "the name is taken".to_owned(), hint: None };
@@ -190,7 +191,7 @@ async fn whoever_the_agent_refuses_may_try_the_same_invitation_again() {
         }
     };
     let error = tokio::select! {
-        enrolled = soon("an answer", enrol(&token)) => enrolled.unwrap_err(),
+        enrolled = with_timeout("an answer", enrol(&token)) => enrolled.unwrap_err(),
         () = refusing => panic!("the inbox ended"),
     };
     assert_eq!(error.to_string(), "the name is taken");
@@ -198,7 +199,7 @@ async fn whoever_the_agent_refuses_may_try_the_same_invitation_again() {
 }
 
 /// Returns the server's reaction to a client with this certificate and protocol.
-async fn is_let_in(
+async fn try_connect(
     a: &mut Host,
     show: Option<rustls::sign::CertifiedKey>,
     alpn: &'static [u8],
@@ -209,18 +210,18 @@ async fn is_let_in(
     let mut config = match show {
         Some(key) => {
             let (_, shown) = tokio::sync::watch::channel(Arc::new(key.into()));
-            let ground = Ground { trust, shown, members, clock: WallClock::system() };
+            let ground = TlsContext { trust, shown, members, clock: WallClock::system() };
             tls::client(&ground, alpn).unwrap()
         }
         None => {
             let pin = Arc::new(tls::PinVerifier::new(a.identity.pin()));
-            tls::joiner(pin).unwrap()
+            tls::join_client(pin).unwrap()
         }
     };
     config.alpn_protocols = vec![alpn.to_vec()];
     let config = endpoint::client_config(config).unwrap();
     let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
-    let (address, name) = (a.address(), tls::name_of(a.id()));
+    let (address, name) = (a.address(), tls::server_name_for(a.id()));
     let spoken = async {
         let connection = client.connect_with(config, address, &name).ok()?.await.ok()?;
         let (mut send, mut receive) = connection.open_bi().await.ok()?;
@@ -237,12 +238,12 @@ async fn is_let_in(
     while_serving(a, spoken).await.is_some()
 }
 
-fn shown(credentials: &Credentials) -> Option<rustls::sign::CertifiedKey> {
-    Some(credentials.certified().unwrap())
+fn client_certificate(credentials: &Credentials) -> Option<rustls::sign::CertifiedKey> {
+    Some(credentials.certified_key().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_36_an_operator_speaks_the_api_alone_and_a_member_or_a_stranger_never_does() {
+async fn row_36_only_operators_use_the_api_protocol_and_no_other() {
     let mut a = founder();
     let b = member(&a);
     let as_host = |identity: &crate::Identity| {
@@ -250,30 +251,36 @@ async fn row_36_an_operator_speaks_the_api_alone_and_a_member_or_a_stranger_neve
     };
     for role in Role::ALL {
         let one = operator(&a, role, now());
-        assert!(is_let_in(&mut a, shown(&one), ALPN_API).await, "{role}");
-        assert!(!is_let_in(&mut a, shown(&one), ALPN_MEMBER).await, "{role}");
+        assert!(try_connect(&mut a, client_certificate(&one), ALPN_API).await, "{role}");
+        assert!(!try_connect(&mut a, client_certificate(&one), ALPN_MEMBER).await, "{role}");
     }
-    assert!(is_let_in(&mut a, as_host(&b.identity), ALPN_MEMBER).await);
-    assert!(!is_let_in(&mut a, as_host(&b.identity), ALPN_API).await, "a member");
-    assert!(!is_let_in(&mut a, None, ALPN_API).await, "no certificate");
-    assert!(!is_let_in(&mut a, None, ALPN_MEMBER).await, "no certificate");
+    assert!(try_connect(&mut a, as_host(&b.identity), ALPN_MEMBER).await);
+    assert!(!try_connect(&mut a, as_host(&b.identity), ALPN_API).await, "a member");
+    assert!(!try_connect(&mut a, None, ALPN_API).await, "no certificate");
+    assert!(!try_connect(&mut a, None, ALPN_MEMBER).await, "no certificate");
     let other = founder();
     let stranger = operator(&other, Role::Operator, now());
-    assert!(!is_let_in(&mut a, shown(&stranger), ALPN_API).await, "of another cluster");
+    assert!(
+        !try_connect(&mut a, client_certificate(&stranger), ALPN_API).await,
+        "of another cluster"
+    );
     let forged = a.identity.forged(now());
-    let key = HostKey::make().unwrap();
-    let grant = forged.grant(key.public().try_into().unwrap(), "anna", Role::Operator, now());
+    let key = HostKey::generate().unwrap();
+    let grant = forged.grant(key.public_key().try_into().unwrap(), "anna", Role::Operator, now());
     let forged = Credentials::new(key, grant.unwrap()).unwrap();
-    assert!(!is_let_in(&mut a, shown(&forged), ALPN_API).await, "signed by somebody else");
+    assert!(
+        !try_connect(&mut a, client_certificate(&forged), ALPN_API).await,
+        "signed by somebody else"
+    );
     // An unknown role, and an operator without a name.
     for role in ["admin", "operator", "viewer", ""] {
         let odd = a.identity.with_role(role, now());
-        assert!(!is_let_in(&mut a, as_host(&odd), ALPN_API).await, "`{role}`");
+        assert!(!try_connect(&mut a, as_host(&odd), ALPN_API).await, "`{role}`");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_35_a_removed_operator_is_cut_off_within_five_seconds_and_stays_out() {
+async fn row_35_removed_operator_is_disconnected_within_5_s_and_blocked() {
     let mut a = founder();
     let (anna, ben) = (operator(&a, Role::Operator, now()), operator(&a, Role::Viewer, now()));
     let members = [at(&a)];
@@ -291,41 +298,42 @@ async fn row_35_a_removed_operator_is_cut_off_within_five_seconds_and_stays_out(
     let begun = Instant::now();
     a.transport.set_refused(BTreeSet::from([anna.id().clone()]));
     let mut rest = Vec::new();
-    let cut = soon("the end of the stream", open.read_to_end(&mut rest)).await;
+    let cut = with_timeout("the end of the stream", open.read_to_end(&mut rest)).await;
     assert!(cut.is_err());
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     assert!(matches!(anna_calls.end(), Some(RemoteError::Removed)), "{:?}", anna_calls.end());
-    let again = while_serving(&mut a, reach_and_call(&anna, &members)).await;
+    let again = while_serving(&mut a, connect_and_call(&anna, &members)).await;
     assert!(matches!(again, Err(RemoteError::Removed)), "{again:?}");
     while_serving(&mut a, call(&ben_calls)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_35_an_operator_is_out_when_its_certificate_is_over_but_not_by_a_clock_that_is_wrong() {
+async fn row_35_expired_operator_is_rejected_unless_the_clock_is_wrong() {
     const DAY: u64 = 24 * 3600;
-    let clock = WallClock::standing(now());
+    let clock = WallClock::manual(now());
     let mut a = Host::start(founder().identity, clock.clone());
     let anna = operator(&a, Role::Operator, now());
     let members = [at(&a)];
     assert!(!anna.is_due(now()) && anna.is_due(WallSeconds(now().0 + 46 * DAY)));
     clock.set(WallSeconds(now().0 + 89 * DAY));
-    while_serving(&mut a, reach_and_call(&anna, &members)).await.unwrap();
+    while_serving(&mut a, connect_and_call(&anna, &members)).await.unwrap();
     // Whether it is known or not: dates are only ignored for hosts.
     a.transport.set_known(BTreeSet::from([anna.id().clone()]));
     clock.set(WallSeconds(now().0 + 91 * DAY));
-    let over = while_serving(&mut a, reach_and_call(&anna, &members)).await;
+    let over = while_serving(&mut a, connect_and_call(&anna, &members)).await;
     assert!(matches!(over, Err(RemoteError::Expired)), "{over:?}");
     // A board without a clock battery boots in 1970, and does not check dates.
     clock.set(WallSeconds(DAY));
-    while_serving(&mut a, reach_and_call(&anna, &members)).await.unwrap();
+    while_serving(&mut a, connect_and_call(&anna, &members)).await.unwrap();
     // The same key with a new certificate.
     clock.set(WallSeconds(now().0 + 91 * DAY));
     let later = WallSeconds(now().0 + 60 * DAY);
-    let public_key = *anna.certified().unwrap().cert.first().map(public_key_of).as_ref().unwrap();
+    let public_key =
+        *anna.certified_key().unwrap().cert.first().map(public_key_of).as_ref().unwrap();
     let grant = a.identity.grant(public_key, anna.name(), anna.role(), later).unwrap();
     let renewed = anna.renewed(grant).unwrap();
     assert_eq!(renewed.id(), anna.id());
-    while_serving(&mut a, reach_and_call(&renewed, &members)).await.unwrap();
+    while_serving(&mut a, connect_and_call(&renewed, &members)).await.unwrap();
 }
 
 fn public_key_of(certificate: &rustls::pki_types::CertificateDer<'static>) -> [u8; 32] {
@@ -333,20 +341,20 @@ fn public_key_of(certificate: &rustls::pki_types::CertificateDer<'static>) -> [u
 }
 
 #[test]
-fn a_certificate_for_another_key_or_of_a_host_is_no_operators() {
+fn credentials_reject_host_certificates_and_mismatched_keys() {
     let identity = crate::Identity::make(now()).unwrap();
-    let (one, two) = (HostKey::make().unwrap(), HostKey::make().unwrap());
-    let public_key = one.public().try_into().unwrap();
+    let (one, two) = (HostKey::generate().unwrap(), HostKey::generate().unwrap());
+    let public_key = one.public_key().try_into().unwrap();
     let grant = identity.grant(public_key, "anna", Role::Viewer, now()).unwrap();
     let error = Credentials::new(two, grant.clone()).unwrap_err();
     assert_eq!(error.to_string(), "the certificate belongs to another key");
     assert!(Credentials::new(one, grant).is_ok());
-    let words = format!("{:?}", identity);
-    assert!(!words.contains("key"), "{words}");
+    let message = format!("{:?}", identity);
+    assert!(!message.contains("key"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_member_is_tried_when_one_does_not_answer_or_is_somebody_else() {
+async fn next_member_is_tried_on_timeout_or_wrong_identity() {
     let (mut a, b) = (founder(), founder());
     let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let anna = operator(&a, Role::Operator, now());
@@ -359,14 +367,14 @@ async fn the_next_member_is_tried_when_one_does_not_answer_or_is_somebody_else()
         assert_eq!(remote.host(), a.id());
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     }
-    let error = soon("an end", Remote::reach(&anna, &[moved])).await.unwrap_err();
+    let error = with_timeout("an end", Remote::reach(&anna, &[moved])).await.unwrap_err();
     assert!(matches!(error, RemoteError::Refused { .. }), "{error:?}");
-    let error = soon("an end", Remote::reach(&anna, &[])).await.unwrap_err();
+    let error = with_timeout("an end", Remote::reach(&anna, &[])).await.unwrap_err();
     assert!(matches!(error, RemoteError::Unreachable(_)), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_37_one_operator_has_so_many_connections_and_streams_and_no_more() {
+async fn row_37_connections_and_streams_are_limited_per_operator() {
     let mut a = founder();
     let b = member(&a);
     let (anna, ben) = (operator(&a, Role::Viewer, now()), operator(&a, Role::Viewer, now()));
@@ -378,12 +386,12 @@ async fn row_37_one_operator_has_so_many_connections_and_streams_and_no_more() {
             Ok(_) => open.push(remote),
             Err(error) => break error,
         }
-        assert!(open.len() <= CONNECTIONS_OF_ONE_MAX, "connections are not bounded");
+        assert!(open.len() <= CONNECTIONS_PER_OPERATOR_MAX, "connections are not bounded");
     };
     assert!(matches!(busy, RemoteError::Busy(_)), "{busy:?}");
-    assert_eq!(open.len(), CONNECTIONS_OF_ONE_MAX);
+    assert_eq!(open.len(), CONNECTIONS_PER_OPERATOR_MAX);
     // Other operators and members are not affected by the limit.
-    while_serving(&mut a, reach_and_call(&ben, &members)).await.unwrap();
+    while_serving(&mut a, connect_and_call(&ben, &members)).await.unwrap();
     b.transport.send(a.id(), a.address(), Bytes::from_static(b"undisturbed"));
     let heard = async {
         loop {
@@ -392,7 +400,7 @@ async fn row_37_one_operator_has_so_many_connections_and_streams_and_no_more() {
             }
         }
     };
-    assert_eq!(soon("a message", heard).await, "undisturbed");
+    assert_eq!(with_timeout("a message", heard).await, "undisturbed");
     let mut streams = Vec::new();
     let flood = async {
         loop {
@@ -409,8 +417,8 @@ async fn row_37_one_operator_has_so_many_connections_and_streams_and_no_more() {
     drop((streams, open));
     let again = async {
         loop {
-            match reach_and_call(&anna, &members).await {
-                Ok(words) => return words,
+            match connect_and_call(&anna, &members).await {
+                Ok(message) => return message,
                 Err(RemoteError::Busy(_)) => tokio::task::yield_now().await,
                 Err(error) => panic!("{error:?}"),
             }

@@ -28,7 +28,7 @@ fn key_file_of(encryption: &Encryption) -> &Path {
 }
 
 #[test]
-fn the_default_key_is_outside_the_state_folder() {
+fn default_key_is_outside_the_state_folder() {
     let (default, other) = (Path::new("/var/lib/muster"), Path::new("/srv/muster"));
     assert_eq!(default_file(default), Path::new("/etc/muster/state.key"));
     assert_eq!(default_file(other), Path::new("/srv/muster.key"));
@@ -36,7 +36,7 @@ fn the_default_key_is_outside_the_state_folder() {
 }
 
 #[test]
-fn a_key_is_created_once_for_its_owner_alone() {
+fn key_is_created_once_with_owner_only_permissions() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(&dir);
     let encryption = find(&folder, &StateKeyChoice::Default, None).unwrap();
@@ -49,7 +49,7 @@ fn a_key_is_created_once_for_its_owner_alone() {
 }
 
 #[test]
-fn a_chosen_file_is_remembered_and_decrypts() {
+fn custom_key_file_is_remembered() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(&dir);
     let file = dir.path().join("other disk/key");
@@ -65,7 +65,7 @@ fn a_chosen_file_is_remembered_and_decrypts() {
 }
 
 #[test]
-fn a_credential_takes_precedence() {
+fn systemd_credential_takes_precedence() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(&dir);
     let identity = member(&folder, &StateKeyChoice::Default);
@@ -74,7 +74,7 @@ fn a_credential_takes_precedence() {
     // A service may have other credentials.
     let encryption = find(&folder, &StateKeyChoice::Default, Some(&credentials)).unwrap();
     assert_eq!(key_file_of(&encryption), folder.with_extension("key"));
-    let credential = credentials.join(CREDENTIAL);
+    let credential = credentials.join(CREDENTIAL_NAME);
     std::fs::rename(folder.with_extension("key"), &credential).unwrap();
     let encryption = find(&folder, &StateKeyChoice::Default, Some(&credentials)).unwrap();
     assert_eq!(key_file_of(&encryption), credential);
@@ -83,7 +83,7 @@ fn a_credential_takes_precedence() {
 }
 
 #[test]
-fn a_missing_or_wrong_key_is_an_error_that_changes_nothing() {
+fn missing_or_wrong_key_fails_without_changes() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(&dir);
     member(&folder, &StateKeyChoice::Default);
@@ -110,7 +110,7 @@ fn a_missing_or_wrong_key_is_an_error_that_changes_nothing() {
 }
 
 #[test]
-fn only_the_default_file_may_be_impossible_to_create() {
+fn creation_failure_is_tolerated_only_for_the_default_file() {
     let dir = tempfile::tempdir().unwrap();
     let folder = folder(&dir);
     // A folder exists where the new file would be written first.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::journal::OpenError;
-use crate::encryption::ways_out;
+use crate::encryption::recovery_hint;
 
 /// An error of the store. Nothing on disk was changed.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +77,7 @@ impl StoreError {
                  host again; the other hosts have the state of the cluster",
                 path.display()
             ),
-            Self::Locked { path, .. } => ways_out(path.parent().unwrap_or(path)),
+            Self::Locked { path, .. } => recovery_hint(path.parent().unwrap_or(path)),
             Self::Newer { .. } | Self::Unreadable { .. } => {
                 "use the muster version that wrote it, or a newer one".to_owned()
             }

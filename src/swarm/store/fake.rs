@@ -93,7 +93,7 @@ impl FakeFiles {
     }
 
     /// Modifies the newest file.
-    pub fn damage(&self, damage: impl FnOnce(&mut Vec<u8>)) {
+    pub fn corrupt(&self, damage: impl FnOnce(&mut Vec<u8>)) {
         if let Some(mut newest) = self.disk.borrow_mut().files.last_entry() {
             let file = newest.get_mut();
             damage(&mut file.content);
@@ -118,7 +118,7 @@ impl FakeFiles {
 
 impl Disk {
     /// Determines whether a call is executed completely, partially, or not at all.
-    fn spend(&mut self) -> io::Result<bool> {
+    fn consume_power(&mut self) -> io::Result<bool> {
         match &mut self.power {
             None => Ok(true),
             Some(0) => Err(io::Error::other("the power is off")),
@@ -133,7 +133,7 @@ impl Disk {
         if self.read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
-        self.spend()
+        self.consume_power()
     }
 
     fn file(&mut self, generation: u64) -> io::Result<&mut FakeFile> {
@@ -149,7 +149,7 @@ impl Disk {
     }
 }
 
-fn off() -> io::Error {
+fn power_off_error() -> io::Error {
     io::Error::other("the power went")
 }
 
@@ -186,7 +186,7 @@ impl Files for FakeFiles {
         let n = if whole { fits } else { fits / 2 };
         content.extend(&bytes[..n]);
         match (whole, fits < bytes.len()) {
-            (false, _) => Err(off()),
+            (false, _) => Err(power_off_error()),
             (true, true) => Err(io::ErrorKind::StorageFull.into()),
             (true, false) => Ok(()),
         }
@@ -202,7 +202,7 @@ impl Files for FakeFiles {
         if std::mem::take(&mut disk.publish_fails) {
             return Err(io::Error::other("the disk is failing"));
         }
-        if whole { Ok(()) } else { Err(off()) }
+        if whole { Ok(()) } else { Err(power_off_error()) }
     }
 
     fn sync(&mut self, generation: u64) -> io::Result<()> {
@@ -216,7 +216,7 @@ impl Files for FakeFiles {
             return Err(io::Error::other("the disk is failing"));
         }
         file.synced = file.content.len();
-        if whole { Ok(()) } else { Err(off()) }
+        if whole { Ok(()) } else { Err(power_off_error()) }
     }
 
     fn truncate(&mut self, generation: u64, length: u64) -> io::Result<()> {

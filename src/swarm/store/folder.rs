@@ -12,12 +12,12 @@ use rustix::io::Errno;
 use super::journal::Files;
 
 /// Locked while an agent uses the folder.
-const LOCK: &str = "lock";
-const ENDING: &str = ".journal";
-const NEW: &str = ".new";
+const LOCK_FILE: &str = "lock";
+const JOURNAL_SUFFIX: &str = ".journal";
+const TEMP_SUFFIX: &str = ".new";
 /// Space preallocated after the end of the newest file, so that an agent can still start and write its state when other
 /// programs have filled the disk.
-const RESERVE: u64 = 8 * 1024 * 1024;
+const PREALLOCATE_BYTES: u64 = 8 * 1024 * 1024;
 
 /// A locked folder.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Folder {
     /// Locks the folder at `path`, which is created if necessary. Returns `None` if another process uses it.
     pub(super) fn lock(path: &Path) -> io::Result<Option<Self>> {
         std::fs::create_dir_all(path)?;
-        let lock = private().create(true).open(path.join(LOCK))?;
+        let lock = private_options().create(true).open(path.join(LOCK_FILE))?;
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Self { path: path.to_owned(), open: None, _lock: lock })),
             Err(Errno::WOULDBLOCK) => Ok(None),
@@ -41,16 +41,16 @@ impl Folder {
     }
 
     fn file(&self, generation: u64) -> PathBuf {
-        self.path.join(format!("{generation:010}{ENDING}"))
+        self.path.join(format!("{generation:010}{JOURNAL_SUFFIX}"))
     }
 
-    fn begun(&self, generation: u64) -> PathBuf {
-        self.path.join(format!("{generation:010}{NEW}"))
+    fn temp_path(&self, generation: u64) -> PathBuf {
+        self.path.join(format!("{generation:010}{TEMP_SUFFIX}"))
     }
 
-    fn opened(&mut self, generation: u64) -> io::Result<&mut (u64, File, u64)> {
+    fn open_file(&mut self, generation: u64) -> io::Result<&mut (u64, File, u64)> {
         if self.open.as_ref().is_none_or(|(open, ..)| *open != generation) {
-            let file = private().open(self.file(generation))?;
+            let file = private_options().open(self.file(generation))?;
             self.open = Some((generation, file, 0));
         }
         Ok(self.open.as_mut().expect("it was opened just now"))
@@ -58,7 +58,7 @@ impl Folder {
 }
 
 /// Only root may read the store.
-fn private() -> OpenOptions {
+fn private_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(true).mode(0o600);
     options
@@ -69,7 +69,7 @@ impl Files for Folder {
         let mut generations = Vec::new();
         for entry in std::fs::read_dir(&self.path)? {
             let name = entry?.file_name();
-            let number = name.to_str().and_then(|name| name.strip_suffix(ENDING));
+            let number = name.to_str().and_then(|name| name.strip_suffix(JOURNAL_SUFFIX));
             generations.extend(number.and_then(|number| number.parse::<u64>().ok()));
         }
         Ok(generations)
@@ -92,17 +92,18 @@ impl Files for Folder {
     }
 
     fn begin(&mut self, generation: u64) -> io::Result<()> {
-        let file = private().create(true).truncate(true).open(self.begun(generation))?;
+        let file =
+            private_options().create(true).truncate(true).open(self.temp_path(generation))?;
         self.open = Some((generation, file, 0));
         Ok(())
     }
 
     fn append(&mut self, generation: u64, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let (_, file, reserved) = self.opened(generation)?;
-        if at + RESERVE / 2 > *reserved {
+        let (_, file, reserved) = self.open_file(generation)?;
+        if at + PREALLOCATE_BYTES / 2 > *reserved {
             // Preallocation is optional: a failure only matters once the disk is full.
-            if fallocate(&*file, FallocateFlags::KEEP_SIZE, at, RESERVE).is_ok() {
-                *reserved = at + RESERVE;
+            if fallocate(&*file, FallocateFlags::KEEP_SIZE, at, PREALLOCATE_BYTES).is_ok() {
+                *reserved = at + PREALLOCATE_BYTES;
             }
         }
         file.write_all_at(bytes, at)
@@ -110,16 +111,16 @@ impl Files for Folder {
 
     fn publish(&mut self, generation: u64) -> io::Result<()> {
         self.sync(generation)?;
-        std::fs::rename(self.begun(generation), self.file(generation))?;
+        std::fs::rename(self.temp_path(generation), self.file(generation))?;
         File::open(&self.path)?.sync_all()
     }
 
     fn sync(&mut self, generation: u64) -> io::Result<()> {
-        self.opened(generation)?.1.sync_data()
+        self.open_file(generation)?.1.sync_data()
     }
 
     fn truncate(&mut self, generation: u64, length: u64) -> io::Result<()> {
-        let (_, file, reserved) = self.opened(generation)?;
+        let (_, file, reserved) = self.open_file(generation)?;
         // Also truncates the preallocated space.
         *reserved = 0;
         file.set_len(length)
@@ -127,7 +128,7 @@ impl Files for Folder {
 
     fn abandon(&mut self) -> io::Result<()> {
         let Some((generation, ..)) = self.open.take() else { return Ok(()) };
-        match std::fs::remove_file(self.begun(generation)) {
+        match std::fs::remove_file(self.temp_path(generation)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }

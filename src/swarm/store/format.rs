@@ -11,17 +11,17 @@ pub(super) const PLAIN: u32 = 1;
 /// Files with encrypted entries; a higher format is refused.
 pub(super) const ENCRYPTED: u32 = 2;
 /// Table and key of the journal's internal entries.
-pub(super) const OWN: (u8, &str) = (0, "");
+pub(super) const INTERNAL_KEY: (u8, &str) = (0, "");
 /// Length of the first frame of a file.
-pub(super) const HEAD: u64 = 32;
+pub(super) const HEADER_LEN: u64 = 32;
 
 /// An entry was encrypted with another key.
 #[derive(Debug)]
-pub(super) struct Locked;
+pub(super) struct WrongKey;
 
 /// Position of a value.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct Position {
     pub(super) generation: u64,
     /// Range of the value, or of the encrypted entry.
     pub(super) range: Range<u64>,
@@ -30,24 +30,24 @@ pub(super) struct Place {
     pub(super) is_encrypted: bool,
 }
 
-impl Place {
+impl Position {
     pub(super) fn cost(&self, key: &str) -> u64 {
         key.len() as u64 + (self.range.end - self.range.start)
     }
 }
 
 /// Returns the first frame of a file.
-pub(super) fn head(is_encrypted: bool) -> FrameWriter {
+pub(super) fn header_frame(is_encrypted: bool) -> FrameWriter {
     let format = if is_encrypted { ENCRYPTED } else { PLAIN };
     let mut head = FrameWriter::new(Kind::Head);
-    head.push(OWN.0, OWN.1, Some(&format.to_le_bytes()));
+    head.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&format.to_le_bytes()));
     head
 }
 
 /// Returns the format of a file, or `None` if its head cannot be read.
 pub(super) fn format_of(bytes: &[u8], read: &Frames) -> Option<u32> {
     let head = read.frames.iter().find(|frame| frame.kind == Kind::Head)?;
-    own_value(bytes, head).map(|own| u32::from_le_bytes(*own))
+    internal_value(bytes, head).map(|own| u32::from_le_bytes(*own))
 }
 
 /// Adds an entry to a frame, encrypted if there is a `key`. `None` deletes the entry's key. Returns the position of the
@@ -64,7 +64,7 @@ pub(super) fn push(
     let mut entry = Vec::new();
     frame::push(&mut entry, table, name, value);
     let encrypted = key.encrypt(Purpose::Entry, &entry);
-    (writer.push(OWN.0, OWN.1, Some(&encrypted)), crc32fast::hash(&encrypted))
+    (writer.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&encrypted)), crc32fast::hash(&encrypted))
 }
 
 /// Returns table, key and position of an entry in the `bytes` of a file. The position is `None` if the key was deleted.
@@ -73,18 +73,18 @@ pub(super) fn locate(
     bytes: &[u8],
     entry: &Entry,
     key: Option<&StateKey>,
-) -> Result<((u8, String), Option<Place>), Locked> {
-    let place = |range: &Range<usize>, is_encrypted| Place {
+) -> Result<((u8, String), Option<Position>), WrongKey> {
+    let place = |range: &Range<usize>, is_encrypted| Position {
         generation,
         range: range.start as u64..range.end as u64,
         checksum: crc32fast::hash(&bytes[range.clone()]),
         is_encrypted,
     };
     let Entry { table, key: name, value } = entry;
-    let (OWN, Some(range)) = ((*table, name.as_str()), value) else {
+    let (INTERNAL_KEY, Some(range)) = ((*table, name.as_str()), value) else {
         return Ok(((*table, name.clone()), value.as_ref().map(|range| place(range, false))));
     };
-    let (_, entry) = decrypt(&bytes[range.clone()], key).ok_or(Locked)?;
+    let (_, entry) = decrypt(&bytes[range.clone()], key).ok_or(WrongKey)?;
     let is_kept = entry.value.is_some();
     Ok(((entry.table, entry.key), is_kept.then(|| place(range, true))))
 }
@@ -104,16 +104,17 @@ fn decrypt(encrypted: &[u8], key: Option<&StateKey>) -> Option<(Vec<u8>, Entry)>
 }
 
 /// Returns the only value of an internal frame.
-fn own_value<'a, const N: usize>(bytes: &'a [u8], frame: &Frame) -> Option<&'a [u8; N]> {
+fn internal_value<'a, const N: usize>(bytes: &'a [u8], frame: &Frame) -> Option<&'a [u8; N]> {
     let value = frame.entries.first()?.value.clone()?;
     bytes.get(value)?.try_into().ok()
 }
 
 /// Returns true if the initial snapshot of the generation is complete.
-pub(super) fn is_whole(bytes: &[u8], read: &Frames) -> bool {
+pub(super) fn is_complete(bytes: &[u8], read: &Frames) -> bool {
     let end = read.frames.iter().position(|frame| frame.kind == Kind::SnapshotEnd);
     let Some(end) = end else { return false };
     let snapshot = read.frames[..end].iter().filter(|frame| frame.kind == Kind::Snapshot);
     let count: usize = snapshot.map(|frame| frame.entries.len()).sum();
-    own_value(bytes, &read.frames[end]).map(|own| u64::from_le_bytes(*own)) == Some(count as u64)
+    internal_value(bytes, &read.frames[end]).map(|own| u64::from_le_bytes(*own))
+        == Some(count as u64)
 }

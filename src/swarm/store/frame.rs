@@ -15,8 +15,8 @@ use std::ops::Range;
 
 /// Start of every frame, used to find the next one after a damaged one. Its first byte never occurs in UTF-8 text.
 const MAGIC: [u8; 4] = [0xf5, b'm', b'j', b'1'];
-const HEADER: usize = 20;
-const FORGOTTEN: u32 = u32::MAX;
+const HEADER_LEN: usize = 20;
+const TOMBSTONE: u32 = u32::MAX;
 /// Limit for checksum attempts after damage, as a multiple of the file's length. Without it, a file full of apparent
 /// frame headers would take quadratic time.
 const SEARCH_FACTOR: usize = 16;
@@ -35,7 +35,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn byte(self) -> u8 {
+    fn to_byte(self) -> u8 {
         match self {
             Self::Head => 0,
             Self::Snapshot => 1,
@@ -44,7 +44,7 @@ impl Kind {
         }
     }
 
-    fn of(byte: u8) -> Option<Self> {
+    fn from_byte(byte: u8) -> Option<Self> {
         [Self::Head, Self::Snapshot, Self::SnapshotEnd, Self::Change]
             .get(usize::from(byte))
             .copied()
@@ -89,8 +89,8 @@ pub(super) struct FrameWriter {
 
 impl FrameWriter {
     pub(super) fn new(kind: Kind) -> Self {
-        let mut bytes = vec![0; HEADER];
-        bytes.push(kind.byte());
+        let mut bytes = vec![0; HEADER_LEN];
+        bytes.push(kind.to_byte());
         Self { bytes }
     }
 
@@ -105,12 +105,12 @@ impl FrameWriter {
 
     /// Returns the frame for a file of which `synced` bytes are on disk.
     pub(super) fn finish(mut self, synced: u64) -> Vec<u8> {
-        let length = u32::try_from(self.bytes.len() - HEADER).expect("as its values");
+        let length = u32::try_from(self.bytes.len() - HEADER_LEN).expect("as its values");
         self.bytes[..4].copy_from_slice(&MAGIC);
         self.bytes[4..8].copy_from_slice(&length.to_le_bytes());
         self.bytes[8..16].copy_from_slice(&synced.to_le_bytes());
-        let sum = checksum(&self.bytes[4..16], &self.bytes[HEADER..]);
-        self.bytes[16..HEADER].copy_from_slice(&sum.to_le_bytes());
+        let sum = checksum(&self.bytes[4..16], &self.bytes[HEADER_LEN..]);
+        self.bytes[16..HEADER_LEN].copy_from_slice(&sum.to_le_bytes());
         self.bytes
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn push(
     bytes.push(table);
     bytes.extend(key_length.to_le_bytes());
     bytes.extend(key.as_bytes());
-    let length = value.map_or(FORGOTTEN, |value| {
+    let length = value.map_or(TOMBSTONE, |value| {
         u32::try_from(value.len())
             .expect("values arrive in messages, which are much smaller than 4 GiB")
     });
@@ -151,12 +151,12 @@ pub(super) fn read(bytes: &[u8]) -> Frames {
     let mut at = 0;
     let mut budget = bytes.len().saturating_mul(SEARCH_FACTOR);
     while at < bytes.len() {
-        if let Some(frame) = frame(bytes, at, &mut budget) {
+        if let Some(frame) = parse_frame(bytes, at, &mut budget) {
             at = frame.end;
             frames.push(frame);
             continue;
         }
-        let next = search(bytes, at + 1, &mut budget).unwrap_or(bytes.len());
+        let next = find_next_frame(bytes, at + 1, &mut budget).unwrap_or(bytes.len());
         gaps.push(at..next);
         at = next;
     }
@@ -173,11 +173,11 @@ pub(super) fn read(bytes: &[u8]) -> Frames {
 }
 
 /// Returns the start of the next valid frame.
-fn search(bytes: &[u8], from: usize, budget: &mut usize) -> Option<usize> {
+fn find_next_frame(bytes: &[u8], from: usize, budget: &mut usize) -> Option<usize> {
     let mut at = from;
     while let Some(found) = bytes.get(at..)?.iter().position(|byte| *byte == MAGIC[0]) {
         at += found;
-        if frame(bytes, at, budget).is_some() {
+        if parse_frame(bytes, at, budget).is_some() {
             return Some(at);
         }
         at += 1;
@@ -185,22 +185,22 @@ fn search(bytes: &[u8], from: usize, budget: &mut usize) -> Option<usize> {
     None
 }
 
-fn frame(bytes: &[u8], start: usize, budget: &mut usize) -> Option<Frame> {
-    let header = bytes.get(start..start.checked_add(HEADER)?)?;
+fn parse_frame(bytes: &[u8], start: usize, budget: &mut usize) -> Option<Frame> {
+    let header = bytes.get(start..start.checked_add(HEADER_LEN)?)?;
     if header[..4] != MAGIC {
         return None;
     }
     let length = u32::from_le_bytes(header[4..8].try_into().ok()?) as usize;
     let synced = u64::from_le_bytes(header[8..16].try_into().ok()?);
-    let sum = u32::from_le_bytes(header[16..HEADER].try_into().ok()?);
-    let body_start = start + HEADER;
+    let sum = u32::from_le_bytes(header[16..HEADER_LEN].try_into().ok()?);
+    let body_start = start + HEADER_LEN;
     let end = body_start.checked_add(length)?;
     let body = bytes.get(body_start..end)?;
     *budget = budget.checked_sub(length)?;
     if checksum(&header[4..16], body) != sum {
         return None;
     }
-    let kind = Kind::of(*body.first()?)?;
+    let kind = Kind::from_byte(*body.first()?)?;
     let entries = entries(bytes, body_start + 1, end)?;
     Some(Frame { kind, entries, start, end, synced })
 }
@@ -217,7 +217,7 @@ pub(super) fn entries(bytes: &[u8], mut at: usize, end: usize) -> Option<Vec<Ent
         let length = u16::from_le_bytes(bytes[take(2)?].try_into().ok()?);
         let key = std::str::from_utf8(&bytes[take(usize::from(length))?]).ok()?.to_owned();
         let length = u32::from_le_bytes(bytes[take(4)?].try_into().ok()?);
-        let value = if length == FORGOTTEN { None } else { Some(take(length as usize)?) };
+        let value = if length == TOMBSTONE { None } else { Some(take(length as usize)?) };
         entries.push(Entry { table, key, value });
     }
     Some(entries)

@@ -10,16 +10,16 @@ use std::io;
 use std::ops::Range;
 
 pub use super::batch::Batch;
-use super::format::{self, ENCRYPTED, Locked, OWN, Place};
+use super::format::{self, ENCRYPTED, INTERNAL_KEY, Position, WrongKey};
 use super::frame::{self, FrameWriter, Frames, Kind};
 use crate::encryption::Encryption;
 
 /// A new generation starts when the file exceeds its live data by this many bytes, …
-const GARBAGE: u64 = 1024 * 1024;
+const GARBAGE_BYTES_MIN: u64 = 1024 * 1024;
 /// … plus this fraction of the live data.
 const GARBAGE_SHARE: u64 = 4;
 /// Approximate frame size of a snapshot in bytes, which limits memory use.
-const CHUNK: usize = 256 * 1024;
+const CHUNK_SIZE: usize = 256 * 1024;
 
 /// File system operations for a journal. Files are identified by their generation.
 pub trait Files {
@@ -78,7 +78,7 @@ pub struct Journal<F> {
     end: u64,
     /// Length that is known to be on disk.
     synced: u64,
-    places: BTreeMap<(u8, String), Place>,
+    places: BTreeMap<(u8, String), Position>,
     /// Size of the live data in bytes.
     live: u64,
     /// Changes that [`Journal::write`] failed to write.
@@ -137,7 +137,8 @@ impl<F: Files> Journal<F> {
         // Two generations are kept.
         for _ in 0..2 {
             let has_other_format = |generation| {
-                let head = self.files.read_at(generation, 0..format::HEAD).unwrap_or_default();
+                let head =
+                    self.files.read_at(generation, 0..format::HEADER_LEN).unwrap_or_default();
                 let format = format::format_of(&head, &frame::read(&head));
                 (format == Some(ENCRYPTED)) != self.encryption.is_on()
             };
@@ -152,12 +153,12 @@ impl<F: Files> Journal<F> {
         self.generation = newest;
         let bytes = self.files.read(newest)?;
         let read = frame::read(&bytes);
-        let whole = format::is_whole(&bytes, &read);
+        let whole = format::is_complete(&bytes, &read);
         if !whole && let Some(before) = before {
             let bytes = self.files.read(before)?;
-            self.take_in(before, &bytes, &frame::read(&bytes))?;
+            self.replay(before, &bytes, &frame::read(&bytes))?;
         }
-        self.take_in(newest, &bytes, &read)?;
+        self.replay(newest, &bytes, &read)?;
         let damaged = !whole || !read.damage.is_empty();
         if damaged && self.places.is_empty() {
             return Err(OpenError::Unreadable);
@@ -171,7 +172,7 @@ impl<F: Files> Journal<F> {
         Ok(damaged)
     }
 
-    fn take_in(&mut self, generation: u64, bytes: &[u8], read: &Frames) -> Result<(), OpenError> {
+    fn replay(&mut self, generation: u64, bytes: &[u8], read: &Frames) -> Result<(), OpenError> {
         let key = self.encryption.key().cloned();
         let format = format::format_of(bytes, read);
         if let Some(format) = format.filter(|format| *format > ENCRYPTED) {
@@ -187,14 +188,14 @@ impl<F: Files> Journal<F> {
             }
             for entry in &frame.entries {
                 let located = format::locate(generation, bytes, entry, key.as_ref());
-                let (key, place) = located.map_err(|Locked| OpenError::Locked)?;
-                self.place(key, place);
+                let (key, place) = located.map_err(|WrongKey| OpenError::Locked)?;
+                self.update_index(key, place);
             }
         }
         Ok(())
     }
 
-    fn place(&mut self, key: (u8, String), place: Option<Place>) {
+    fn update_index(&mut self, key: (u8, String), place: Option<Position>) {
         if let Some(place) = &place {
             self.live += place.cost(&key.1);
         }
@@ -228,7 +229,7 @@ impl<F: Files> Journal<F> {
         places.map(|((_, key), place)| Ok((key.as_str(), self.value(place)?)))
     }
 
-    fn value(&self, place: &Place) -> io::Result<Vec<u8>> {
+    fn value(&self, place: &Position) -> io::Result<Vec<u8>> {
         let bytes = self.files.read_at(place.generation, place.range.clone())?;
         let is_same = crc32fast::hash(&bytes) == place.checksum;
         let value = match place.is_encrypted {
@@ -261,7 +262,7 @@ impl<F: Files> Journal<F> {
             self.rotate()?;
         }
         self.append(batch, sync)?;
-        if self.end > GARBAGE + self.live + self.live / GARBAGE_SHARE
+        if self.end > GARBAGE_BYTES_MIN + self.live + self.live / GARBAGE_SHARE
             && let Err(error) = self.rotate()
         {
             // The current file contains all live data, and it can grow until there is enough space.
@@ -277,7 +278,7 @@ impl<F: Files> Journal<F> {
         for ((table, name), value) in &batch.changes {
             let (range, checksum) =
                 format::push(&mut writer, key, (*table, name), value.as_deref());
-            let place = value.is_some().then(|| Place {
+            let place = value.is_some().then(|| Position {
                 generation: self.generation,
                 range: self.end + range.start as u64..self.end + range.end as u64,
                 checksum,
@@ -303,7 +304,7 @@ impl<F: Files> Journal<F> {
         }
         self.end = end;
         for (key, place) in places {
-            self.place(key, place);
+            self.update_index(key, place);
         }
         Ok(())
     }
@@ -322,7 +323,7 @@ impl<F: Files> Journal<F> {
         self.files.begin(generation)?;
         let is_encrypted = self.encryption.is_on();
         let mut file = NewFile { generation, is_encrypted, end: 0, places: BTreeMap::new() };
-        file.write(&mut self.files, format::head(is_encrypted), Vec::new())?;
+        file.write(&mut self.files, format::header_frame(is_encrypted), Vec::new())?;
         let mut writer = FrameWriter::new(Kind::Snapshot);
         let mut entries = Vec::new();
         let mut n_entries = 0_u64;
@@ -344,14 +345,14 @@ impl<F: Files> Journal<F> {
             let (range, checksum) =
                 format::push(&mut writer, writing_key, (*table, key), Some(&value));
             entries.push(((*table, key.clone()), range, checksum));
-            if writer.len() >= CHUNK {
+            if writer.len() >= CHUNK_SIZE {
                 let full = std::mem::replace(&mut writer, FrameWriter::new(Kind::Snapshot));
                 file.write(&mut self.files, full, std::mem::take(&mut entries))?;
             }
         }
         file.write(&mut self.files, writer, entries)?;
         let mut end = FrameWriter::new(Kind::SnapshotEnd);
-        end.push(OWN.0, OWN.1, Some(&n_entries.to_le_bytes()));
+        end.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&n_entries.to_le_bytes()));
         file.write(&mut self.files, end, Vec::new())?;
         self.files.sync(generation)?;
         // The file may already have its final name, and would take precedence over later changes to the current one.
@@ -377,7 +378,7 @@ struct NewFile {
     generation: u64,
     is_encrypted: bool,
     end: u64,
-    places: BTreeMap<(u8, String), Place>,
+    places: BTreeMap<(u8, String), Position>,
 }
 
 impl NewFile {
@@ -392,7 +393,7 @@ impl NewFile {
         for (key, range, checksum) in entries {
             let range = self.end + range.start as u64..self.end + range.end as u64;
             let (generation, is_encrypted) = (self.generation, self.is_encrypted);
-            self.places.insert(key, Place { generation, range, checksum, is_encrypted });
+            self.places.insert(key, Position { generation, range, checksum, is_encrypted });
         }
         self.end += bytes.len() as u64;
         Ok(())

@@ -64,7 +64,7 @@ fn check_samples(saved: &Saved) {
 }
 
 #[test]
-fn what_is_written_is_there_again() {
+fn writes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let (store, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     let nothing = Saved {
@@ -84,7 +84,7 @@ fn what_is_written_is_there_again() {
 }
 
 #[test]
-fn the_epoch_rises_at_each_open() {
+fn epoch_increments_on_each_open() {
     let dir = tempfile::tempdir().unwrap();
     for epoch in 1..5 {
         let (_, saved) = Store::open(&path(&dir), &Encryption::default()).unwrap();
@@ -93,7 +93,7 @@ fn the_epoch_rises_at_each_open() {
 }
 
 #[test]
-fn a_record_replaces_and_forgets() {
+fn records_can_be_replaced_and_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     store.write(&samples(), Durability::Lazy).unwrap();
@@ -117,7 +117,7 @@ fn a_record_replaces_and_forgets() {
 }
 
 #[test]
-fn settings_are_kept() {
+fn settings_are_persisted() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     assert_eq!(store.load_settings().unwrap(), None);
@@ -129,7 +129,7 @@ fn settings_are_kept() {
 }
 
 #[test]
-fn only_its_owner_may_read_it() {
+fn store_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     let (_store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
@@ -144,7 +144,7 @@ fn only_its_owner_may_read_it() {
 }
 
 #[test]
-fn a_second_agent_is_told() {
+fn second_agent_gets_a_lock_error() {
     let dir = tempfile::tempdir().unwrap();
     let (_store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     let error = Store::open(&path(&dir), &Encryption::default()).unwrap_err();
@@ -152,17 +152,17 @@ fn a_second_agent_is_told() {
 }
 
 #[test]
-fn row_51_an_entry_that_cannot_be_read_is_told_and_kept_and_holds_nothing_up() {
+fn row_51_unreadable_entry_is_reported_kept_and_skipped() {
     let dir = tempfile::tempdir().unwrap();
     let open = || Store::open(&path(&dir), &Encryption::default()).unwrap();
     let (store, _) = open();
     store.write(&samples(), Durability::Synced).unwrap();
-    let strange = |change: &mut Change<'_>| {
+    let strange = |change: &mut Transaction<'_>| {
         change.batch.put(ROWS, "x", b"[1]".to_vec());
         change.batch.put(REVISIONS, "x", b"{\"app\":7}".to_vec());
         Ok(())
     };
-    store.change(Durability::Synced, strange).unwrap();
+    store.transact(Durability::Synced, strange).unwrap();
     drop(store);
     for _ in 0..2 {
         let (_, saved) = open();
@@ -173,7 +173,7 @@ fn row_51_an_entry_that_cannot_be_read_is_told_and_kept_and_holds_nothing_up() {
 }
 
 #[test]
-fn something_else_is_not_a_store() {
+fn non_store_path_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(path(&dir)).unwrap();
     let file = path(&dir).join("0000000001.journal");
@@ -189,7 +189,7 @@ fn something_else_is_not_a_store() {
 }
 
 #[test]
-fn a_killed_agent_loses_nothing_that_it_wrote() {
+fn writes_survive_an_agent_kill() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     store.write(&samples(), Durability::Synced).unwrap();
@@ -211,7 +211,7 @@ fn a_killed_agent_loses_nothing_that_it_wrote() {
 }
 
 #[test]
-fn a_file_of_which_the_end_is_missing_is_used_and_mended() {
+fn truncated_file_is_loaded_and_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = Store::open(&path(&dir), &Encryption::default()).unwrap();
     store.write(&samples(), Durability::Synced).unwrap();
@@ -232,7 +232,7 @@ fn a_file_of_which_the_end_is_missing_is_used_and_mended() {
 
 /// Runs itself again in a separate mount namespace with a file system of 24 MiB.
 #[test]
-fn row_20_a_disk_that_was_full_is_written_again_once_there_is_room() {
+fn row_20_writes_resume_once_disk_space_is_freed() {
     const SMALL_DISK: &str = "MUSTER_SMALL_DISK";
     if let Some(disk) = std::env::var_os(SMALL_DISK) {
         return fill(&PathBuf::from(disk));
@@ -240,8 +240,7 @@ fn row_20_a_disk_that_was_full_is_written_again_once_there_is_room() {
     let root = rustix::process::geteuid().is_root();
     assert!(root, "only root can mount a small disk");
     let dir = tempfile::tempdir().unwrap();
-    let (_, module) = module_path!().split_once("::").unwrap();
-    let test = format!("{module}::row_20_a_disk_that_was_full_is_written_again_once_there_is_room");
+    let test = std::thread::current().name().unwrap().to_owned();
     let status = std::process::Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-c"])
         .arg("mount -t tmpfs -o size=24m tmpfs \"$1\" && exec \"$2\" --exact \"$3\"")

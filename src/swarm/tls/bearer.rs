@@ -6,7 +6,7 @@ use rustls::{CertificateError, Error};
 use x509_parser::oid_registry::Oid;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use crate::subject::{NAME, ROLE_MEMBER, host_of_key, unit_of};
+use crate::subject::{NAME_OID, ROLE_MEMBER, host_id_from_spki, unit_of};
 use muster_core::model::{HostId, Role};
 
 /// The holder of a certificate.
@@ -17,12 +17,12 @@ pub(crate) struct Bearer {
     /// The Ed25519 key.
     pub(crate) public_key: [u8; 32],
     /// Its role in the cluster.
-    pub(crate) standing: Standing,
+    pub(crate) standing: BearerRole,
 }
 
 /// Role of a certificate holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum BearerRole {
     /// A host.
     Member,
     /// A person on a machine that is not a host.
@@ -45,7 +45,7 @@ pub(crate) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
 /// Returns the id derived from the certificate's key.
 pub(crate) fn host_of(certificate: &CertificateDer<'_>) -> Result<HostId, Error> {
     let parsed = ParsedCertificate::try_from(certificate)?;
-    Ok(host_of_key(&parsed.subject_public_key_info()))
+    Ok(host_id_from_spki(&parsed.subject_public_key_info()))
 }
 
 /// Returns the holder of a certificate. The subject must contain the holder's id, a known role, and the `cluster` if
@@ -55,18 +55,21 @@ pub(crate) fn bearer_of(
     cluster: Option<&str>,
 ) -> Result<Bearer, Error> {
     let id = host_of(certificate)?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|_| bad())?;
+    let (_, parsed) =
+        x509_parser::parse_x509_certificate(certificate).map_err(|_| bad_certificate())?;
     let subject = parsed.subject();
-    let named = one(subject.iter_common_name()) == Some(id.as_str());
-    let inside = cluster.is_none_or(|c| one(subject.iter_organization()) == Some(c));
+    let named = single_attribute(subject.iter_common_name()) == Some(id.as_str());
+    let inside = cluster.is_none_or(|c| single_attribute(subject.iter_organization()) == Some(c));
     let key = parsed.public_key().subject_public_key.data.as_ref().try_into();
-    let standing = match one(subject.iter_organizational_unit()) {
-        Some(ROLE_MEMBER) => Some(Standing::Member),
+    let standing = match single_attribute(subject.iter_organizational_unit()) {
+        Some(ROLE_MEMBER) => Some(BearerRole::Member),
         Some(word) => {
-            let name = Oid::from(NAME).ok().and_then(|oid| one(subject.iter_by_oid(&oid)));
+            let name = Oid::from(NAME_OID)
+                .ok()
+                .and_then(|oid| single_attribute(subject.iter_by_oid(&oid)));
             let role = Role::ALL.into_iter().find(|role| unit_of(*role) == word);
             let operator = role.zip(name);
-            operator.map(|(role, name)| Standing::Operator { role, name: name.to_owned() })
+            operator.map(|(role, name)| BearerRole::Operator { role, name: name.to_owned() })
         }
         None => None,
     };
@@ -80,17 +83,20 @@ pub(crate) fn bearer_of(
 
 /// Returns the cluster id in a certificate.
 pub(crate) fn cluster_of(certificate: &CertificateDer<'_>) -> Result<String, Error> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|_| bad())?;
-    let cluster = one(parsed.subject().iter_organization()).map(str::to_owned);
+    let (_, parsed) =
+        x509_parser::parse_x509_certificate(certificate).map_err(|_| bad_certificate())?;
+    let cluster = single_attribute(parsed.subject().iter_organization()).map(str::to_owned);
     cluster.ok_or(Error::InvalidCertificate(CertificateError::InvalidPurpose))
 }
 
 /// Returns the text of an attribute that occurs exactly once.
-fn one<'a>(mut found: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Option<&'a str> {
+fn single_attribute<'a>(
+    mut found: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
+) -> Option<&'a str> {
     let value = found.next()?.as_str().ok()?;
     found.next().is_none().then_some(value)
 }
 
-pub(super) fn bad() -> Error {
+pub(super) fn bad_certificate() -> Error {
     Error::InvalidCertificate(CertificateError::BadEncoding)
 }

@@ -16,8 +16,8 @@ use rustls::{
 };
 use tokio::sync::watch;
 
-use super::bearer::{Bearer, Standing, bad, bearer_of, validity};
-use super::{Ground, algorithms, name_of, provider};
+use super::bearer::{Bearer, BearerRole, bad_certificate, bearer_of, validity};
+use super::{TlsContext, algorithms, provider, server_name_for};
 use crate::clock;
 use muster_core::model::{HostId, WallSeconds};
 
@@ -77,7 +77,7 @@ impl Trust {
     }
 
     /// Runs `check` with the current authority, then with former ones if they are still trusted for this key.
-    fn vouches<T>(
+    fn verify_with<T>(
         &self,
         certificate: &CertificateDer<'_>,
         check: impl Fn(&Roots) -> Result<T, Error>,
@@ -101,21 +101,21 @@ pub(super) struct MemberVerifier {
 }
 
 impl MemberVerifier {
-    pub(super) fn new(ground: &Ground) -> Self {
-        let Ground { trust, shown: _, members, clock: _ } = ground;
+    pub(super) fn new(ground: &TlsContext) -> Self {
+        let TlsContext { trust, shown: _, members, clock: _ } = ground;
         let hints = trust.borrow().current.clients.root_hint_subjects().to_vec();
         Self { trust: trust.clone(), members: members.clone(), hints }
     }
 
     /// Returns the time for checking a certificate; one within its validity period if its dates do not matter.
     fn time(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Result<UnixTime, Error> {
-        let (begins, ends) = validity(certificate).ok_or_else(bad)?;
+        let (begins, ends) = validity(certificate).ok_or_else(bad_certificate)?;
         let Bearer { id, standing, public_key: _ } = bearer_of(certificate, None)?;
-        let time = clock::known(WallSeconds(now.as_secs()));
+        let time = clock::plausible_time(WallSeconds(now.as_secs()));
         if time.is_some_and(|now| begins <= now.0 && now.0 <= ends) {
             return Ok(now);
         }
-        let is_known = standing == Standing::Member && self.members.borrow().known.contains(&id);
+        let is_known = standing == BearerRole::Member && self.members.borrow().known.contains(&id);
         if time.is_some() && !is_known {
             return Ok(now);
         }
@@ -127,7 +127,11 @@ impl MemberVerifier {
     }
 
     /// Checks what the signature does not prove: that the holder belongs to this cluster and was not removed.
-    fn welcome(&self, certificate: &CertificateDer<'_>, cluster: &str) -> Result<Bearer, Error> {
+    fn check_membership(
+        &self,
+        certificate: &CertificateDer<'_>,
+        cluster: &str,
+    ) -> Result<Bearer, Error> {
         let bearer = bearer_of(certificate, Some(cluster))?;
         if self.members.borrow().refused.contains(&bearer.id) {
             return Err(Error::InvalidCertificate(CertificateError::Revoked));
@@ -149,17 +153,18 @@ impl ServerCertVerifier for MemberVerifier {
         let at = self.time(end_entity, now)?;
         let parsed = ParsedCertificate::try_from(end_entity)?;
         let all = algorithms().all;
-        trust.vouches(end_entity, |roots| {
+        trust.verify_with(end_entity, |roots| {
             let roots = &roots.store;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, at, all)
         })?;
-        let Bearer { id, standing, public_key: _ } = self.welcome(end_entity, &trust.cluster)?;
+        let Bearer { id, standing, public_key: _ } =
+            self.check_membership(end_entity, &trust.cluster)?;
         let right = match server_name {
-            ServerName::DnsName(name) => name.as_ref() == name_of(&id),
+            ServerName::DnsName(name) => name.as_ref() == server_name_for(&id),
             // `ServerName` is non-exhaustive. Other variants never name a host.
             _ => false,
         };
-        if standing != Standing::Member {
+        if standing != BearerRole::Member {
             return Err(Error::InvalidCertificate(CertificateError::InvalidPurpose));
         }
         if !right {
@@ -210,10 +215,10 @@ impl ClientCertVerifier for MemberVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let trust = self.trust.borrow().clone();
         let at = self.time(end_entity, now)?;
-        let verified = trust.vouches(end_entity, |roots| {
+        let verified = trust.verify_with(end_entity, |roots| {
             roots.clients.verify_client_cert(end_entity, intermediates, at)
         })?;
-        self.welcome(end_entity, &trust.cluster)?;
+        self.check_membership(end_entity, &trust.cluster)?;
         Ok(verified)
     }
 
@@ -254,7 +259,7 @@ impl PinVerifier {
     }
 
     /// Returns true if a host of another cluster answered.
-    pub(crate) fn met_another_cluster(&self) -> bool {
+    pub(crate) fn saw_other_cluster(&self) -> bool {
         self.other.load(Ordering::Relaxed)
     }
 }
@@ -277,13 +282,13 @@ impl ServerCertVerifier for PinVerifier {
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;
         // The token proves more than a date does, and a joining host may not know the time.
-        let (begins, _) = validity(end_entity).ok_or_else(bad)?;
+        let (begins, _) = validity(end_entity).ok_or_else(bad_certificate)?;
         let at = UnixTime::since_unix_epoch(Duration::from_secs(begins));
         let parsed = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], at, algorithms().all)?;
         match bearer_of(end_entity, None)?.standing {
-            Standing::Member => Ok(ServerCertVerified::assertion()),
-            Standing::Operator { .. } => {
+            BearerRole::Member => Ok(ServerCertVerified::assertion()),
+            BearerRole::Operator { .. } => {
                 Err(Error::InvalidCertificate(CertificateError::InvalidPurpose))
             }
         }

@@ -8,11 +8,11 @@ use super::Purpose;
 use muster_core::model::{HostId, WallSeconds};
 
 /// Id in the audit log of all dashboard sessions, which have no key.
-pub const BROWSER: &str = "browser";
+pub const DASHBOARD_ID: &str = "browser";
 
 /// A token without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issued {
+pub struct IssuedToken {
     /// See [`Token::id`](crate::Token::id).
     pub id: String,
     /// Its purpose.
@@ -43,11 +43,11 @@ pub struct Dependencies {
 
 impl Dependencies {
     /// Infers them for a token of an older version. The audit log names people as `NAME (ID)`.
-    pub(super) fn of_creator(who: &str) -> Self {
+    pub(super) fn from_creator(who: &str) -> Self {
         match who.strip_suffix(')').and_then(|who| who.rsplit_once(" (")) {
             None => Self::default(),
             // The session is unknown, so it counts as ended.
-            Some((_, BROWSER)) => Self { session: Some(String::new()), ..Self::default() },
+            Some((_, DASHBOARD_ID)) => Self { session: Some(String::new()), ..Self::default() },
             Some((_, id)) => Self { operators: vec![id.into()], ..Self::default() },
         }
     }

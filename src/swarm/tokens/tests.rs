@@ -6,13 +6,13 @@ use crate::testing::{founder, now};
 const HOUR: Duration = Duration::from_secs(3600);
 
 fn issue(tokens: &Tokens, identity: &Identity, uses: u32, who: &str) -> Token {
-    let by = By { who: who.to_owned(), from: "test".to_owned() };
-    let terms = Terms { now: now(), lifetime: HOUR, uses };
+    let by = Actor { who: who.to_owned(), from: "test".to_owned() };
+    let terms = TokenLimits { now: now(), lifetime: HOUR, uses };
     tokens.issue(identity, Vec::new(), terms, &by).unwrap()
 }
 
 #[tokio::test]
-async fn only_tokens_that_can_be_used_are_listed() {
+async fn only_usable_tokens_are_listed() {
     let host = founder();
     let (tokens, pin) = (&host.tokens, host.identity.pin());
     let token = issue(tokens, &host.identity, 2, "local");
@@ -22,26 +22,26 @@ async fn only_tokens_that_can_be_used_are_listed() {
     assert_eq!(uses_left(pin, now()), [2]);
     assert!(uses_left(pin, WallSeconds(now().0 + HOUR.as_secs())).is_empty(), "expired");
     assert!(uses_left([0; 32], now()).is_empty(), "the authority was rotated");
-    tokens.spend(&token.secret, Wish::Host, &"h2".into(), now()).unwrap();
+    tokens.consume(&token.secret, TokenClaim::Host, &"h2".into(), now()).unwrap();
     assert_eq!(uses_left(pin, now()), [1]);
-    tokens.spend(&token.secret, Wish::Host, &"h3".into(), now()).unwrap();
+    tokens.consume(&token.secret, TokenClaim::Host, &"h3".into(), now()).unwrap();
     assert!(uses_left(pin, now()).is_empty(), "used up");
 }
 
 #[tokio::test]
-async fn a_token_stays_revoked_when_a_failed_join_returns_its_use() {
+async fn token_stays_revoked_after_a_refund() {
     let host = founder();
     let (tokens, user) = (&host.tokens, HostId::from("h2"));
     let token = issue(tokens, &host.identity, 1, "local");
-    tokens.spend(&token.secret, Wish::Host, &user, now()).unwrap();
+    tokens.consume(&token.secret, TokenClaim::Host, &user, now()).unwrap();
     assert_eq!(tokens.revoke(&token.id()).unwrap().len(), 1);
-    tokens.give_back(&token.secret, &user).unwrap();
-    let refused = tokens.spend(&token.secret, Wish::Host, &user, now());
+    tokens.refund(&token.secret, &user).unwrap();
+    let refused = tokens.consume(&token.secret, TokenClaim::Host, &user, now());
     assert!(matches!(refused, Err(RedeemError::Revoked)), "{refused:?}");
 }
 
 #[tokio::test]
-async fn the_creator_of_an_older_token_is_found_in_the_audit_log() {
+async fn legacy_token_creator_is_found_in_the_audit_log() {
     let host = founder();
     let bob = Dependencies { operators: vec!["00aa".into()], ..Dependencies::default() };
     let browser = Dependencies { session: Some(String::new()), ..Dependencies::default() };
@@ -50,7 +50,7 @@ async fn the_creator_of_an_older_token_is_found_in_the_audit_log() {
     {
         let token = issue(&host.tokens, &host.identity, 1, who);
         let old = serde_json::json!({"expires": u64::MAX, "uses": 1, "users": [who]});
-        let stored = host.tokens.store.change(Durability::Synced, |change| {
+        let stored = host.tokens.store.transact(Durability::Synced, |change| {
             change.batch.put(TOKENS, &token.secret.hash(), json(&old));
             Ok(())
         });

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::codes::SUPERFLUOUS;
-use crate::testing::{DEADLINE, Host, Wire, admitted, founder, member, now, soon};
+use crate::codes::DUPLICATE;
+use crate::testing::{Host, TEST_TIMEOUT, UdpProxy, admitted, founder, member, now, with_timeout};
 use crate::tls::PinVerifier;
 use muster_core::logic::Rng;
 use muster_core::model::WallSeconds;
 
-const LIMIT: Duration = DEADLINE;
+const REQUEST_TIMEOUT: Duration = TEST_TIMEOUT;
 
 async fn answer(inbox: &mut mpsc::Receiver<Incoming>) {
     while let Some(incoming) = inbox.recv().await {
@@ -31,7 +31,8 @@ async fn answer(inbox: &mut mpsc::Receiver<Incoming>) {
 /// disconnect, and arrive before the next one.
 async fn connect(from: &Host, to: &mut Host, address: SocketAddr) {
     let id = to.id().clone();
-    let asking = from.transport.request(&id, address, Bytes::from_static(b"before"), LIMIT);
+    let asking =
+        from.transport.request(&id, address, Bytes::from_static(b"before"), REQUEST_TIMEOUT);
     let answered = tokio::select! {
         answered = asking => answered.unwrap(),
         () = answer(&mut to.inbox) => panic!("the host stopped"),
@@ -40,7 +41,7 @@ async fn connect(from: &Host, to: &mut Host, address: SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_arrive_and_say_who_sent_them() {
+async fn messages_arrive_with_the_sender_id() {
     let mut a = founder();
     let mut b = member(&a);
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"to b"));
@@ -50,18 +51,18 @@ async fn messages_arrive_and_say_who_sent_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_address_of_a_message_is_where_its_sender_listens() {
+async fn message_source_is_the_sender_listen_address() {
     let a = founder();
     let mut b = member(&a);
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"x"));
-    match soon("a message", b.inbox.recv()).await {
+    match with_timeout("a message", b.inbox.recv()).await {
         Some(Incoming::Message { address, .. }) => assert_eq!(address, a.address()),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_fit_a_datagram_takes_a_stream() {
+async fn oversized_datagram_falls_back_to_a_stream() {
     let a = founder();
     let mut b = member(&a);
     for length in [0, 1, 1100, 1161, 1162, 1163, 1500, 70_000, MESSAGE_MAX] {
@@ -73,7 +74,7 @@ async fn what_does_not_fit_a_datagram_takes_a_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_messages_each_way_all_arrive_when_both_dial_at_once() {
+async fn simultaneous_dial_loses_no_messages() {
     let mut a = founder();
     let mut b = member(&a);
     let n_messages: usize = 50;
@@ -92,28 +93,28 @@ async fn many_messages_each_way_all_arrive_when_both_dial_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_sides_close_the_same_superfluous_connection() {
+async fn both_sides_close_the_same_duplicate_connection() {
     let mut a = founder();
     let mut b = member(&a);
     // Both dial, and each uses its own connection.
     let (from_a, from_b) = (dialled(&a, &b).await, dialled(&b, &a).await);
-    a.transport.shared.take(&from_a);
-    b.transport.shared.take(&from_b);
-    from_a.message(Bytes::from_static(b"a")).await.unwrap();
-    from_b.message(Bytes::from_static(b"b")).await.unwrap();
+    a.transport.shared.register(&from_a);
+    b.transport.shared.register(&from_b);
+    from_a.send_message(Bytes::from_static(b"a")).await.unwrap();
+    from_b.send_message(Bytes::from_static(b"b")).await.unwrap();
     a.message().await;
     b.message().await;
     let lower = a.id().min(b.id());
     for (here, there) in [(&a, &b), (&b, &a)] {
         let peer = here.transport.shared.peer(there.id());
-        let superfluous = peer.superfluous().unwrap();
+        let superfluous = peer.duplicates().unwrap();
         let dialled_by: Vec<_> = superfluous.iter().map(|link| &link.dialled_by).collect();
         assert_eq!(dialled_by, [a.id().max(b.id())]);
         assert_eq!(peer.link().map(|link| link.is_live()), Some(true));
     }
     // Once one side has closed its connection, both use the other one, and nothing is lost.
-    for link in a.transport.shared.peer(b.id()).superfluous().unwrap() {
-        link.connection.close(SUPERFLUOUS, b"");
+    for link in a.transport.shared.peer(b.id()).duplicates().unwrap() {
+        link.connection.close(DUPLICATE, b"");
     }
     assert_eq!(a.transport.shared.peer(b.id()).link().unwrap().dialled_by, *lower);
     b.transport.send(a.id(), a.address(), Bytes::from_static(b"still"));
@@ -121,26 +122,26 @@ async fn both_sides_close_the_same_superfluous_connection() {
 }
 
 async fn dialled(from: &Host, to: &Host) -> Arc<Link> {
-    let name = tls::name_of(to.id());
+    let name = tls::server_name_for(to.id());
     let dial = from.transport.shared.dial.clone();
     let connecting =
         from.transport.shared.endpoint.connect_with(dial, to.address(), &name).unwrap();
-    let connection = soon("a connection", connecting).await.unwrap();
+    let connection = with_timeout("a connection", connecting).await.unwrap();
     Link::new(connection, to.id().clone(), from.id().clone())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_answered() {
+async fn request_gets_a_response() {
     let a = founder();
     let mut b = member(&a);
     let (to, address) = (b.id().clone(), b.address());
     let asking = async {
         for text in ["one", "two"] {
-            let answer = a.transport.request(&to, address, text.into(), LIMIT).await;
+            let answer = a.transport.request(&to, address, text.into(), REQUEST_TIMEOUT).await;
             assert_eq!(answer.unwrap(), format!("heard {text}"));
         }
         let large = Bytes::from(vec![1; MESSAGE_MAX + 1]);
-        let error = a.transport.request(&to, address, large, LIMIT).await.unwrap_err();
+        let error = a.transport.request(&to, address, large, REQUEST_TIMEOUT).await.unwrap_err();
         assert!(matches!(error, TransportError::TooLarge), "{error}");
     };
     let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
@@ -151,39 +152,39 @@ async fn a_request_is_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_nobody_answers_ends_and_the_other_side_knows() {
+async fn unanswered_request_fails_and_notifies_the_peer() {
     let a = founder();
     let mut b = member(&a);
     let limit = Duration::from_millis(300);
     let (to, address) = (b.id().clone(), b.address());
     let asking = a.transport.request(&to, address, Bytes::new(), limit);
     let (error, mut reply) = tokio::join!(asking, async {
-        match soon("a request", b.inbox.recv()).await {
+        match with_timeout("a request", b.inbox.recv()).await {
             Some(Incoming::Request { reply, .. }) => reply,
             other => panic!("{other:?}"),
         }
     });
     assert!(matches!(error, Err(TransportError::Late { .. })), "{error:?}");
-    soon("word that nobody waits", reply.closed()).await;
+    with_timeout("word that nobody waits", reply.closed()).await;
 
-    let asking = a.transport.request(&to, address, Bytes::new(), LIMIT);
+    let asking = a.transport.request(&to, address, Bytes::new(), REQUEST_TIMEOUT);
     let (error, ()) = tokio::join!(asking, async {
         // Drops the reply.
-        soon("a request", b.inbox.recv()).await.unwrap();
+        with_timeout("a request", b.inbox.recv()).await.unwrap();
     });
     assert!(matches!(error, Err(TransportError::NoAnswer { .. })), "{error:?}");
 }
 
 /// Returns the next stream.
 async fn stream(host: &mut Host) -> (Bytes, SendStream, RecvStream) {
-    match soon("a stream", host.inbox.recv()).await {
+    match with_timeout("a stream", host.inbox.recv()).await {
         Some(Incoming::Stream { header, send, receive, .. }) => (header, send, receive),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_of_64_mib_arrives_whole_and_messages_pass_it() {
+async fn large_stream_arrives_intact_without_blocking_messages() {
     const MIB: usize = 1024 * 1024;
     let mut a = founder();
     let mut b = member(&a);
@@ -210,16 +211,16 @@ async fn a_stream_of_64_mib_arrives_whole_and_messages_pass_it() {
     assert!(!sending.is_finished(), "64 MiB went nowhere");
     let mut piece = vec![0; MIB];
     for n in 0..64 {
-        soon("a piece", receive.read_exact(&mut piece)).await.unwrap();
+        with_timeout("a piece", receive.read_exact(&mut piece)).await.unwrap();
         let right = piece.iter().enumerate().all(|(n, byte)| *byte == (n % 251) as u8);
         assert!(right, "piece {n} is damaged");
     }
-    assert_eq!(soon("the end", receive.read(&mut piece)).await.unwrap(), 0);
+    assert_eq!(with_timeout("the end", receive.read(&mut piece)).await.unwrap(), 0);
     sending.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_breaks_off_is_not_taken_for_whole() {
+async fn aborted_stream_is_not_treated_as_complete() {
     let a = founder();
     let mut b = member(&a);
     let (to, address) = (b.id().clone(), b.address());
@@ -230,12 +231,12 @@ async fn a_stream_that_breaks_off_is_not_taken_for_whole() {
     send.write_all(b"half of it").await.unwrap();
     drop(send);
     let mut all = Vec::new();
-    let result = soon("the end", receive.read_to_end(&mut all)).await;
+    let result = with_timeout("the end", receive.read_to_end(&mut all)).await;
     assert!(result.is_err(), "{all:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_streams_than_allowed_wait_and_leave_room_for_requests() {
+async fn excess_streams_wait_without_blocking_requests() {
     let a = founder();
     let mut b = member(&a);
     let (to, address) = (b.id().clone(), b.address());
@@ -247,7 +248,7 @@ async fn more_streams_than_allowed_wait_and_leave_room_for_requests() {
         kept.push((opened.unwrap(), accepted));
     }
     let mut inbox = std::mem::replace(&mut b.inbox, mpsc::channel(1).1);
-    let asking = a.transport.request(&to, address, "?".into(), LIMIT);
+    let asking = a.transport.request(&to, address, "?".into(), REQUEST_TIMEOUT);
     tokio::select! {
         answer = asking => assert_eq!(answer.unwrap(), "heard ?"),
         () = answer(&mut inbox) => panic!("the inbox ended"),
@@ -258,13 +259,13 @@ async fn more_streams_than_allowed_wait_and_leave_room_for_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_of_another_cluster_is_refused() {
+async fn host_from_another_cluster_is_rejected() {
     let a = founder();
     let mut stranger = founder();
     // Neither side accepts the other, whoever dials.
     for (from, to) in [(&a, &stranger), (&stranger, &a)] {
-        let request = from.transport.request(to.id(), to.address(), "?".into(), LIMIT);
-        let error = soon("a refusal", request).await.unwrap_err();
+        let request = from.transport.request(to.id(), to.address(), "?".into(), REQUEST_TIMEOUT);
+        let error = with_timeout("a refusal", request).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
     }
     // A host also rejects a stranger that accepts everybody.
@@ -279,69 +280,72 @@ async fn a_host_of_another_cluster_is_refused() {
     .with_client_auth_cert(stranger.identity.chain(), stranger.identity.private_key())
     .unwrap();
     tls.alpn_protocols = vec![ALPN_MEMBER.to_vec()];
-    let reason = end_of(tls, &a).await;
-    assert!(refuses(&reason), "{reason:?}");
+    let reason = close_reason(tls, &a).await;
+    assert!(is_rejection(&reason), "{reason:?}");
     assert!(stranger.inbox.try_recv().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_without_certificate_is_no_member() {
+async fn client_without_a_certificate_is_rejected() {
     let mut a = founder();
     let verifier = Arc::new(PinVerifier::new(a.identity.pin()));
-    let mut tls = tls::joiner(verifier).unwrap();
+    let mut tls = tls::join_client(verifier).unwrap();
     tls.alpn_protocols = vec![ALPN_MEMBER.to_vec()];
-    let reason = end_of(tls, &a).await;
-    assert!(refuses(&reason), "{reason:?}");
+    let reason = close_reason(tls, &a).await;
+    assert!(is_rejection(&reason), "{reason:?}");
     assert!(a.inbox.try_recv().is_err(), "something of it came through");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_protocol_is_refused() {
+async fn unknown_protocol_is_rejected() {
     let a = founder();
-    let mut tls = tls::joiner(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
+    let mut tls = tls::join_client(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
     tls.alpn_protocols = vec![b"muster/999".to_vec()];
-    let reason = end_of(tls, &a).await;
-    assert!(refuses(&reason), "{reason:?}");
+    let reason = close_reason(tls, &a).await;
+    assert!(is_rejection(&reason), "{reason:?}");
 }
 
 /// Connects to `host` with this TLS configuration, sends a message, and returns how the connection ends.
-async fn end_of(tls: rustls::ClientConfig, host: &Host) -> quinn::ConnectionError {
+async fn close_reason(tls: rustls::ClientConfig, host: &Host) -> quinn::ConnectionError {
     let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let config = endpoint::client_config(tls).unwrap();
-    let name = tls::name_of(host.id());
-    match soon("a handshake", client.connect_with(config, host.address(), &name).unwrap()).await {
+    let name = tls::server_name_for(host.id());
+    match with_timeout("a handshake", client.connect_with(config, host.address(), &name).unwrap())
+        .await
+    {
         Ok(connection) => {
             let link = Link::new(connection, host.id().clone(), "nobody".into());
-            let _ = link.message(Bytes::from_static(b"let me in")).await;
-            soon("the end", link.connection.closed()).await
+            let _ = link.send_message(Bytes::from_static(b"let me in")).await;
+            with_timeout("the end", link.connection.closed()).await
         }
         Err(reason) => reason,
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_not_the_one_dialled_is_refused() {
+async fn host_with_an_unexpected_id_is_rejected() {
     let a = founder();
     let b = member(&a);
     let c = member(&a);
-    let error = a.transport.request(c.id(), b.address(), "?".into(), LIMIT).await.unwrap_err();
+    let error =
+        a.transport.request(c.id(), b.address(), "?".into(), REQUEST_TIMEOUT).await.unwrap_err();
     let TransportError::Refused { cause, .. } = error else { panic!("{error:?}") };
     assert!(cause.to_string().contains(b.id().as_str()), "{cause}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_host_is_cut_off_and_kept_out() {
+async fn removed_host_is_disconnected_and_blocked() {
     let a = founder();
     let mut b = member(&a);
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"hello"));
     b.message().await;
     let link = b.transport.shared.peer(a.id()).link().unwrap();
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
-    let reason = soon("the end", link.connection.closed()).await;
-    assert!(refuses(&reason), "{reason:?}");
+    let reason = with_timeout("the end", link.connection.closed()).await;
+    assert!(is_rejection(&reason), "{reason:?}");
     for (from, to) in [(&a, &b), (&b, &a)] {
-        let request = from.transport.request(to.id(), to.address(), "?".into(), LIMIT);
-        let error = soon("a refusal", request).await.unwrap_err();
+        let request = from.transport.request(to.id(), to.address(), "?".into(), REQUEST_TIMEOUT);
+        let error = with_timeout("a refusal", request).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
     }
     a.transport.set_refused(BTreeSet::new());
@@ -350,9 +354,9 @@ async fn a_removed_host_is_cut_off_and_kept_out() {
 }
 
 /// Waits until `by` notifies a host that it was removed.
-async fn told_by(host: &mut Host, by: &Host) {
+async fn wait_for_removal(host: &mut Host, by: &Host) {
     loop {
-        match soon("word of the removal", host.inbox.recv()).await {
+        match with_timeout("word of the removal", host.inbox.recv()).await {
             Some(Incoming::Removed { by: teller }) => {
                 assert_eq!(teller, *by.id());
                 return;
@@ -364,26 +368,26 @@ async fn told_by(host: &mut Host, by: &Host) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_47_a_removed_host_is_told_so_on_its_connection_and_when_it_comes_back() {
+async fn row_47_removed_host_is_notified_immediately_and_on_reconnect() {
     let mut a = founder();
     let mut b = member(&a);
     let address = a.address();
     connect(&b, &mut a, address).await;
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
-    told_by(&mut b, &a).await;
+    wait_for_removal(&mut b, &a).await;
     // It was away for so long that its connection timed out.
     b.restart("127.0.0.1:0".parse().unwrap()).await;
     b.transport.send(a.id(), a.address(), Bytes::from_static(b"I am back"));
-    told_by(&mut b, &a).await;
+    wait_for_removal(&mut b, &a).await;
     assert!(a.inbox.try_recv().is_err(), "something of it came through");
 }
 
 const DAY: u64 = 24 * 3600;
 
 /// Returns true if `from` can reach `to`.
-async fn reaches(from: &Host, to: &mut Host) -> Result<(), TransportError> {
+async fn can_reach(from: &Host, to: &mut Host) -> Result<(), TransportError> {
     let (id, address) = (to.id().clone(), to.address());
-    let asking = from.transport.request(&id, address, Bytes::from_static(b"?"), LIMIT);
+    let asking = from.transport.request(&id, address, Bytes::from_static(b"?"), REQUEST_TIMEOUT);
     tokio::select! {
         answered = asking => answered.map(|_| ()),
         () = answer(&mut to.inbox) => panic!("the host stopped"),
@@ -396,50 +400,50 @@ fn know_each_other(a: &Host, b: &Host) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_19_members_talk_whatever_the_clock_of_one_shows() {
+async fn row_19_members_connect_despite_clock_skew() {
     let mut a = founder();
     let now = now();
     // An hour and ten years ahead and behind, and a board without a clock battery.
     let clocks = [now.0 + 3600, now.0 - 3600, now.0 + 3650 * DAY, now.0 - 3650 * DAY, 60];
     for shown in clocks {
-        let clock = WallClock::standing(WallSeconds(shown));
+        let clock = WallClock::manual(WallSeconds(shown));
         let identity = admitted(&a, now);
         // As an agent does at its start.
         let identity = identity.renewed(clock.now()).unwrap().unwrap_or(identity);
         let mut b = Host::start(identity, clock.clone());
         know_each_other(&a, &b);
-        reaches(&b, &mut a).await.unwrap_or_else(|error| panic!("{shown}: {error:?}"));
+        can_reach(&b, &mut a).await.unwrap_or_else(|error| panic!("{shown}: {error:?}"));
         b.restart("127.0.0.1:0".parse().unwrap()).await;
         know_each_other(&a, &b);
-        reaches(&a, &mut b).await.unwrap_or_else(|error| panic!("{shown}: {error:?}"));
+        can_reach(&a, &mut b).await.unwrap_or_else(|error| panic!("{shown}: {error:?}"));
         // A wrong clock admits no removed host.
         b.transport.set_refused(BTreeSet::from([a.id().clone()]));
-        let error = reaches(&b, &mut a).await.unwrap_err();
+        let error = can_reach(&b, &mut a).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "{shown}: {error:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_19_a_host_that_does_not_know_the_time_judges_chains_but_no_dates() {
+async fn row_19_host_with_an_unset_clock_verifies_chains_but_not_dates() {
     let a = founder();
     let mut old = Host::start(admitted(&a, WallSeconds(now().0 - 365 * DAY)), WallClock::system());
     let mut stranger = founder();
-    let clock = WallClock::standing(WallSeconds(60));
+    let clock = WallClock::manual(WallSeconds(60));
     let b = Host::start(admitted(&a, now()), clock.clone());
     old.transport.set_known(BTreeSet::from([b.id().clone()]));
-    reaches(&b, &mut old).await.unwrap();
-    let error = reaches(&b, &mut stranger).await.unwrap_err();
+    can_reach(&b, &mut old).await.unwrap();
+    let error = can_reach(&b, &mut stranger).await.unwrap_err();
     assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
     // Once its clock is correct, dates are checked again.
     clock.set(now());
     let mut other =
         Host::start(admitted(&a, WallSeconds(now().0 - 365 * DAY)), WallClock::system());
-    let error = reaches(&b, &mut other).await.unwrap_err();
+    let error = can_reach(&b, &mut other).await.unwrap_err();
     assert!(matches!(error, TransportError::Refused { .. }), "{error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_35_certificates_that_are_not_good_are_refused_both_ways() {
+async fn row_35_invalid_certificates_are_rejected_in_both_directions() {
     let mut a = founder();
     let at = |days: i64| WallSeconds(now().0.checked_add_signed(days * DAY as i64).unwrap());
     let strangers = [
@@ -458,36 +462,36 @@ async fn row_35_certificates_that_are_not_good_are_refused_both_ways() {
             a.transport.set_known(BTreeSet::from([id.clone()]));
             a.transport.set_refused(BTreeSet::from([id.clone()]));
         }
-        let error = reaches(&b, &mut a).await.unwrap_err();
+        let error = can_reach(&b, &mut a).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "{what}: {error:?}");
-        let error = reaches(&a, &mut b).await.unwrap_err();
+        let error = can_reach(&a, &mut b).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "{what}: {error:?}");
         assert!(a.inbox.try_recv().is_err(), "{what}: something of it came through");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_35_a_known_host_that_was_off_for_years_renews_and_is_in() {
+async fn row_35_known_host_renews_and_reconnects_after_years_offline() {
     let mut a = founder();
     let old = admitted(&a, WallSeconds(now().0 - 5 * 365 * DAY));
     let renewed = old.renewed(now()).unwrap().expect("it is due");
     // A certificate that is still valid is accepted everywhere, and an expired one only where the host is known.
     let mut b = Host::start(old, WallClock::system());
-    assert!(reaches(&b, &mut a).await.is_err());
+    assert!(can_reach(&b, &mut a).await.is_err());
     b.transport.set_identity(renewed).unwrap();
-    reaches(&b, &mut a).await.unwrap();
-    reaches(&a, &mut b).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
+    can_reach(&a, &mut b).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewed_certificate_is_shown_and_connections_stay() {
+async fn renewed_certificate_is_presented_without_closing_connections() {
     let mut a = founder();
     let b = member(&a);
-    reaches(&b, &mut a).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
     let link = b.transport.shared.peer(a.id()).link().unwrap();
     let renewed = b.identity.renewed(WallSeconds(now().0 + 20 * DAY)).unwrap().unwrap();
     b.transport.set_identity(renewed.clone()).unwrap();
-    reaches(&b, &mut a).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
     assert!(link.is_live());
     // Its certificate is not valid at this time, but the host is known.
     a.transport.set_known(BTreeSet::from([b.id().clone()]));
@@ -499,24 +503,24 @@ async fn a_renewed_certificate_is_shown_and_connections_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_host_is_cut_off_though_it_never_said_anything() {
+async fn removed_host_is_disconnected_even_if_it_sent_nothing() {
     let mut a = founder();
     let b = member(&a);
     let link = dialled(&b, &a).await;
     let known = async {
-        while a.transport.shared.peers().get(b.id()).is_none_or(|peer| peer.is_alone()) {
+        while a.transport.shared.peers().get(b.id()).is_none_or(|peer| peer.is_disconnected()) {
             tokio::task::yield_now().await;
         }
     };
-    soon("the connection", known).await;
+    with_timeout("the connection", known).await;
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
-    let reason = soon("the end", link.connection.closed()).await;
-    assert!(refuses(&reason), "{reason:?}");
+    let reason = with_timeout("the end", link.connection.closed()).await;
+    assert!(is_rejection(&reason), "{reason:?}");
     assert!(a.inbox.try_recv().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_was_restarted_is_reached_again_at_once() {
+async fn restarted_host_is_reachable_immediately() {
     let mut a = founder();
     let mut b = member(&a);
     let address = b.address();
@@ -531,17 +535,17 @@ async fn a_host_that_was_restarted_is_reached_again_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_lost_power_says_at_once_that_it_forgot_the_connection() {
+async fn host_resets_stale_connections_after_power_loss() {
     let a = founder();
     let mut b = member(&a);
     let address = b.address();
-    let wire = Wire::to(address, &a.supervisor).await;
+    let wire = UdpProxy::new(address, &a.supervisor).await;
     connect(&a, &mut b, wire.address).await;
     let link = a.transport.shared.peer(b.id()).link().unwrap();
     // Nobody receives its close packet, so the connection seems alive.
-    wire.cut();
+    wire.disconnect();
     b.restart(address).await;
-    wire.mend();
+    wire.reconnect();
     assert!(link.is_live());
     let began = Instant::now();
     a.transport.send(b.id(), wire.address, Bytes::from_static(b"after"));
@@ -551,7 +555,7 @@ async fn a_host_that_lost_power_says_at_once_that_it_forgot_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sending_to_a_dead_address_never_waits_and_what_waits_is_bounded() {
+async fn send_to_a_dead_address_never_blocks_and_its_queue_is_bounded() {
     let a = founder();
     let mut b = member(&a);
     let address = b.address();
@@ -582,13 +586,13 @@ async fn sending_to_a_dead_address_never_waits_and_what_waits_is_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_was_cut_is_in_use_again_within_a_second() {
+async fn restored_link_is_used_within_a_second() {
     let a = founder();
     let mut b = member(&a);
-    let wire = Wire::to(b.address(), &a.supervisor).await;
+    let wire = UdpProxy::new(b.address(), &a.supervisor).await;
     connect(&a, &mut b, wire.address).await;
     let link = a.transport.shared.peer(b.id()).link().unwrap();
-    wire.cut();
+    wire.disconnect();
     // Like the core: sends a probe periodically, whether there is a response or not.
     let to = b.id().clone();
     let mut pace = tokio::time::interval(Duration::from_millis(100));
@@ -601,8 +605,8 @@ async fn a_link_that_was_cut_is_in_use_again_within_a_second() {
             a.transport.send_datagram(&to, wire.address, Bytes::from(n.to_string()));
         }
     };
-    soon("the end of the connection", dead).await;
-    wire.mend();
+    with_timeout("the end of the connection", dead).await;
+    wire.reconnect();
     let began = Instant::now();
     let arrived = async {
         loop {
@@ -613,12 +617,12 @@ async fn a_link_that_was_cut_is_in_use_again_within_a_second() {
             }
         }
     };
-    soon("a probe", arrived).await;
+    with_timeout("a probe", arrived).await;
     assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_is_taken_is_told() {
+async fn port_in_use_is_reported() {
     let a = founder();
     let error = Transport::bind(a.start_at(a.address()), &a.supervisor);
     let error = error.unwrap_err();
@@ -627,19 +631,19 @@ async fn a_port_that_is_taken_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_learn_at_once_that_an_agent_stops() {
+async fn peers_detect_agent_shutdown_immediately() {
     let a = founder();
     let mut b = member(&a);
     a.transport.send(b.id(), b.address(), Bytes::from_static(b"x"));
     b.message().await;
     let link = b.transport.shared.peer(a.id()).link().unwrap();
     a.supervisor.stop().await;
-    let reason = soon("the end", link.connection.closed()).await;
+    let reason = with_timeout("the end", link.connection.closed()).await;
     assert!(matches!(reason, quinn::ConnectionError::ApplicationClosed(_)), "{reason:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_16_packets_with_flipped_bits_change_no_message() {
+async fn row_16_bit_flips_never_corrupt_messages() {
     let a = founder();
     let mut b = member(&a);
     let (mut rng, spoiled) = (Rng::new(16), Arc::new(AtomicU32::new(0)));
@@ -652,7 +656,7 @@ async fn row_16_packets_with_flipped_bits_change_no_message() {
             count.fetch_add(1, Ordering::Relaxed);
         }
     };
-    let wire = Wire::with(b.address(), &a.supervisor, spoil).await;
+    let wire = UdpProxy::with_tamper(b.address(), &a.supervisor, spoil).await;
     for n in 0..100_u32 {
         let message = Bytes::from(n.to_string().repeat(500));
         a.transport.send(b.id(), wire.address, message.clone());

@@ -7,16 +7,16 @@ use std::ops::Range;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk};
 
-use crate::paths::{HEADER, Session, data_header, packet_number};
+use crate::paths::{HEADER_LEN, Session, data_header, packet_number};
 
 /// Length of the authentication tag in bytes.
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 /// Bytes that encryption adds to a packet.
-pub(super) const OVERHEAD: usize = HEADER + TAG;
+pub(super) const OVERHEAD: usize = HEADER_LEN + TAG_LEN;
 /// Number of packets per key: the confidentiality limit of AES-GCM (RFC 9001, 6.6).
-const EPOCH: u64 = 1 << 23;
+const PACKETS_PER_EPOCH: u64 = 1 << 23;
 /// Size of the replay window in blocks of 64 packets. Tolerates reordering across `BLOCKS - 1` blocks.
-const BLOCKS: u64 = 128;
+const WINDOW_BLOCKS: u64 = 128;
 
 /// The key of one epoch.
 struct Key {
@@ -26,15 +26,15 @@ struct Key {
 
 impl Key {
     /// Derives the key for the packet with this number.
-    fn of(secret: &Prk, number: u64) -> Self {
-        let epoch = number / EPOCH;
+    fn derive(secret: &Prk, number: u64) -> Self {
+        let epoch = number / PACKETS_PER_EPOCH;
         let info = [&epoch.to_be_bytes()[..]];
         let key = secret.expand(&info, &AES_256_GCM).expect("one key is within the limit of HKDF");
         Self { epoch, key: LessSafeKey::new(UnboundKey::from(key)) }
     }
 
     fn covers(&self, number: u64) -> bool {
-        self.epoch == number / EPOCH
+        self.epoch == number / PACKETS_PER_EPOCH
     }
 }
 
@@ -57,7 +57,7 @@ impl Sealer {
     /// Creates the sender. `secret` must never be reused, or nonces would repeat.
     pub(super) fn new(session: Session, secret: &[u8; 32]) -> Self {
         let secret = Prk::new_less_safe(HKDF_SHA256, secret);
-        Self { session, key: Key::of(&secret, 0), secret, next: 0 }
+        Self { session, key: Key::derive(&secret, 0), secret, next: 0 }
     }
 
     /// Appends the encrypted packet to `out`.
@@ -65,7 +65,7 @@ impl Sealer {
         let number = self.next;
         self.next += 1;
         if !self.key.covers(number) {
-            self.key = Key::of(&self.secret, number);
+            self.key = Key::derive(&self.secret, number);
         }
         out.extend_from_slice(&data_header(self.session, number));
         let start = out.len();
@@ -80,55 +80,57 @@ impl Sealer {
 pub(super) struct Opener {
     secret: Prk,
     key: Key,
-    seen: Window,
+    seen: ReplayWindow,
 }
 
 impl Opener {
     pub(super) fn new(secret: &[u8; 32]) -> Self {
         let secret = Prk::new_less_safe(HKDF_SHA256, secret);
-        Self { key: Key::of(&secret, 0), secret, seen: Window::new() }
+        Self { key: Key::derive(&secret, 0), secret, seen: ReplayWindow::new() }
     }
 
     /// Decrypts a packet in place and returns where its content is. Returns `None` if it is forged, replayed or too
     /// old.
     pub(super) fn open(&mut self, packet: &mut [u8]) -> Option<Range<usize>> {
         let number = packet_number(packet).filter(|number| self.seen.is_new(*number))?;
-        let other = (!self.key.covers(number)).then(|| Key::of(&self.secret, number));
+        let other = (!self.key.covers(number)).then(|| Key::derive(&self.secret, number));
         let key = &other.as_ref().unwrap_or(&self.key).key;
-        let content = key.open_in_place(nonce(number), Aad::empty(), &mut packet[HEADER..]).ok()?;
+        let content =
+            key.open_in_place(nonce(number), Aad::empty(), &mut packet[HEADER_LEN..]).ok()?;
         // Only an authentic packet may change the state.
         self.seen.insert(number);
         if let Some(newer) = other.filter(|other| other.epoch > self.key.epoch) {
             self.key = newer;
         }
-        Some(HEADER..HEADER + content.len())
+        Some(HEADER_LEN..HEADER_LEN + content.len())
     }
 }
 
 /// The numbers of recent packets, as a ring of bitmaps (RFC 6479).
-struct Window {
+struct ReplayWindow {
     /// Block of the highest number so far.
     top: u64,
-    blocks: [u64; BLOCKS as usize],
+    blocks: [u64; WINDOW_BLOCKS as usize],
 }
 
-impl Window {
+impl ReplayWindow {
     fn new() -> Self {
-        Self { top: 0, blocks: [0; BLOCKS as usize] }
+        Self { top: 0, blocks: [0; WINDOW_BLOCKS as usize] }
     }
 
     fn slot(block: u64) -> usize {
-        (block % BLOCKS) as usize
+        (block % WINDOW_BLOCKS) as usize
     }
 
     fn is_new(&self, number: u64) -> bool {
         let (block, bit) = (number / 64, 1 << (number % 64));
-        block > self.top || self.top - block < BLOCKS && self.blocks[Self::slot(block)] & bit == 0
+        block > self.top
+            || self.top - block < WINDOW_BLOCKS && self.blocks[Self::slot(block)] & bit == 0
     }
 
     fn insert(&mut self, number: u64) {
         let block = number / 64;
-        for entered in (self.top + 1..=block).take(BLOCKS as usize) {
+        for entered in (self.top + 1..=block).take(WINDOW_BLOCKS as usize) {
             self.blocks[Self::slot(entered)] = 0;
         }
         self.top = self.top.max(block);
@@ -170,20 +172,25 @@ mod tests {
 
     #[test]
     fn packets_behind_the_window_are_rejected() {
-        let top = 64 * (BLOCKS + 5);
+        let top = 64 * (WINDOW_BLOCKS + 5);
         check(&[(5, true), (top, true), (5, false), (64 * 6 - 1, false), (64 * 6, true)]);
     }
 
     #[test]
-    fn a_reused_block_of_the_window_starts_empty() {
-        let turn = 64 * BLOCKS;
+    fn reused_window_block_starts_empty() {
+        let turn = 64 * WINDOW_BLOCKS;
         check(&[(1, true), (turn + 2, true), (turn + 1, true), (9 * turn + 3, true)]);
         check(&[(65, true), (9 * turn + 200, true), (9 * turn + 65, true)]);
     }
 
     #[test]
-    fn packets_may_be_reordered_across_a_change_of_the_key() {
-        check(&[(EPOCH, true), (EPOCH - 1, true), (EPOCH + 1, true), (EPOCH - 1, false)]);
+    fn packets_may_be_reordered_across_a_key_change() {
+        check(&[
+            (PACKETS_PER_EPOCH, true),
+            (PACKETS_PER_EPOCH - 1, true),
+            (PACKETS_PER_EPOCH + 1, true),
+            (PACKETS_PER_EPOCH - 1, false),
+        ]);
         check(&[((1 << 56) - 1, true)]);
     }
 
@@ -191,15 +198,15 @@ mod tests {
     fn each_epoch_has_its_own_key() {
         let secret = Prk::new_less_safe(HKDF_SHA256, &SECRET);
         let opens = |key: Key| {
-            let text = &mut sealed(EPOCH, b"hello")[HEADER..];
-            key.key.open_in_place(nonce(EPOCH), Aad::empty(), text).is_ok()
+            let text = &mut sealed(PACKETS_PER_EPOCH, b"hello")[HEADER_LEN..];
+            key.key.open_in_place(nonce(PACKETS_PER_EPOCH), Aad::empty(), text).is_ok()
         };
-        assert!(opens(Key::of(&secret, EPOCH)));
-        assert!(!opens(Key::of(&secret, EPOCH - 1)));
+        assert!(opens(Key::derive(&secret, PACKETS_PER_EPOCH)));
+        assert!(!opens(Key::derive(&secret, PACKETS_PER_EPOCH - 1)));
     }
 
     #[test]
-    fn a_sender_never_repeats_a_number() {
+    fn sender_never_reuses_a_packet_number() {
         let (mut sealer, mut packets) = (Sealer::new(Session(1), &SECRET), Vec::new());
         (0..3).for_each(|_| sealer.seal(b"same", &mut packets));
         let numbers: Vec<_> = packets.chunks(4 + OVERHEAD).map(packet_number).collect();
@@ -207,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn forged_packets_are_rejected_and_leave_no_trace() {
+    fn forged_packets_are_rejected_without_changing_state() {
         let (packet, mut opener) = (sealed(9, b"hello"), Opener::new(&SECRET));
         assert!(!packet.windows(5).any(|part| part == b"hello"));
         assert_eq!(opened(&mut Opener::new(&[8; 32]), packet.clone()), None);
@@ -215,7 +222,7 @@ mod tests {
             assert_eq!(opened(&mut opener, packet[..at].to_vec()), None, "only {at} bytes");
         }
         // The bytes before the number only select the key.
-        for at in HEADER - 7..packet.len() {
+        for at in HEADER_LEN - 7..packet.len() {
             let mut changed = packet.clone();
             changed[at] ^= 0x80;
             assert_eq!(opened(&mut opener, changed), None, "byte {at} was changed");

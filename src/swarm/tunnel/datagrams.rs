@@ -7,11 +7,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use quinn::{Connection, SendDatagramError};
 
-use super::{Sent, TOGETHER};
+use super::{BATCH_SIZE, Sent};
 
 /// Maximum time a packet waits for space in the send buffer. Holding back senders is better than dropping packets, but
 /// one host must not delay packets for all others.
-const PATIENCE: Duration = Duration::from_millis(2);
+const SEND_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// The sending end.
 #[derive(Default)]
@@ -52,7 +52,7 @@ impl Datagrams {
         if self.is_stuck.load(Ordering::Relaxed) {
             return None;
         }
-        tokio::time::timeout(PATIENCE, connection.send_datagram_wait(packet)).await.ok()
+        tokio::time::timeout(SEND_TIMEOUT, connection.send_datagram_wait(packet)).await.ok()
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn receive(connection: &Connection, packets: &mut Vec<Bytes>) -
         let Ok(first) = connection.read_datagram().await else { return false };
         let more = std::iter::from_fn(|| connection.read_datagram().now_or_never()?.ok());
         // An empty datagram only tests the tunnel.
-        let all = std::iter::once(first).chain(more).take(TOGETHER);
+        let all = std::iter::once(first).chain(more).take(BATCH_SIZE);
         packets.extend(all.filter(|packet| !packet.is_empty()));
     }
     true

@@ -13,15 +13,15 @@ const WINDOW: u64 = 32 * 1024 * 1024;
 
 /// Disables congestion control: allows up to [`WINDOW`] unacknowledged bytes at any rate.
 #[derive(Debug, Clone)]
-pub(crate) struct NoPace;
+pub(crate) struct NoCongestionControl;
 
-impl ControllerFactory for NoPace {
+impl ControllerFactory for NoCongestionControl {
     fn build(self: Arc<Self>, _: Instant, _: u16) -> Box<dyn Controller> {
         Box::new(Self)
     }
 }
 
-impl Controller for NoPace {
+impl Controller for NoCongestionControl {
     fn on_congestion_event(&mut self, _: Instant, _: Instant, _: bool, _: u64) {}
 
     fn on_mtu_update(&mut self, _: u16) {}

@@ -15,18 +15,18 @@ use quinn::{AsyncUdpSocket, Connection, Side};
 use tokio::sync::mpsc;
 
 use super::cipher::{OVERHEAD, Opener, Sealer};
-use super::{Sent, TOGETHER};
+use super::{BATCH_SIZE, Sent};
 use crate::paths::{Batch, Paths, Session};
 
 /// Label for exporting keys from TLS (RFC 5705, 4).
-const LABEL: &[u8] = b"EXPORTER-muster-tunnel";
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-muster-tunnel";
 /// Minimum interval between probes. QUIC lowers the MTU after four large ones were lost.
-const PROBE_EVERY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Packets up to this size fit through every path that QUIC works on.
-const ALWAYS_FITS: usize = 1200 - OVERHEAD;
+const SAFE_PACKET_SIZE: usize = 1200 - OVERHEAD;
 
 /// Both directions of a tunnel.
-pub(super) struct Sealed {
+pub(super) struct SealedChannel {
     paths: Arc<Paths>,
     outgoing: Mutex<Outgoing>,
     incoming: tokio::sync::Mutex<(Opener, mpsc::Receiver<Batch>)>,
@@ -42,7 +42,7 @@ struct Outgoing {
 fn export(connection: &Connection, sender: Side) -> Option<(Session, [u8; 32])> {
     let context = if sender.is_client() { b"client" } else { b"server" };
     let mut material = [0; 4 + 32];
-    connection.export_keying_material(&mut material, LABEL, context).ok()?;
+    connection.export_keying_material(&mut material, EXPORTER_LABEL, context).ok()?;
     let [s0, s1, s2, s3, secret @ ..] = material;
     Some((Session(u32::from_be_bytes([s0, s1, s2, s3])), secret))
 }
@@ -54,7 +54,7 @@ fn n_segments(size: usize, others: &[&[u8]]) -> usize {
     1 + n_equal + usize::from(others.get(n_equal).is_some_and(|last| last.len() < size))
 }
 
-impl Sealed {
+impl SealedChannel {
     /// Starts to receive packets. Call it only once per connection; see [`Sealer::new`]. Returns `None` in the rare case
     /// that another tunnel has the same session.
     pub(super) fn new(connection: &Connection, paths: &Arc<Paths>) -> Option<Self> {
@@ -103,7 +103,7 @@ impl Sealed {
                 Err(_) => sent.closed += n,
             }
         }
-        self.probe(connection, (largest > ALWAYS_FITS).then_some(packet_max));
+        self.probe(connection, (largest > SAFE_PACKET_SIZE).then_some(packet_max));
         sent
     }
 
@@ -141,7 +141,7 @@ impl Sealed {
         let now = Instant::now();
         let next = &mut self.outgoing().next_probes[usize::from(large.is_some())];
         if now >= *next {
-            *next = now + PROBE_EVERY;
+            *next = now + PROBE_INTERVAL;
             // The tunnel may have closed, or its MTU may have changed.
             let _ = connection.send_datagram(vec![0; large.unwrap_or_default()].into());
         }
@@ -172,7 +172,7 @@ impl Sealed {
                     packet.advance(content.start);
                     Some(packet.freeze())
                 }));
-                next = (packets.len() < TOGETHER).then(|| batches.try_recv().ok()).flatten();
+                next = (packets.len() < BATCH_SIZE).then(|| batches.try_recv().ok()).flatten();
             }
         }
         true

@@ -6,22 +6,22 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::incoming::Incoming;
-use crate::testing::{Host, check_carries, founder, member, opened, soon};
-use crate::tls::{ALPN_DATAGRAMS, Ground, Members};
+use crate::testing::{Host, assert_delivers, founder, member, tunnel_pair, with_timeout};
+use crate::tls::{ALPN_DATAGRAMS, Members, TlsContext};
 use crate::transport::TransportError;
-use crate::tunnels::TUNNELS_OF_ONE_MAX;
+use crate::tunnels::TUNNELS_PER_PEER_MAX;
 
 /// Opens a tunnel like an agent that only knows QUIC datagrams. Returns both ends.
-async fn opened_by_older(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
-    let ground = Ground {
+async fn legacy_tunnel_pair(from: &Host, to: &mut Host) -> (Tunnel, Tunnel) {
+    let ground = TlsContext {
         trust: watch::channel(from.identity.trust().unwrap()).1,
-        shown: watch::channel(tls::certified(&from.identity).unwrap()).1,
+        shown: watch::channel(tls::certified_keys(&from.identity).unwrap()).1,
         members: watch::channel(Members::default()).1,
         clock: from.clock.clone(),
     };
     let client = endpoint::tunnel_client(tls::client(&ground, ALPN_DATAGRAMS).unwrap()).unwrap();
     let opening = from.transport.shared.open_tunnel(&client, to.id(), to.address());
-    let ours = soon("a tunnel", opening).await.unwrap();
+    let ours = with_timeout("a tunnel", opening).await.unwrap();
     assert!(matches!(ours.carrier, Carrier::Datagrams(_)));
     (ours, to.tunnel().await)
 }
@@ -31,10 +31,10 @@ async fn send(tunnel: &Tunnel, packets: &[&[u8]]) -> Sent {
 }
 
 /// A client may only learn about its rejection after it has completed the handshake (RFC 8446, 2).
-async fn comes_to_nothing(from: &Host, to: &mut Host) {
-    match soon("an answer", from.transport.tunnel(to.id(), to.address())).await {
+async fn assert_rejected(from: &Host, to: &mut Host) {
+    match with_timeout("an answer", from.transport.tunnel(to.id(), to.address())).await {
         Err(error) => assert!(matches!(error, TransportError::Refused { .. }), "{error:?}"),
-        Ok(tunnel) => soon("the end", tunnel.ended()).await,
+        Ok(tunnel) => with_timeout("the end", tunnel.ended()).await,
     }
     while let Ok(incoming) = to.inbox.try_recv() {
         assert!(!matches!(incoming, Incoming::Tunnel(_)), "it was let in");
@@ -45,15 +45,15 @@ async fn comes_to_nothing(from: &Host, to: &mut Host) {
 async fn packets_of_any_size_go_both_ways_with_current_and_older_agents() {
     let a = founder();
     let mut b = member(&a);
-    for (at_a, at_b) in [opened(&a, &mut b).await, opened_by_older(&a, &mut b).await] {
+    for (at_a, at_b) in [tunnel_pair(&a, &mut b).await, legacy_tunnel_pair(&a, &mut b).await] {
         assert_eq!((at_a.peer(), at_b.peer()), (b.id(), a.id()));
         for (from, to) in [(&at_a, &at_b), (&at_b, &at_a)] {
             let most = from.packet_max();
             assert!(most > 1000, "{most} bytes are less than a path must carry");
-            check_carries(from, to, &[most]).await;
-            check_carries(from, to, &[20, 900, 900, 30, 900, most, most, 1]).await;
+            assert_delivers(from, to, &[most]).await;
+            assert_delivers(from, to, &[20, 900, 900, 30, 900, most, most, 1]).await;
             // More than the kernel takes at once.
-            check_carries(from, to, &[1000; 70]).await;
+            assert_delivers(from, to, &[1000; 70]).await;
         }
     }
 }
@@ -62,12 +62,12 @@ async fn packets_of_any_size_go_both_ways_with_current_and_older_agents() {
 async fn only_probes_go_through_quic() {
     let a = founder();
     let mut b = member(&a);
-    let (at_a, at_b) = opened(&a, &mut b).await;
+    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     for _ in 0..100 {
-        check_carries(&at_a, &at_b, &[1000; 10]).await;
+        assert_delivers(&at_a, &at_b, &[1000; 10]).await;
     }
     let datagrams = || at_a.connection.stats().frame_tx.datagram;
-    soon("a probe", async {
+    with_timeout("a probe", async {
         while datagrams() == 0 {
             tokio::task::yield_now().await;
         }
@@ -78,77 +78,77 @@ async fn only_probes_go_through_quic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_way_that_carries_jumbo_frames_is_found_to() {
+async fn mtu_discovery_detects_jumbo_frames() {
     let a = founder();
     let mut b = member(&a);
-    let (at_a, at_b) = opened(&a, &mut b).await;
+    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     // Loopback has a larger MTU than jumbo frames.
     let grown = async {
         while at_a.packet_max() < 6_400 {
             tokio::task::yield_now().await;
         }
     };
-    soon("large packets", grown).await;
-    check_carries(&at_a, &at_b, &[at_a.packet_max(); 12]).await;
+    with_timeout("large packets", grown).await;
+    assert_delivers(&at_a, &at_b, &[at_a.packet_max(); 12]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_packet_that_is_too_large_is_refused_and_the_next_one_gets_through() {
+async fn oversized_packet_is_rejected_without_blocking_the_next() {
     let a = founder();
     let mut b = member(&a);
-    for (at_a, at_b) in [opened(&a, &mut b).await, opened_by_older(&a, &mut b).await] {
+    for (at_a, at_b) in [tunnel_pair(&a, &mut b).await, legacy_tunnel_pair(&a, &mut b).await] {
         let sent = send(&at_a, &[&[0; 60_000], b"small"]).await;
         assert_eq!(sent, Sent { packets: 1, bytes: 5, too_large: 1, ..Sent::default() });
         let mut packets = Vec::new();
-        assert!(soon("a packet", at_b.receive(&mut packets)).await);
+        assert!(with_timeout("a packet", at_b.receive(&mut packets)).await);
         assert_eq!(packets, ["small"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_removed_loses_its_tunnels_and_gets_no_other() {
+async fn removed_host_loses_its_tunnels_and_cannot_reopen_them() {
     let mut a = founder();
     let mut b = member(&a);
-    let (at_a, at_b) = opened(&a, &mut b).await;
+    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     assert_eq!(send(&at_b, &[b"late"]).await.packets, 1);
     a.transport.set_refused(BTreeSet::from([b.id().clone()]));
-    soon("the end", at_a.ended()).await;
+    with_timeout("the end", at_a.ended()).await;
     for tunnel in [&at_a, &at_b] {
-        assert!(!soon("the end", tunnel.receive(&mut Vec::new())).await);
+        assert!(!with_timeout("the end", tunnel.receive(&mut Vec::new())).await);
     }
     assert_eq!(send(&at_a, &[b"x"]).await, Sent { closed: 1, ..Sent::default() });
-    comes_to_nothing(&b, &mut a).await;
+    assert_rejected(&b, &mut a).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_of_another_cluster_gets_no_tunnel() {
+async fn host_from_another_cluster_cannot_open_a_tunnel() {
     let (mut a, stranger) = (founder(), founder());
-    comes_to_nothing(&stranger, &mut a).await;
+    assert_rejected(&stranger, &mut a).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_host_cannot_have_any_number_of_tunnels() {
+async fn tunnels_are_limited_per_host() {
     let a = founder();
     let mut b = member(&a);
     let mut kept = Vec::new();
-    for _ in 0..TUNNELS_OF_ONE_MAX {
-        kept.push(opened(&a, &mut b).await);
+    for _ in 0..TUNNELS_PER_PEER_MAX {
+        kept.push(tunnel_pair(&a, &mut b).await);
     }
-    let more = soon("an answer", a.transport.tunnel(b.id(), b.address())).await;
+    let more = with_timeout("an answer", a.transport.tunnel(b.id(), b.address())).await;
     assert!(matches!(more, Err(TransportError::Refused { .. })), "{more:?}");
     let (here, there) = &kept[0];
     here.close();
-    soon("the end", there.ended()).await;
-    opened(&a, &mut b).await;
+    with_timeout("the end", there.ended()).await;
+    tunnel_pair(&a, &mut b).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_reads_is_dropped_and_holds_nobody_up() {
+async fn unread_packets_are_dropped_without_blocking() {
     let a = founder();
     let mut b = member(&a);
-    let (at_a, at_b) = opened(&a, &mut b).await;
+    let (at_a, at_b) = tunnel_pair(&a, &mut b).await;
     for _ in 0..10_000 {
-        assert_eq!(soon("room", send(&at_a, &[&[1; 1000]])).await.packets, 1);
+        assert_eq!(with_timeout("room", send(&at_a, &[&[1; 1000]])).await.packets, 1);
     }
     // Far more was sent than the queue holds. New packets arrive once it is read again.
     let (mut packets, mut n_old) = (Vec::new(), 0);
@@ -159,6 +159,6 @@ async fn what_nobody_reads_is_dropped_and_holds_nobody_up() {
             n_old += packets.len();
         }
     };
-    soon("a new packet", recovers).await;
+    with_timeout("a new packet", recovers).await;
     assert!(n_old < 10_000, "nothing was dropped");
 }

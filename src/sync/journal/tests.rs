@@ -12,18 +12,18 @@ use crate::send;
 use crate::tests::{change, changes, content, write};
 
 /// Name of the copy.
-const PART: &str = "data";
+const COPY_NAME: &str = "data";
 
 /// A folder, and its copy with a journal.
-struct Bench {
+struct Fixture {
     from: TempDir,
     to: TempDir,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        fs::create_dir_all(to.path().join("copies").join(PART)).unwrap();
+        fs::create_dir_all(to.path().join("copies").join(COPY_NAME)).unwrap();
         Self { from, to }
     }
 
@@ -31,12 +31,12 @@ impl Bench {
         self.to.path().join("copies")
     }
 
-    fn at(&self) -> PathBuf {
+    fn journal_dir(&self) -> PathBuf {
         self.to.path().join("journal")
     }
 
     fn journal(&self) -> Journal {
-        Journal::begin(&self.root(), &self.at()).unwrap()
+        Journal::begin(&self.root(), &self.journal_dir()).unwrap()
     }
 
     /// Returns the number of received bytes.
@@ -45,14 +45,14 @@ impl Bench {
         let progress = Progress::default();
         std::thread::scope(|scope| {
             let sender = scope.spawn(move || send(self.from.path(), Pass::Early, &here, &here));
-            journal.receive(PART, pass, (&there, &there), &progress).unwrap();
+            journal.receive(COPY_NAME, pass, (&there, &there), &progress).unwrap();
             sender.join().unwrap().unwrap();
         });
         progress.received.load(Ordering::Relaxed)
     }
 
     fn apply(&self) -> Option<String> {
-        apply(&self.root(), &self.at()).unwrap()
+        apply(&self.root(), &self.journal_dir()).unwrap()
     }
 
     /// Makes a round with all steps, and returns the number of received bytes.
@@ -66,17 +66,17 @@ impl Bench {
 
     #[track_caller]
     fn check(&self) {
-        assert_eq!(content(&self.root().join(PART)), content(self.from.path()));
+        assert_eq!(content(&self.root().join(COPY_NAME)), content(self.from.path()));
     }
 }
 
 #[test]
-fn the_copy_stays_as_it_is_until_the_journal_is_complete() {
-    let bench = Bench::new();
+fn copy_is_unchanged_until_the_journal_is_committed() {
+    let bench = Fixture::new();
     write(&bench.from.path().join("file"), b"one");
     assert_eq!(bench.apply(), None);
     bench.round("one");
-    let before = content(&bench.root().join(PART));
+    let before = content(&bench.root().join(COPY_NAME));
     write(&bench.from.path().join("file"), b"two!");
     fs::create_dir(bench.from.path().join("folder")).unwrap();
     let mut journal = bench.journal();
@@ -84,14 +84,14 @@ fn the_copy_stays_as_it_is_until_the_journal_is_complete() {
     bench.receive(&mut journal, Pass::Last);
     drop(journal);
     assert_eq!(bench.apply().as_deref(), Some("one"));
-    assert_eq!(content(&bench.root().join(PART)), before);
+    assert_eq!(content(&bench.root().join(COPY_NAME)), before);
     assert_eq!(bench.round("two"), 4);
     bench.check();
 }
 
 #[test]
-fn a_journal_can_be_applied_again_after_each_step() {
-    let bench = Bench::new();
+fn journal_can_be_replayed_after_any_step() {
+    let bench = Fixture::new();
     let at = |name: &str| bench.from.path().join(name);
     write(&at("grows"), &[1; 20_000]);
     write(&at("shrinks"), &[2; 20_000]);
@@ -108,8 +108,8 @@ fn a_journal_can_be_applied_again_after_each_step() {
     let mut journal = bench.journal();
     bench.receive(&mut journal, Pass::Last);
     journal.commit("two").unwrap();
-    let steps = fs::read(bench.at().join(STEPS)).unwrap();
-    let blocks = File::open(bench.at().join(BLOCKS)).unwrap();
+    let steps = fs::read(bench.journal_dir().join(STEPS_FILE)).unwrap();
+    let blocks = File::open(bench.journal_dir().join(BLOCKS_FILE)).unwrap();
     for length in (0..steps.len()).step_by(97) {
         // The host loses power in the middle.
         assert!(replay(&bench.root(), &steps[..length], &blocks).is_err());
@@ -119,9 +119,9 @@ fn a_journal_can_be_applied_again_after_each_step() {
 }
 
 #[test]
-fn little_is_left_for_the_last_pass() {
+fn final_pass_transfers_only_remaining_changes() {
     const SIZE: usize = 8_000_000;
-    let bench = Bench::new();
+    let bench = Fixture::new();
     let path = bench.from.path().join("large");
     fs::write(&path, vec![1; SIZE]).unwrap();
     bench.round("one");
@@ -146,8 +146,8 @@ fn little_is_left_for_the_last_pass() {
 }
 
 #[test]
-fn a_file_whose_time_may_stay_the_same_is_compared_in_the_next_round() {
-    let bench = Bench::new();
+fn file_with_a_racy_mtime_is_compared_in_the_next_round() {
+    let bench = Fixture::new();
     let path = bench.from.path().join("file");
     fs::write(&path, "before").unwrap();
     let time = fs::metadata(&path).unwrap().modified().unwrap();
@@ -162,10 +162,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(30))]
 
     #[test]
-    fn each_round_copies_the_folder_as_it_is_in_the_last_pass(
+    fn each_round_matches_the_folder_at_its_final_pass(
         rounds in prop::collection::vec((changes(), changes()), 1..4)
     ) {
-        let bench = Bench::new();
+        let bench = Fixture::new();
         for (early, last) in rounds {
             let mut journal = bench.journal();
             early.iter().for_each(|one| change(bench.from.path(), one));
@@ -174,7 +174,7 @@ proptest! {
             bench.receive(&mut journal, Pass::Last);
             journal.commit("").unwrap();
             bench.apply();
-            prop_assert_eq!(content(&bench.root().join(PART)), content(bench.from.path()));
+            prop_assert_eq!(content(&bench.root().join(COPY_NAME)), content(bench.from.path()));
         }
     }
 }

@@ -9,16 +9,16 @@ use crate::send::send_at;
 
 /// How a copy is updated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum UpdateMode {
     Direct,
     Journal,
 }
 
 /// A folder and its copy.
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) from: PathBuf,
     pub(super) to: PathBuf,
-    pub(super) way: Way,
+    pub(super) way: UpdateMode,
     /// Whether the sender's messages lack the fields that older versions do not have.
     pub(super) is_old_sender: bool,
     top: TempDir,
@@ -35,8 +35,8 @@ pub(super) struct Cost {
     pub(super) total: u64,
 }
 
-impl Bench {
-    pub(super) fn new(way: Way) -> Self {
+impl Fixture {
+    pub(super) fn new(way: UpdateMode) -> Self {
         let top = tempfile::tempdir_in("/var/tmp").unwrap();
         let [from, to] = ["from", "to"].map(|name| top.path().join(name));
         [&from, &to].into_iter().for_each(|folder| fs::create_dir(folder).unwrap());
@@ -44,7 +44,7 @@ impl Bench {
     }
 
     pub(super) fn both() -> [Self; 2] {
-        [Way::Direct, Way::Journal].map(Self::new)
+        [UpdateMode::Direct, UpdateMode::Journal].map(Self::new)
     }
 
     pub(super) fn journal(&self) -> io::Result<Journal> {
@@ -62,7 +62,7 @@ impl Bench {
         std::thread::scope(|scope| {
             let sender = scope.spawn(|| send_at(now, &self.from, Pass::Early, &here, &here));
             let received = match self.is_old_sender {
-                true => receive((&mut Old { from: &there, message: [].into() }, &there)),
+                true => receive((&mut LegacySender { from: &there, message: [].into() }, &there)),
                 false => receive((&mut &there, &there)),
             };
             there.shutdown(Shutdown::Both).unwrap();
@@ -72,7 +72,7 @@ impl Bench {
 
     /// Updates the copy. `tap` gets the requests as well.
     pub(super) fn run(&self, progress: &Progress, tap: impl Write) -> io::Result<()> {
-        if self.way == Way::Direct {
+        if self.way == UpdateMode::Direct {
             return self.connect(|(from, to)| {
                 receive(&self.to, Pass::Early, (from, Tee(to, tap)), progress)
             });
@@ -94,7 +94,9 @@ impl Bench {
         let (progress, mut requests) = (Progress::default(), Vec::new());
         self.run(&progress, &mut requests).unwrap();
         let (mut requested, mut rest) = (Vec::new(), requests.as_slice());
-        while let (wire::Ask::Content { path, runs, .. }, _) = wire::read(&mut rest).unwrap() {
+        while let (wire::ReceiverMessage::Content { path, runs, .. }, _) =
+            wire::read(&mut rest).unwrap()
+        {
             assert_eq!(runs, !self.is_old_sender);
             requested.push(path.0.display().to_string());
         }
@@ -129,12 +131,12 @@ impl<A: Write, B: Write> Write for Tee<A, B> {
 }
 
 /// Turns messages into those of an older sender.
-struct Old<'s> {
+struct LegacySender<'s> {
     from: &'s UnixStream,
     message: std::collections::VecDeque<u8>,
 }
 
-impl Read for Old<'_> {
+impl Read for LegacySender<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.message.is_empty() {
             let (mut item, bytes) = wire::read(&mut self.from)?;
@@ -152,17 +154,18 @@ impl Read for Old<'_> {
 
 /// Runs the calling test again in a process of its own, without root's privileges if `is_unprivileged`. Returns true
 /// in that process.
-pub(super) fn is_own_process(is_unprivileged: bool) -> bool {
+pub(super) fn run_isolated(is_unprivileged: bool) -> bool {
     use std::os::unix::process::CommandExt;
-    const MARK: &str = "MUSTER_TEST_OWN_PROCESS";
-    const NOBODY: u32 = 65534;
-    if std::env::var_os(MARK).is_some() {
+    const CHILD_ENV: &str = "MUSTER_TEST_OWN_PROCESS";
+    const NOBODY_UID: u32 = 65534;
+    if std::env::var_os(CHILD_ENV).is_some() {
         return true;
     }
     let mut test = Command::new("/proc/self/exe");
-    test.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]).env(MARK, "1");
+    test.args(["--exact", "--nocapture", std::thread::current().name().unwrap()])
+        .env(CHILD_ENV, "1");
     if is_unprivileged && rustix::process::geteuid().is_root() {
-        test.uid(NOBODY).gid(NOBODY);
+        test.uid(NOBODY_UID).gid(NOBODY_UID);
     }
     let output = test.stderr(Stdio::inherit()).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);

@@ -1,6 +1,6 @@
 //! Which files are compared again, and which are not.
 
-use super::bench::{Bench, Way};
+use super::bench::{Fixture, UpdateMode};
 use super::*;
 
 const NOTHING: [&str; 0] = [];
@@ -15,8 +15,8 @@ fn overwrite(path: &Path, content: &[u8]) {
 }
 
 #[test]
-fn a_replaced_file_with_the_same_size_and_time_is_copied() {
-    for bench in Bench::both() {
+fn replaced_file_with_the_same_size_and_time_is_copied() {
+    for bench in Fixture::both() {
         for (folder, version) in [("current", b"1.2.3"), ("next", b"1.2.4")] {
             fs::create_dir(bench.from.join(folder)).unwrap();
             write(&bench.from.join(folder).join("version"), version);
@@ -31,7 +31,7 @@ fn a_replaced_file_with_the_same_size_and_time_is_copied() {
 
 #[test]
 fn only_files_that_changed_on_either_side_are_compared() {
-    for bench in Bench::both() {
+    for bench in Fixture::both() {
         for name in ["original", "copy", "same", "linked"] {
             write(&bench.from.join(name), b"one");
         }
@@ -48,8 +48,8 @@ fn only_files_that_changed_on_either_side_are_compared() {
 }
 
 #[test]
-fn a_file_with_a_recent_ctime_is_compared_again() {
-    let bench = Bench::new(Way::Direct);
+fn file_with_a_recent_ctime_is_compared_again() {
+    let bench = Fixture::new(UpdateMode::Direct);
     let path = bench.from.join("file");
     write(&path, b"one");
     let found = fs::metadata(&path).unwrap();
@@ -58,12 +58,12 @@ fn a_file_with_a_recent_ctime_is_compared_again() {
     let mut index = crate::index::Index::load(&bench.to).unwrap();
     index.add(stamp, &found);
     index.save().unwrap();
-    assert!(!crate::index::Index::load(&bench.to).unwrap().has(stamp, &found));
+    assert!(!crate::index::Index::load(&bench.to).unwrap().contains(stamp, &found));
 }
 
 #[test]
-fn a_copy_without_an_index_is_compared_once() {
-    for bench in Bench::both() {
+fn copy_without_an_index_is_compared_once() {
+    for bench in Fixture::both() {
         for (name, original, copy) in [("same", b"one", b"one"), ("stale", b"new", b"old")] {
             write(&bench.from.join(name), original);
             write(&bench.to.join(name), copy);
@@ -77,17 +77,17 @@ fn a_copy_without_an_index_is_compared_once() {
 }
 
 #[test]
-fn the_journal_uses_the_index_of_the_first_copy() {
-    let mut bench = Bench::new(Way::Direct);
+fn journal_reuses_the_initial_copy_index() {
+    let mut bench = Fixture::new(UpdateMode::Direct);
     write(&bench.from.join("file"), b"one");
     bench.update();
-    bench.way = Way::Journal;
+    bench.way = UpdateMode::Journal;
     assert_eq!(bench.update().requested, NOTHING);
 }
 
 #[test]
-fn the_last_pass_of_a_local_copy_finds_the_change_and_deletes_the_index() {
-    let bench = Bench::new(Way::Direct);
+fn final_local_pass_finds_the_change_and_deletes_the_index() {
+    let bench = Fixture::new(UpdateMode::Direct);
     let index = bench.to.with_file_name(".to.muster-index");
     write(&bench.from.join("file"), b"one");
     bench.update();
@@ -99,9 +99,9 @@ fn the_last_pass_of_a_local_copy_finds_the_change_and_deletes_the_index() {
 }
 
 #[test]
-fn a_change_between_the_passes_of_a_journal_is_copied() {
+fn change_between_journal_passes_is_copied() {
     for is_old_sender in [false, true] {
-        let mut bench = Bench::new(Way::Journal);
+        let mut bench = Fixture::new(UpdateMode::Journal);
         bench.is_old_sender = is_old_sender;
         let path = bench.from.join("file");
         write(&path, b"one");
@@ -118,10 +118,10 @@ fn a_change_between_the_passes_of_a_journal_is_copied() {
 }
 
 #[test]
-fn files_of_an_older_sender_are_compared_by_size_and_time() {
-    for mut bench in Bench::both() {
+fn files_from_a_legacy_sender_are_compared_by_size_and_mtime() {
+    for mut bench in Fixture::both() {
         bench.is_old_sender = true;
-        let mut blocks = [[1; BLOCK], [0; BLOCK], [2; BLOCK]].concat();
+        let mut blocks = [[1; BLOCK_SIZE], [0; BLOCK_SIZE], [2; BLOCK_SIZE]].concat();
         write(&bench.from.join("file"), &blocks);
         bench.update();
         assert_eq!(bench.update().requested, NOTHING);
@@ -133,8 +133,8 @@ fn files_of_an_older_sender_are_compared_by_size_and_time() {
 }
 
 #[test]
-fn a_link_that_becomes_a_folder_is_not_followed() {
-    for bench in Bench::both() {
+fn symlink_replaced_by_a_folder_is_not_followed() {
+    for bench in Fixture::both() {
         let outside = bench.to.with_file_name("outside");
         fs::create_dir(&outside).unwrap();
         write(&outside.join("file"), b"same");
@@ -154,12 +154,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
-    fn the_index_hides_no_change(rounds in prop::collection::vec(changes(), 1..4), is_direct: bool) {
-        let bench = Bench::new(if is_direct { Way::Direct } else { Way::Journal });
+    fn index_never_hides_a_change(rounds in prop::collection::vec(changes(), 1..4), is_direct: bool) {
+        let bench = Fixture::new(if is_direct { UpdateMode::Direct } else { UpdateMode::Journal });
         for changes in rounds {
             changes.iter().for_each(|one| change(&bench.from, one));
             // Only inode and ctime are left to tell files of one size apart.
-            content(&bench.from).keys().for_each(|path| set_time(&bench.from.join(path), OLD).unwrap());
+            content(&bench.from).keys().for_each(|path| set_time(&bench.from.join(path), OLD_MTIME).unwrap());
             bench.update();
             bench.check();
         }

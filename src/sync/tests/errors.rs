@@ -1,18 +1,18 @@
 //! Errors fail the copy and name the path.
 
-use super::bench::{Bench, Way, is_own_process};
+use super::bench::{Fixture, UpdateMode, run_isolated};
 use super::*;
-use crate::wire::{Ask, Item, Name};
+use crate::wire::{Item, ReceiverMessage, RelativePath};
 
 #[test]
-fn a_path_that_cannot_be_read_fails_the_copy() {
-    if !is_own_process(true) {
+fn unreadable_source_fails_the_copy() {
+    if !run_isolated(true) {
         return;
     }
     // The path whose mode changes, its mode, and the path in the error.
     let cases = [("a/file", 0o000, "a/file"), ("a", 0o400, "a/file"), ("a", 0o100, "a")];
     for (path, mode, named) in cases {
-        for bench in Bench::both() {
+        for bench in Fixture::both() {
             fs::create_dir(bench.from.join("a")).unwrap();
             write(&bench.from.join("a/file"), b"one");
             bench.update();
@@ -28,11 +28,11 @@ fn a_path_that_cannot_be_read_fails_the_copy() {
 }
 
 #[test]
-fn a_copy_that_cannot_be_read_fails_the_copy() {
-    if !is_own_process(true) {
+fn unreadable_destination_fails_the_copy() {
+    if !run_isolated(true) {
         return;
     }
-    for bench in Bench::both() {
+    for bench in Fixture::both() {
         fs::create_dir(bench.from.join("a")).unwrap();
         write(&bench.from.join("a/file"), b"one");
         bench.update();
@@ -44,10 +44,14 @@ fn a_copy_that_cannot_be_read_fails_the_copy() {
 }
 
 /// Requests a path from a sender, and returns its messages.
-fn answer(from: &Path, path: &str) -> Vec<Item> {
+fn request_path(from: &Path, path: &str) -> Vec<Item> {
     let (mut asks, mut sent) = (Vec::new(), Vec::new());
-    let ask = Ask::Content { path: Name(path.into()), block: BLOCK, runs: false };
-    [ask, Ask::End].iter().for_each(|ask| wire::write(&mut asks, ask, &[]).unwrap());
+    let ask = ReceiverMessage::Content {
+        path: RelativePath(path.into()),
+        block: BLOCK_SIZE,
+        runs: false,
+    };
+    [ask, ReceiverMessage::End].iter().for_each(|ask| wire::write(&mut asks, ask, &[]).unwrap());
     let result = send(from, Pass::Last, asks.as_slice(), &mut sent);
     let mut sent = sent.as_slice();
     let items: Vec<Item> = std::iter::from_fn(|| Some(wire::read(&mut sent).ok()?.0)).collect();
@@ -56,44 +60,44 @@ fn answer(from: &Path, path: &str) -> Vec<Item> {
 }
 
 #[test]
-fn a_file_that_no_longer_exists_is_skipped() {
-    let bench = Bench::new(Way::Direct);
+fn deleted_file_is_skipped() {
+    let bench = Fixture::new(UpdateMode::Direct);
     write(&bench.from.join("file"), b"one");
     write(&bench.to.join("outside"), b"two");
     symlink(&bench.to, bench.from.join("link")).unwrap();
     for path in ["missing", "file/below", "link", "link/outside"] {
-        let items = answer(&bench.from, path);
+        let items = request_path(&bench.from, path);
         assert!(items.iter().any(|item| matches!(item, Item::ContentEnd { about: None, .. })));
         assert_eq!(items.last(), Some(&Item::End));
     }
 }
 
 #[test]
-fn a_path_outside_of_the_folder_is_not_sent() {
-    let bench = Bench::new(Way::Direct);
+fn path_outside_the_folder_is_not_sent() {
+    let bench = Fixture::new(UpdateMode::Direct);
     let outside = bench.to.join("outside");
     write(&outside, b"two");
     for path in ["../to/outside", outside.to_str().unwrap()] {
-        let last = answer(&bench.from, path).pop();
+        let last = request_path(&bench.from, path).pop();
         assert!(matches!(last, Some(Item::Failed { reason }) if reason.contains("leads out")));
     }
     for name in ["", ".", "..", "a/", "a/.", "a/b", "/"] {
-        assert!(Name(name.into()).entry().is_err(), "{name}");
+        assert!(RelativePath(name.into()).entry().is_err(), "{name}");
     }
 }
 
 #[test]
-fn a_deleted_folder_does_not_empty_the_copy() {
-    let bench = Bench::new(Way::Direct);
+fn deleted_folder_does_not_empty_the_copy() {
+    let bench = Fixture::new(UpdateMode::Direct);
     let folder = File::open(&bench.from).unwrap();
     fs::remove_dir(&bench.from).unwrap();
-    let last = answer(&path_of(&folder), "file").pop();
+    let last = request_path(&path_of(&folder), "file").pop();
     assert!(matches!(last, Some(Item::Failed { reason }) if reason.contains("was deleted")));
 }
 
 #[test]
-fn a_journal_is_neither_committed_after_an_error_nor_overwritten_before_it_is_applied() {
-    let bench = Bench::new(Way::Journal);
+fn journal_rejects_commit_after_error_and_overwrite_before_apply() {
+    let bench = Fixture::new(UpdateMode::Journal);
     let (mut journal, progress) = (bench.journal().unwrap(), Progress::default());
     let closed = (std::io::empty(), std::io::sink());
     journal.receive("to", Pass::Last, closed, &progress).unwrap_err();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::values::{Found, number, percent};
+use super::values::{Problems, number, percent};
 use super::{SCALE_RULES_MAX, default_rule};
 use muster_compose::project::parse_bytes;
 use muster_core::model::{Aggregate, HttpUrl, ScaleMetric, ScaleRule, ScaleTarget, ServiceName};
@@ -43,16 +43,20 @@ const KINDS: [(&str, &str); 7] = [
 ];
 
 /// Number of metrics with a short form.
-const N_SHORT: usize = 4;
+const N_SHORT_FORMS: usize = 4;
 
 /// Returns all rules, the short forms first.
-pub(super) fn rules(service: &str, all: &Map<String, Value>, found: &mut Found) -> Vec<ScaleRule> {
+pub(super) fn rules(
+    service: &str,
+    all: &Map<String, Value>,
+    found: &mut Problems,
+) -> Vec<ScaleRule> {
     let mut rules = Vec::new();
-    for (kind, remedy) in KINDS.iter().take(N_SHORT) {
+    for (kind, remedy) in KINDS.iter().take(N_SHORT_FORMS) {
         let Some(value) = all.get(*kind) else { continue };
-        match of_replicas(kind, value) {
+        match builtin_target(kind, value) {
             Some(rule) => rules.push(rule),
-            None => found.wrong(kind, format!("`{value}` is not a valid target"), remedy),
+            None => found.add(kind, format!("`{value}` is not a valid target"), remedy),
         }
     }
     match all.get("metrics") {
@@ -62,15 +66,15 @@ pub(super) fn rules(service: &str, all: &Map<String, Value>, found: &mut Found) 
                 rules.extend(rule(service, metric, &format!("metrics[{index}]"), found));
             }
             if metrics.is_empty() {
-                found.wrong("metrics", "it contains no metric", KINDS[N_SHORT].1);
+                found.add("metrics", "it contains no metric", KINDS[N_SHORT_FORMS].1);
             }
         }
-        Some(_) => found.wrong("metrics", "it is not a list", KINDS[N_SHORT].1),
+        Some(_) => found.add("metrics", "it is not a list", KINDS[N_SHORT_FORMS].1),
     }
     if rules.len() > SCALE_RULES_MAX {
         let reason =
             format!("{} metrics are more than the maximum of {SCALE_RULES_MAX}", rules.len());
-        found.wrong("metrics", reason, "use fewer metrics");
+        found.add("metrics", reason, "use fewer metrics");
     }
     if rules.is_empty() && found.problems.is_empty() {
         rules.push(default_rule());
@@ -80,7 +84,7 @@ pub(super) fn rules(service: &str, all: &Map<String, Value>, found: &mut Found) 
 
 /// Parses a target for a metric that is always measured: `70`, `{utilization: 70}` or
 /// `{per_replica: 0.5}`.
-fn of_replicas(kind: &str, value: &Value) -> Option<ScaleRule> {
+fn builtin_target(kind: &str, value: &Value) -> Option<ScaleRule> {
     let metric = match kind {
         "cpu" => ScaleMetric::Cpu,
         "memory" => ScaleMetric::Memory,
@@ -110,10 +114,10 @@ fn of_replicas(kind: &str, value: &Value) -> Option<ScaleRule> {
 }
 
 /// Parses an item of `metrics`.
-fn rule(service: &str, value: &Value, path: &str, found: &mut Found) -> Option<ScaleRule> {
+fn rule(service: &str, value: &Value, path: &str, found: &mut Problems) -> Option<ScaleRule> {
     let names = || KINDS.map(|(kind, _)| kind).join(", ");
     let Some(all) = value.as_object() else {
-        found.wrong(path, format!("`{value}` is not a metric"), &format!("use one of {}", names()));
+        found.add(path, format!("`{value}` is not a metric"), &format!("use one of {}", names()));
         return None;
     };
     let kinds = KINDS.iter().filter(|(kind, _)| all.contains_key(*kind));
@@ -123,14 +127,14 @@ fn rule(service: &str, value: &Value, path: &str, found: &mut Found) -> Option<S
             0 => "it contains no known metric",
             _ => "it contains several metrics",
         };
-        found.wrong(path, reason, &format!("use exactly one of {}", names()));
+        found.add(path, reason, &format!("use exactly one of {}", names()));
         return None;
     };
     if matches!(*kind, "cpu" | "memory" | "connections" | "requests") {
-        found.only(path, all, &[kind]);
-        let rule = of_replicas(kind, &all[*kind]);
+        found.check_keys(path, all, &[kind]);
+        let rule = builtin_target(kind, &all[*kind]);
         if rule.is_none() {
-            found.wrong(path, format!("`{kind}` has no valid target"), remedy);
+            found.add(path, format!("`{kind}` has no valid target"), remedy);
         }
         return rule;
     }
@@ -142,25 +146,25 @@ fn rule(service: &str, value: &Value, path: &str, found: &mut Found) -> Option<S
     let Some(metric) = metric else {
         let is_told = found.problems.iter().any(|one| one.key.ends_with(path));
         if !is_told {
-            found.wrong(path, format!("`{kind}` is incomplete"), remedy);
+            found.add(path, format!("`{kind}` is incomplete"), remedy);
         }
         return None;
     };
     let aim = all.get("per_replica").and_then(number).filter(|aim| *aim > 0.0);
     if aim.is_none() {
         let reason = format!("`{metric}` has no `per_replica` above 0");
-        found.wrong(path, reason, remedy);
+        found.add(path, reason, remedy);
     }
     Some(ScaleRule { metric, target: ScaleTarget::PerReplica(aim?) })
 }
 
-fn url(all: &Map<String, Value>, kind: &str, path: &str, found: &mut Found) -> Option<String> {
+fn url(all: &Map<String, Value>, kind: &str, path: &str, found: &mut Problems) -> Option<String> {
     let text = all.get(kind)?.as_str().unwrap_or_default();
     match HttpUrl::parse(text) {
         Ok(_) => Some(text.to_owned()),
         Err(why) => {
             let remedy = "use a plain HTTP address in the cluster, such as `http://queue:9090/`";
-            found.wrong(path, format!("`{text}` cannot be fetched: {why}"), remedy);
+            found.add(path, format!("`{text}` cannot be fetched: {why}"), remedy);
             None
         }
     }
@@ -171,8 +175,8 @@ fn text(all: &Map<String, Value>, key: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.to_owned())
 }
 
-fn prometheus(all: &Map<String, Value>, path: &str, found: &mut Found) -> Option<ScaleMetric> {
-    found.only(path, all, &["prometheus", "name", "labels", "aggregate", "per_replica"]);
+fn prometheus(all: &Map<String, Value>, path: &str, found: &mut Problems) -> Option<ScaleMetric> {
+    found.check_keys(path, all, &["prometheus", "name", "labels", "aggregate", "per_replica"]);
     let url = url(all, "prometheus", path, found)?;
     let mut labels = BTreeMap::new();
     if let Some(value) = all.get("labels") {
@@ -193,15 +197,15 @@ fn prometheus(all: &Map<String, Value>, path: &str, found: &mut Found) -> Option
         Some("min") => Aggregate::Min,
         Some(other) => {
             let reason = format!("`{other}` is not an aggregate function");
-            found.wrong(path, reason, "use `sum`, `avg`, `max` or `min`");
+            found.add(path, reason, "use `sum`, `avg`, `max` or `min`");
             return None;
         }
     };
     Some(ScaleMetric::Prometheus { url, name: text(all, "name")?, labels, aggregate })
 }
 
-fn json(all: &Map<String, Value>, path: &str, found: &mut Found) -> Option<ScaleMetric> {
-    found.only(path, all, &["json", "path", "per_replica"]);
+fn json(all: &Map<String, Value>, path: &str, found: &mut Problems) -> Option<ScaleMetric> {
+    found.check_keys(path, all, &["json", "path", "per_replica"]);
     let url = url(all, "json", path, found)?;
     Some(ScaleMetric::Json { url, path: text(all, "path")? })
 }
@@ -211,9 +215,9 @@ fn exec(
     service: &str,
     all: &Map<String, Value>,
     path: &str,
-    found: &mut Found,
+    found: &mut Problems,
 ) -> Option<ScaleMetric> {
-    found.only(path, all, &["exec", "service", "per_replica"]);
+    found.check_keys(path, all, &["exec", "service", "per_replica"]);
     let command = match all.get("exec")? {
         Value::String(line) => shell_words::split(line).ok()?,
         Value::Array(words) => {

@@ -7,32 +7,39 @@ use crate::scope::millis;
 use muster_compose::project::parse_duration;
 
 /// Example of steps.
-pub(super) const STEPS: &str = "use for example `steps: [4 per 15s, 100% per 15s]`, up to `1h`";
+pub(super) const STEPS_EXAMPLE: &str =
+    "use for example `steps: [4 per 15s, 100% per 15s]`, up to `1h`";
 
 /// Errors found so far.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct Problems {
     pub(super) problems: Vec<Problem>,
 }
 
-impl Found {
+impl Problems {
     /// Adds an error. `path` is relative to `x-autoscale`, and empty for the whole value.
-    pub(super) fn wrong(&mut self, path: &str, reason: impl Into<String>, remedy: &str) {
+    pub(super) fn add(&mut self, path: &str, reason: impl Into<String>, remedy: &str) {
         let key = if path.is_empty() { KEY.to_owned() } else { format!("{KEY}.{path}") };
         self.problems.push(Problem { key, reason: reason.into(), remedy: remedy.to_owned() });
     }
 
     /// Reports unknown keys.
-    pub(super) fn only(&mut self, path: &str, all: &Map<String, Value>, known: &[&str]) {
+    pub(super) fn check_keys(&mut self, path: &str, all: &Map<String, Value>, known: &[&str]) {
         for key in all.keys().filter(|key| !known.contains(&key.as_str())) {
             let below = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
             let remedy = format!("use one of {}", known.join(", "));
-            self.wrong(&below, format!("unknown key `{key}`"), &remedy);
+            self.add(&below, format!("unknown key `{key}`"), &remedy);
         }
     }
 
     /// Parses a duration between `least` and `most` to milliseconds.
-    pub(super) fn time(&mut self, path: &str, value: &Value, least: u64, most: u64) -> Option<u64> {
+    pub(super) fn duration(
+        &mut self,
+        path: &str,
+        value: &Value,
+        least: u64,
+        most: u64,
+    ) -> Option<u64> {
         let time = value.as_str().and_then(parse_duration).map(millis);
         // Zero needs no unit.
         let time = time.or_else(|| value.as_u64().filter(|zero| *zero == 0));
@@ -40,7 +47,7 @@ impl Found {
         if found.is_none() {
             let (least, most) = (least / 1000, most / 1000);
             let reason = format!("`{value}` is not a duration between {least} and {most} seconds");
-            self.wrong(path, reason, "use for example `15s` or `5m`");
+            self.add(path, reason, "use for example `15s` or `5m`");
         }
         found
     }
@@ -53,7 +60,7 @@ pub(super) fn number(value: &Value) -> Option<f64> {
 }
 
 /// Parses an integer.
-pub(super) fn whole(value: &Value) -> Option<u32> {
+pub(super) fn integer(value: &Value) -> Option<u32> {
     let number = value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())?;
     u32::try_from(number).ok()
 }

@@ -12,8 +12,8 @@
 
 use serde_json::{Map, Value};
 
-use super::values::{Found, number};
-use super::{INTERVAL_MIN, KEY, TIME_MAX};
+use super::values::{Problems, number};
+use super::{INTERVAL_MIN, KEY, WINDOW_MAX};
 use crate::scope::{Scope, millis};
 use crate::service::is_job;
 use muster_compose::project::parse_bytes;
@@ -32,11 +32,11 @@ const MEMORY_MIN: u64 = 6 << 20;
 /// Maximum in bytes; more is probably a typo.
 const MEMORY_MAX: u64 = 1 << 50;
 /// Default minimum. An idle program still needs some CPU to start working again.
-const CPU_LEAST: u64 = 50;
-const MEMORY_LEAST: u64 = 32 << 20;
+const DEFAULT_CPU_MIN: u64 = 50;
+const DEFAULT_MEMORY_MIN: u64 = 32 << 20;
 
 /// CPU or memory.
-struct Kind {
+struct ResourceKind {
     key: &'static str,
     read: fn(&Value) -> Option<u64>,
     range: (u64, u64),
@@ -44,28 +44,28 @@ struct Kind {
     example: &'static str,
 }
 
-const CPUS: Kind = Kind {
+const CPUS: ResourceKind = ResourceKind {
     key: "cpus",
-    read: thousandths,
+    read: millicores,
     range: (CPU_MIN, CPU_MAX),
-    least: CPU_LEAST,
+    least: DEFAULT_CPU_MIN,
     example: "use a value such as `cpus: 0.5`, at least 0.01",
 };
-const MEMORY: Kind = Kind {
+const MEMORY: ResourceKind = ResourceKind {
     key: "memory",
     read: bytes,
     range: (MEMORY_MIN, MEMORY_MAX),
-    least: MEMORY_LEAST,
+    least: DEFAULT_MEMORY_MIN,
     example: "use a value such as `memory: 512M`, at least 6M",
 };
 
 /// Parses the bounds. Returns `None` if they are invalid or not applied.
-pub(super) fn read(value: &Value, found: &mut Found) -> Option<Vertical> {
+pub(super) fn read(value: &Value, found: &mut Problems) -> Option<Vertical> {
     let Some(all) = value.as_object() else {
-        found.wrong("vertical", format!("`{value}` is not a mapping"), EXAMPLE);
+        found.add("vertical", format!("`{value}` is not a mapping"), EXAMPLE);
         return None;
     };
-    found.only("vertical", all, &["apply", "min", "max", "window"]);
+    found.check_keys("vertical", all, &["apply", "min", "max", "window"]);
     let applies = match all.get("apply") {
         None | Some(Value::Bool(false)) => false,
         Some(Value::Bool(true)) => true,
@@ -73,28 +73,29 @@ pub(super) fn read(value: &Value, found: &mut Found) -> Option<Vertical> {
         Some(Value::String(text)) if text == "true" || text == "false" => text == "true",
         Some(other) => {
             let reason = format!("`{other}` is neither `true` nor `false`");
-            found.wrong("vertical.apply", reason, EXAMPLE);
+            found.add("vertical.apply", reason, EXAMPLE);
             false
         }
     };
     let window = all.get("window");
-    let window = window.and_then(|v| found.time("vertical.window", v, INTERVAL_MIN, TIME_MAX));
+    let window =
+        window.and_then(|v| found.duration("vertical.window", v, INTERVAL_MIN, WINDOW_MAX));
     let max = amounts(all, "max", found);
     let min = amounts(all, "min", found);
     if all.get("max").is_none() {
-        found.wrong("vertical", "it has no `max`", EXAMPLE);
+        found.add("vertical", "it has no `max`", EXAMPLE);
         return None;
     }
-    let mut bounds = |kind: &Kind, max: Option<u64>, min: Option<u64>| match (min, max) {
+    let mut bounds = |kind: &ResourceKind, max: Option<u64>, min: Option<u64>| match (min, max) {
         (Some(_), None) => {
             let (path, key) = (format!("vertical.min.{}", kind.key), kind.key);
-            found.wrong(&path, format!("`max` has no `{key}`"), EXAMPLE);
+            found.add(&path, format!("`max` has no `{key}`"), EXAMPLE);
             None
         }
         (Some(min), Some(max)) if min > max => {
             let (path, key) = (format!("vertical.min.{}", kind.key), kind.key);
             let reason = format!("`{key}` in `min` is higher than in `max`");
-            found.wrong(&path, reason, "increase `max`");
+            found.add(&path, reason, "increase `max`");
             None
         }
         (min, Some(max)) => Some(Bounds { min: min.unwrap_or(kind.least.min(max)), max }),
@@ -108,27 +109,27 @@ pub(super) fn read(value: &Value, found: &mut Found) -> Option<Vertical> {
 }
 
 /// Parses the CPUs and memory of `min` or `max`.
-fn amounts(all: &Map<String, Value>, side: &str, found: &mut Found) -> [Option<u64>; 2] {
+fn amounts(all: &Map<String, Value>, side: &str, found: &mut Problems) -> [Option<u64>; 2] {
     let path = format!("vertical.{side}");
     let Some(value) = all.get(side) else { return [None, None] };
     let Some(amounts) = value.as_object().filter(|amounts| !amounts.is_empty()) else {
-        found.wrong(&path, "it has neither `cpus` nor `memory`", EXAMPLE);
+        found.add(&path, "it has neither `cpus` nor `memory`", EXAMPLE);
         return [None, None];
     };
-    found.only(&path, amounts, &[CPUS.key, MEMORY.key]);
+    found.check_keys(&path, amounts, &[CPUS.key, MEMORY.key]);
     [CPUS, MEMORY].map(|kind| {
         let value = amounts.get(kind.key)?;
         let (least, most) = kind.range;
         let amount = (kind.read)(value).filter(|amount| (least..=most).contains(amount));
         if amount.is_none() {
             let reason = format!("`{value}` is not a valid limit");
-            found.wrong(&format!("{path}.{}", kind.key), reason, kind.example);
+            found.add(&format!("{path}.{}", kind.key), reason, kind.example);
         }
         amount
     })
 }
 
-fn thousandths(value: &Value) -> Option<u64> {
+fn millicores(value: &Value) -> Option<u64> {
     number(value).filter(|cpus| *cpus > 0.0).map(|cpus| (cpus * 1000.0).round() as u64)
 }
 

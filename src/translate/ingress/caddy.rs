@@ -15,7 +15,7 @@ use super::super::verdict::Verdict;
 use super::budget::Budget;
 use super::conditions::{self, for_host, group_by_hosts, is_impossible};
 use super::values::is_host;
-use super::{Address, REMEDY, Remarks};
+use super::{Address, KeyNotes, REMEDY};
 use muster_compose::project::{Project, Service};
 use muster_core::model::{Filters, Route, RouteOrigin, RouteTls};
 
@@ -63,7 +63,7 @@ pub(super) fn read(
     (path, service): (&str, &Service),
     (guards, budget): (&Guards, &Budget),
     names: &BTreeSet<&str>,
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) -> Option<Vec<Address>> {
     let mut found = Vec::new();
     for (id, site) in sites(&parse(service)) {
@@ -95,7 +95,7 @@ pub(super) fn read(
         } else if !is_served && problems.is_empty() {
             problems.insert("it has no `reverse_proxy`".to_owned());
         }
-        note(site.arguments, is_served, (&problems, &lost), remarks);
+        report_losses(site.arguments, is_served, (&problems, &lost), remarks);
         let address = |route: Route| Address { asks_for_tls: route.tls != RouteTls::Http, route };
         found.extend(group_by_hosts(routes).into_iter().map(address));
     }
@@ -103,11 +103,11 @@ pub(super) fn read(
 }
 
 /// Notes what a site loses.
-fn note(
+fn report_losses(
     site: &str,
     is_served: bool,
     (problems, lost): (&BTreeSet<String>, &BTreeSet<String>),
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) {
     let state = if is_served { "refuses some requests" } else { "is left out" };
     for reason in problems {

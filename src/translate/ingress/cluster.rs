@@ -13,7 +13,7 @@ use muster_core::model::{
 /// Ports of the ingress.
 const PORTS: [u16; 2] = [80, 443];
 /// Images of programs that read labels of containers.
-const READERS: [&str; 2] = ["traefik", "caddy-docker-proxy"];
+const PROXY_IMAGES: [&str; 2] = ["traefik", "caddy-docker-proxy"];
 
 /// Adds the routes of all services.
 pub(in super::super) fn add(
@@ -26,7 +26,7 @@ pub(in super::super) fn add(
         notes.add(path, Verdict::Ignored, "jobs have no web addresses", "use a service");
     }
     let asks = |service: &Service| {
-        extension_of(service).is_some() || labels::all(service).any(|(key, _)| is_of_proxy(key))
+        extension_of(service).is_some() || labels::all(service).any(|(key, _)| is_proxy_label(key))
     };
     if !project.services.values().any(asks) {
         return;
@@ -44,15 +44,15 @@ pub(in super::super) fn add(
         let is_extension = extension_of(service).is_some();
         let place = match is_extension {
             true => KEY,
-            false if service.labels.keys().any(|key| is_of_proxy(key)) => "labels",
+            false if service.labels.keys().any(|key| is_proxy_label(key)) => "labels",
             false => "deploy.labels",
         };
         let place = format!("{path}.{place}");
         if let Some(proxy) = proxy.as_ref().filter(|proxy| !is_extension || proxy.port.is_some()) {
-            proxy.note(key, place, is_extension, notes);
+            proxy.add_note(key, place, is_extension, notes);
             continue;
         }
-        if let Some((reason, remedy)) = obstacle(deployment) {
+        if let Some((reason, remedy)) = unreachable_reason(deployment) {
             let reason = format!("{reason}, so it has no web address");
             notes.add(place, Verdict::Ignored, reason, &remedy);
             // Routers of other services must not serve what these protect.
@@ -78,7 +78,7 @@ pub(in super::super) fn add(
 }
 
 /// Returns true for the label of a reverse proxy.
-fn is_of_proxy(key: &str) -> bool {
+fn is_proxy_label(key: &str) -> bool {
     ["traefik.", "caddy"].iter().any(|prefix| labels::starts_with(key, prefix))
 }
 
@@ -102,14 +102,14 @@ impl Proxy {
         let is_reader = |service: &Service| {
             let image = service.image.as_deref().unwrap_or_default();
             let name = image.rsplit('/').next().unwrap_or(image);
-            READERS.contains(&name.split([':', '@']).next().unwrap_or(name))
+            PROXY_IMAGES.contains(&name.split([':', '@']).next().unwrap_or(name))
         };
         let (key, _) = project.services.iter().find(|(_, service)| is_reader(service))?;
         Some(Self { service: ServiceName::new(key), port: None })
     }
 
     /// Notes that it takes the place of the ingress for a service.
-    fn note(&self, key: &str, path: String, is_extension: bool, notes: &mut Notes) {
+    fn add_note(&self, key: &str, path: String, is_extension: bool, notes: &mut Notes) {
         let Self { service, port } = self;
         let what = match port {
             Some(port) => format!("service `{service}` publishes port {port}"),
@@ -135,7 +135,7 @@ impl Proxy {
 }
 
 /// Returns why the ingress cannot reach a service, and what to do.
-fn obstacle(deployment: &Deployment) -> Option<(String, String)> {
+fn unreachable_reason(deployment: &Deployment) -> Option<(String, String)> {
     if let Some(leader) = &deployment.joins {
         let remedy = format!("set `{KEY}` on `{leader}`, with the `port` of this service");
         return Some((format!("it shares the network of `{leader}`"), remedy));
@@ -174,7 +174,7 @@ fn url(route: &Route, host: &str, path: Option<&PathMatch>) -> String {
 }
 
 /// Returns every host of a route with every path.
-fn places(route: &Route) -> impl Iterator<Item = (&str, Option<&PathMatch>)> {
+fn host_paths(route: &Route) -> impl Iterator<Item = (&str, Option<&PathMatch>)> {
     let all = route.paths.is_empty().then_some(None);
     let paths: Vec<_> = all.into_iter().chain(route.paths.iter().map(Some)).collect();
     route
@@ -188,7 +188,7 @@ fn announce(path: String, routes: &[Route], notes: &mut Notes) {
     let open = || routes.iter().filter(|route| !route.is_closed());
     let urls = open().flat_map(|route| {
         let partly = route.matcher().map_or("", |_| " where its rule matches");
-        places(route).map(move |(host, path)| format!("`{}`{partly}", url(route, host, path)))
+        host_paths(route).map(move |(host, path)| format!("`{}`{partly}", url(route, host, path)))
     });
     let urls: BTreeSet<String> = urls.collect();
     if urls.is_empty() {
@@ -201,7 +201,7 @@ fn announce(path: String, routes: &[Route], notes: &mut Notes) {
     notes.add(path.clone(), Verdict::Done, format!("muster serves {}", list(urls)), &remedy);
     let looks_at_paths = |route: &Route| {
         !route.paths.is_empty()
-            || route.matcher().is_some_and(|matcher| !matcher.is_about_hosts())
+            || route.matcher().is_some_and(|matcher| !matcher.is_host_only())
             || !route.filters.strip_prefixes.is_empty()
             || !route.filters.add_prefix.is_empty()
     };
@@ -221,7 +221,7 @@ fn note_conflicts(deployments: &BTreeMap<ServiceName, Deployment>, notes: &mut N
         plain.map(move |route| (service, route))
     });
     for (service, route) in all {
-        for (host, path) in places(route) {
+        for (host, path) in host_paths(route) {
             let address = url(route, host, path);
             let address = address.trim_end_matches('/');
             let key = format!("{address} {}", matches!(path, Some(PathMatch::Exact(_))));

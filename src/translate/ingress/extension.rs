@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::values::{flag, is_host, is_path, number, shown, texts};
-use super::{Address, Remarks, filters};
+use super::values::{display_value, flag, is_host, is_path, number, strings};
+use super::{Address, KeyNotes, filters};
 use muster_core::model::{PathMatch, Route, RouteTls, Upstream};
 
 const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-ingress: {host: \
@@ -14,67 +14,67 @@ const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-in
 const KEYS: [&str; 9] =
     ["host", "hosts", "path", "paths", "exact", "port", "protocol", "tls", "priority"];
 /// Keys that also have a meaning if the container terminates TLS.
-const UNREAD: [&str; 5] = ["host", "hosts", "port", "tls", "proxy_protocol"];
+const PASSTHROUGH_KEYS: [&str; 5] = ["host", "hosts", "port", "tls", "proxy_protocol"];
 
 /// Returns the addresses. Those with mistakes are returned as far as they can be read.
 pub(super) fn read(
     value: &Value,
     names: &BTreeSet<&str>,
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) -> Vec<Address> {
     let Value::Array(items) = value else {
         return address(value, names, remarks).into_iter().collect();
     };
     let all = items.iter().enumerate().filter_map(|(index, item)| {
         let path = format!("{}[{index}]", remarks.path);
-        address(item, names, &mut Remarks { path, notes: &mut *remarks.notes })
+        address(item, names, &mut KeyNotes { path, notes: &mut *remarks.notes })
     });
     all.collect()
 }
 
-fn address(value: &Value, names: &BTreeSet<&str>, remarks: &mut Remarks<'_>) -> Option<Address> {
+fn address(value: &Value, names: &BTreeSet<&str>, remarks: &mut KeyNotes<'_>) -> Option<Address> {
     let short = value.as_str().map(|text| match text.find('/') {
         Some(at) if !text.contains("://") => json!({"host": text[..at], "path": text[at..]}),
         Some(_) | None => json!({"host": text}),
     });
     let Some(all) = short.as_ref().unwrap_or(value).as_object() else {
-        remarks.wrong("", format!("`{value}` is not a web address"), EXAMPLE);
+        remarks.refuse("", format!("`{value}` is not a web address"), EXAMPLE);
         return None;
     };
     let known = || KEYS.iter().chain(&filters::KEYS);
     for key in all.keys().filter(|key| known().all(|known| known != key)) {
         let known: Vec<&str> = known().copied().collect();
-        remarks.wrong(key, "unknown key", &format!("use one of {}", known.join(", ")));
+        remarks.refuse(key, "unknown key", &format!("use one of {}", known.join(", ")));
     }
     let hosts = hosts(all, remarks)?;
     let paths = paths(all, remarks);
-    let tls = remarks.take(all, "tls", ("a setting for TLS", TLS), tls);
+    let tls = remarks.parse_optional(all, "tls", ("a setting for TLS", TLS_HINT), tls);
     let tls = tls.unwrap_or((RouteTls::Https, all.contains_key("tls")));
     if tls.0 == RouteTls::Passthrough {
-        for key in all.keys().filter(|key| !UNREAD.contains(&key.as_str())) {
+        for key in all.keys().filter(|key| !PASSTHROUGH_KEYS.contains(&key.as_str())) {
             let reason = "with `tls: passthrough`, only the container can read the requests";
-            remarks.wrong(key, reason, "remove it, or use `tls: true`");
+            remarks.refuse(key, reason, "remove it, or use `tls: true`");
         }
     } else if all.get("proxy_protocol").and_then(flag) == Some(true) {
         let reason = "it needs `tls: passthrough`";
         let remedy = "remove it; the container finds the client's address in `X-Forwarded-For`";
-        remarks.wrong("proxy_protocol", reason, remedy);
+        remarks.refuse("proxy_protocol", reason, remedy);
     }
     if hosts.contains("*") && tls.0 != RouteTls::Http {
         let reason = "there are no certificates for all names";
-        remarks.wrong("host", reason, "set `tls: false`, or name the hosts");
+        remarks.refuse("host", reason, "set `tls: false`, or name the hosts");
     }
     let port = ("a port", "use a number from 1 to 65535");
     let protocol = ("a protocol", "use `http`, `h2c` or `https`");
     let priority = ("a priority", "use a number; the highest one wins");
     let route = Route {
         hosts,
-        port: remarks.take(all, "port", port, |value| {
+        port: remarks.parse_optional(all, "port", port, |value| {
             number(value).and_then(|port| u16::try_from(port).ok()).filter(|port| *port > 0)
         }),
-        upstream: remarks.take(all, "protocol", protocol, upstream).unwrap_or_default(),
+        upstream: remarks.parse_optional(all, "protocol", protocol, upstream).unwrap_or_default(),
         tls: tls.0,
-        priority: remarks.take(all, "priority", priority, |value| {
+        priority: remarks.parse_optional(all, "priority", priority, |value| {
             number(value).and_then(|priority| u32::try_from(priority).ok())
         }),
         filters: filters::read(all, &paths, names, remarks),
@@ -84,20 +84,20 @@ fn address(value: &Value, names: &BTreeSet<&str>, remarks: &mut Remarks<'_>) -> 
     Some(Address { route, asks_for_tls: tls.1 })
 }
 
-fn hosts(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Option<BTreeSet<String>> {
+fn hosts(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Option<BTreeSet<String>> {
     let expected = (
         "a host name",
         "use a name such as `photos.example.org`, without `https://` and port; a path belongs \
          under `path`",
     );
     let is_given = ["host", "hosts"].iter().any(|key| {
-        all.get(*key).is_some_and(|value| texts(value).is_none_or(|texts| !texts.is_empty()))
+        all.get(*key).is_some_and(|value| strings(value).is_none_or(|texts| !texts.is_empty()))
     });
     if !is_given {
-        remarks.wrong("", "it has no `host`", EXAMPLE);
+        remarks.refuse("", "it has no `host`", EXAMPLE);
     }
     let mut host = |key| {
-        remarks.each(all, key, expected, |text| {
+        remarks.parse_each(all, key, expected, |text| {
             Some(text.to_ascii_lowercase()).filter(|text| is_host(text))
         })
     };
@@ -105,15 +105,15 @@ fn hosts(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Option<BTreeSet
     (!hosts.is_empty()).then_some(hosts)
 }
 
-fn paths(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Vec<PathMatch> {
+fn paths(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Vec<PathMatch> {
     let expected = ("a path", "use a path such as `/api`, which includes all paths below it");
     let mut path =
-        |key| remarks.each(all, key, expected, |text| is_path(text).then(|| text.to_owned()));
+        |key| remarks.parse_each(all, key, expected, |text| is_path(text).then(|| text.to_owned()));
     let paths = [path("path"), path("paths")].concat();
-    let exact = remarks.take(all, "exact", filters::SWITCH, flag);
+    let exact = remarks.parse_optional(all, "exact", filters::BOOL_HINT, flag);
     let is_exact = exact == Some(true);
     if is_exact && paths.is_empty() {
-        remarks.wrong("exact", "it needs a `path`", "add the `path`, or remove `exact`");
+        remarks.refuse("exact", "it needs a `path`", "add the `path`, or remove `exact`");
     }
     if !is_exact && paths == ["/"] {
         return Vec::new();
@@ -122,7 +122,7 @@ fn paths(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Vec<PathMatch> 
     paths.into_iter().map(kind).collect()
 }
 
-const TLS: &str = "use `true`, `false` for HTTP only, `local` for a certificate of the cluster's own \
+const TLS_HINT: &str = "use `true`, `false` for HTTP only, `local` for a certificate of the cluster's own \
                    authority, or `passthrough` if the container terminates TLS";
 
 /// Returns how clients connect, and whether an export needs a certificate.
@@ -145,9 +145,9 @@ fn upstream(value: &Value) -> Option<Upstream> {
     }
 }
 
-impl Remarks<'_> {
+impl KeyNotes<'_> {
     /// Parses an optional value. The texts say what it should be, and what to do if it is not.
-    pub(super) fn take<T>(
+    pub(super) fn parse_optional<T>(
         &mut self,
         all: &Map<String, Value>,
         key: &str,
@@ -157,25 +157,25 @@ impl Remarks<'_> {
         let value = all.get(key).filter(|value| !value.is_null())?;
         let found = read(value);
         if found.is_none() {
-            self.wrong(key, format!("`{}` is not {what}", shown(value)), remedy);
+            self.refuse(key, format!("`{}` is not {what}", display_value(value)), remedy);
         }
         found
     }
 
     /// Parses each text of a list, or a single text.
-    pub(super) fn each<T>(
+    pub(super) fn parse_each<T>(
         &mut self,
         all: &Map<String, Value>,
         key: &str,
         (what, remedy): (&str, &str),
         read: impl Fn(&str) -> Option<T>,
     ) -> Vec<T> {
-        let texts = self.take(all, key, (what, remedy), texts).unwrap_or_default();
+        let texts = self.parse_optional(all, key, (what, remedy), strings).unwrap_or_default();
         let mut found = Vec::new();
         for text in texts {
             match read(&text) {
                 Some(one) => found.push(one),
-                None => self.wrong(key, format!("`{text}` is not {what}"), remedy),
+                None => self.refuse(key, format!("`{text}` is not {what}"), remedy),
             }
         }
         found
@@ -193,7 +193,7 @@ mod tests {
 
     fn read(value: Value) -> (Vec<Address>, Vec<String>) {
         let mut notes = Notes::default();
-        let mut remarks = Remarks { path: KEY.to_owned(), notes: &mut notes };
+        let mut remarks = KeyNotes { path: KEY.to_owned(), notes: &mut notes };
         let found = super::read(&value, &BTreeSet::from(["login"]), &mut remarks);
         let notes = notes.all().iter().map(|note| {
             assert!(note.remedy.is_some(), "{note}");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn short_and_long_forms_mean_the_same() {
+    fn short_and_long_forms_are_equivalent() {
         assert_eq!(route(json!("Photos.Example.org")), json!({"hosts": ["photos.example.org"]}));
         let api = json!({"hosts": ["a.de"], "paths": [{"prefix": "/api"}]});
         assert_eq!(route(json!("a.de/api")), api);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_setting_asks_exports_for_tls() {
+    fn exports_use_tls_only_if_set_explicitly() {
         for (value, asks) in [(json!("a.de"), false), (json!({"host": "a.de", "tls": true}), true)]
         {
             assert_eq!(read(value).0[0].asks_for_tls, asks);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mistake_is_one_error_that_names_it() {
+    fn each_invalid_value_yields_one_specific_error() {
         let host = |key: &str, value: Value| {
             let mut all = json!({"host": "a.de"});
             all[key] = value;

@@ -6,9 +6,10 @@ use serde_json::{Map, Value};
 
 use super::super::scope::millis;
 use super::values::{
-    flag, is_header_value, is_path, is_token, is_user, network, number, problem_of_server, texts,
+    auth_server_problem, flag, is_header_value, is_path, is_token, is_user, network, number,
+    strings,
 };
-use super::{COOKIE, Remarks};
+use super::{DEFAULT_COOKIE, KeyNotes};
 use muster_compose::project::{parse_bytes, parse_duration};
 use muster_core::model::{Filters, ForwardAuth, PathMatch, Redirect};
 
@@ -28,31 +29,33 @@ pub(super) const KEYS: [&str; 13] = [
     "compress",
     "proxy_protocol",
 ];
-const REDIRECT: (&str, &str) = (
+const REDIRECT_HINT: (&str, &str) = (
     "a redirect",
     "use for example `https://example.org`, or `{to: https://example.org/new, permanent: true}`",
 );
-const ALLOW: (&str, &str) =
+const ALLOW_HINT: (&str, &str) =
     ("a network", "use networks and addresses such as `10.0.0.0/8` and `192.168.1.7`");
-const PATH: (&str, &str) = ("a path", "use a path such as `/api`");
-pub(super) const SWITCH: (&str, &str) = ("a switch", "use `true` or `false`");
-const SIZE: (&str, &str) = ("a size", "use a number with a unit, such as `100m`");
-const TIME: (&str, &str) = ("a duration", "use a number with a unit, such as `30s`");
-const COOKIES: (&str, &str) = ("a cookie", "use `true`, or the name of the cookie");
-const AUTH: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, or `{address: …, \
+const PATH_HINT: (&str, &str) = ("a path", "use a path such as `/api`");
+pub(super) const BOOL_HINT: (&str, &str) = ("a switch", "use `true` or `false`");
+const SIZE_HINT: (&str, &str) = ("a size", "use a number with a unit, such as `100m`");
+const DURATION_HINT: (&str, &str) = ("a duration", "use a number with a unit, such as `30s`");
+const COOKIE_HINT: (&str, &str) = ("a cookie", "use `true`, or the name of the cookie");
+const AUTH_HINT: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, or `{address: …, \
                     headers: [Remote-User]}`";
-const HEADERS: &str = "use for example `headers: {response: {X-Frame-Options: DENY}}`; an empty \
+const HEADERS_HINT: &str = "use for example `headers: {response: {X-Frame-Options: DENY}}`; an empty \
                        value removes a header";
-const USERS: &str = "create the line with `htpasswd -nB NAME`, and write each `$` in it as `$$`";
+const USERS_HINT: &str =
+    "create the line with `htpasswd -nB NAME`, and write each `$` in it as `$$`";
 
 /// Returns the filters of a mapping whose route has these paths.
 pub(super) fn read(
     all: &Map<String, Value>,
     paths: &[PathMatch],
     names: &BTreeSet<&str>,
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) -> Filters {
-    let clients = |remarks: &mut Remarks<'_>| remarks.each(all, "allow", ALLOW, network);
+    let clients =
+        |remarks: &mut KeyNotes<'_>| remarks.parse_each(all, "allow", ALLOW_HINT, network);
     let (clients, has_no_clients) = guard(all, "allow", remarks, clients);
     let (users, has_no_users) = guard(all, "users", remarks, |remarks| users(all, remarks));
     let (forward_auth, has_no_server) =
@@ -62,13 +65,13 @@ pub(super) fn read(
         clients = Filters::deny_all().clients;
     }
     let [request_headers, response_headers] = headers(all, remarks);
-    let add_prefix = remarks.take(all, "add_prefix", PATH, |value| {
+    let add_prefix = remarks.parse_optional(all, "add_prefix", PATH_HINT, |value| {
         value.as_str().filter(|text| is_path(text)).map(str::to_owned)
     });
-    let trusted = remarks.each(all, "trust", ALLOW, network);
+    let trusted = remarks.parse_each(all, "trust", ALLOW_HINT, network);
     Filters {
         trusted: trusted.into_iter().collect(),
-        redirect: remarks.take(all, "redirect", REDIRECT, redirect),
+        redirect: remarks.parse_optional(all, "redirect", REDIRECT_HINT, redirect),
         clients,
         users,
         forward_auth,
@@ -76,16 +79,18 @@ pub(super) fn read(
         add_prefix: add_prefix.unwrap_or_default(),
         request_headers,
         response_headers,
-        body_max: remarks.take(all, "max_body", SIZE, |value| {
+        body_max: remarks.parse_optional(all, "max_body", SIZE_HINT, |value| {
             let size = number(value).or_else(|| parse_bytes(value.as_str()?));
             size.filter(|size| *size > 0)
         }),
-        timeout_ms: remarks.take(all, "timeout", TIME, |value| {
+        timeout_ms: remarks.parse_optional(all, "timeout", DURATION_HINT, |value| {
             value.as_str().and_then(parse_duration).map(millis).filter(|time| *time > 0)
         }),
-        sticky: remarks.take(all, "sticky", COOKIES, sticky).flatten(),
-        compress: remarks.take(all, "compress", SWITCH, flag).unwrap_or_default(),
-        proxy_protocol: remarks.take(all, "proxy_protocol", SWITCH, flag).unwrap_or_default(),
+        sticky: remarks.parse_optional(all, "sticky", COOKIE_HINT, sticky).flatten(),
+        compress: remarks.parse_optional(all, "compress", BOOL_HINT, flag).unwrap_or_default(),
+        proxy_protocol: remarks
+            .parse_optional(all, "proxy_protocol", BOOL_HINT, flag)
+            .unwrap_or_default(),
     }
 }
 
@@ -94,32 +99,32 @@ pub(super) fn read(
 fn guard<T: Default + PartialEq>(
     all: &Map<String, Value>,
     key: &str,
-    remarks: &mut Remarks<'_>,
-    read: impl FnOnce(&mut Remarks<'_>) -> T,
+    remarks: &mut KeyNotes<'_>,
+    read: impl FnOnce(&mut KeyNotes<'_>) -> T,
 ) -> (T, bool) {
     let n_notes = remarks.notes.all().len();
     let found = read(remarks);
     let is_open = all.contains_key(key) && found == T::default();
     if is_open && remarks.notes.all().len() == n_notes {
-        remarks.wrong(key, "it is empty", "fill it in, or remove the key to admit everybody");
+        remarks.refuse(key, "it is empty", "fill it in, or remove the key to admit everybody");
     }
     (found, is_open)
 }
 
-fn users(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Vec<String> {
+fn users(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Vec<String> {
     // Messages do not contain the values, which can be passwords.
-    let Some(mut lines) = all.get("users").map_or(Some(Vec::new()), texts) else {
-        remarks.wrong("users", "it is not a list of texts", USERS);
+    let Some(mut lines) = all.get("users").map_or(Some(Vec::new()), strings) else {
+        remarks.refuse("users", "it is not a list of texts", USERS_HINT);
         return Vec::new();
     };
     lines.retain(|line| {
         let is_valid = is_user(line);
         if !is_valid {
             let name = line.split_once(':').map_or("", |(name, _)| name);
-            remarks.wrong(
+            remarks.refuse(
                 "users",
                 format!("the line of `{name}` has no valid password hash"),
-                USERS,
+                USERS_HINT,
             );
         }
         is_valid
@@ -130,10 +135,10 @@ fn users(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> Vec<String> {
 fn forward_auth(
     all: &Map<String, Value>,
     names: &BTreeSet<&str>,
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) -> Option<ForwardAuth> {
     const KEY: &str = "forward_auth";
-    let found = remarks.take(all, KEY, ("a server", AUTH), |value| {
+    let found = remarks.parse_optional(all, KEY, ("a server", AUTH_HINT), |value| {
         let Some(all) = value.as_object() else {
             let address = value.as_str()?.to_owned();
             return Some(ForwardAuth { address, headers: BTreeSet::new() });
@@ -141,13 +146,13 @@ fn forward_auth(
         if all.keys().any(|key| !matches!(key.as_str(), "address" | "headers")) {
             return None;
         }
-        let headers = all.get("headers").map_or(Some(Vec::new()), texts)?;
+        let headers = all.get("headers").map_or(Some(Vec::new()), strings)?;
         let headers = headers.iter().all(|name| is_token(name)).then_some(headers)?;
         let address = all.get("address")?.as_str()?.to_owned();
         Some(ForwardAuth { address, headers: headers.into_iter().collect() })
     })?;
-    if let Some(reason) = problem_of_server(&found.address, names) {
-        remarks.wrong(KEY, reason, AUTH);
+    if let Some(reason) = auth_server_problem(&found.address, names) {
+        remarks.refuse(KEY, reason, AUTH_HINT);
         return None;
     }
     Some(found)
@@ -176,24 +181,26 @@ fn redirect(value: &Value) -> Option<Redirect> {
 fn strip_prefixes(
     all: &Map<String, Value>,
     paths: &[PathMatch],
-    remarks: &mut Remarks<'_>,
+    remarks: &mut KeyNotes<'_>,
 ) -> Vec<String> {
     const KEY: &str = "strip_prefix";
     match all.get(KEY).and_then(flag) {
         Some(true) => paths.iter().map(|path| path.text().to_owned()).collect(),
         Some(false) => Vec::new(),
-        None => remarks.each(all, KEY, PATH, |text| is_path(text).then(|| text.to_owned())),
+        None => {
+            remarks.parse_each(all, KEY, PATH_HINT, |text| is_path(text).then(|| text.to_owned()))
+        }
     }
 }
 
 /// Returns the request and response headers.
-fn headers(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> [BTreeMap<String, String>; 2] {
+fn headers(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> [BTreeMap<String, String>; 2] {
     const SIDES: [&str; 2] = ["request", "response"];
-    let what = ("a mapping", HEADERS);
-    let sides = remarks.take(all, "headers", what, |value| value.as_object().cloned());
+    let what = ("a mapping", HEADERS_HINT);
+    let sides = remarks.parse_optional(all, "headers", what, |value| value.as_object().cloned());
     let Some(sides) = sides else { return Default::default() };
     for key in sides.keys().filter(|key| !SIDES.contains(&key.as_str())) {
-        remarks.wrong(&format!("headers.{key}"), "unknown key", HEADERS);
+        remarks.refuse(&format!("headers.{key}"), "unknown key", HEADERS_HINT);
     }
     SIDES.map(|side| {
         let path = format!("headers.{side}");
@@ -202,7 +209,7 @@ fn headers(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> [BTreeMap<Str
             None | Some(Value::Null) => return found,
             Some(Value::Object(set)) => set,
             Some(_) => {
-                remarks.wrong(&path, "it is not a mapping", HEADERS);
+                remarks.refuse(&path, "it is not a mapping", HEADERS_HINT);
                 return found;
             }
         };
@@ -215,7 +222,9 @@ fn headers(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> [BTreeMap<Str
             };
             match value.filter(|value| is_token(name) && is_header_value(value)) {
                 Some(value) => _ = found.insert(name.clone(), value),
-                None => remarks.wrong(&path, format!("`{name}` is not a valid header"), HEADERS),
+                None => {
+                    remarks.refuse(&path, format!("`{name}` is not a valid header"), HEADERS_HINT)
+                }
             }
         }
         found
@@ -225,7 +234,7 @@ fn headers(all: &Map<String, Value>, remarks: &mut Remarks<'_>) -> [BTreeMap<Str
 /// Returns the cookie; `None` within if it is switched off.
 fn sticky(value: &Value) -> Option<Option<String>> {
     match flag(value) {
-        Some(is_on) => Some(is_on.then(|| COOKIE.to_owned())),
+        Some(is_on) => Some(is_on.then(|| DEFAULT_COOKIE.to_owned())),
         None => value.as_str().filter(|text| is_token(text)).map(|text| Some(text.to_owned())),
     }
 }

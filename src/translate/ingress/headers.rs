@@ -1,11 +1,11 @@
 //! The middleware `headers` of Traefik.
 
-use super::labels::is_on;
+use super::labels::is_true;
 use super::middlewares::Effect;
 use super::values::{is_header_value, is_token};
 
 /// Options that are the value of a response header.
-const VALUES: [(&str, &str); 12] = [
+const VALUE_OPTIONS: [(&str, &str); 12] = [
     ("accesscontrolallowheaders", "access-control-allow-headers"),
     ("accesscontrolallowmethods", "access-control-allow-methods"),
     ("accesscontrolexposeheaders", "access-control-expose-headers"),
@@ -20,14 +20,14 @@ const VALUES: [(&str, &str); 12] = [
     ("referrerpolicy", "referrer-policy"),
 ];
 /// Switches that set a response header.
-const SWITCHES: [(&str, &str, &str); 4] = [
+const FLAG_OPTIONS: [(&str, &str, &str); 4] = [
     ("accesscontrolallowcredentials", "access-control-allow-credentials", "true"),
     ("browserxssfilter", "x-xss-protection", "1; mode=block"),
     ("contenttypenosniff", "x-content-type-options", "nosniff"),
     ("framedeny", "x-frame-options", "DENY"),
 ];
 /// Options that need no header: parts of others, and what the ingress does anyway.
-const PARTS: [&str; 9] = [
+const AUXILIARY_OPTIONS: [&str; 9] = [
     "accesscontrolalloworiginlist",
     "addvaryheader",
     "allowedhosts",
@@ -46,13 +46,13 @@ pub(super) fn add<'a>(
     effect: &mut Effect,
 ) -> bool {
     let get = |name: &str| options.clone().find(|(option, _)| *option == name).map(|it| it.1);
-    let is_set = |name: &str| get(name).is_some_and(is_on);
+    let is_set = |name: &str| get(name).is_some_and(is_true);
     let mut has_origins = false;
     for (option, value) in options.clone() {
         let Effect { filters, lost, .. } = &mut *effect;
         let (request, response) = (&mut filters.request_headers, &mut filters.response_headers);
-        let named = VALUES.iter().find(|(name, _)| *name == option);
-        let switch = SWITCHES.iter().find(|(name, ..)| *name == option);
+        let named = VALUE_OPTIONS.iter().find(|(name, _)| *name == option);
+        let switch = FLAG_OPTIONS.iter().find(|(name, ..)| *name == option);
         has_origins |= option.starts_with("accesscontrol");
         let custom = |prefix| option.strip_prefix(prefix).filter(|name| is_token(name));
         if !is_header_value(value) {
@@ -64,20 +64,20 @@ pub(super) fn add<'a>(
         } else if let Some((_, header)) = named {
             response.insert((*header).to_owned(), value.to_owned());
         } else if let Some((_, header, text)) = switch {
-            if is_on(value) {
+            if is_true(value) {
                 response.entry((*header).to_owned()).or_insert_with(|| (*text).to_owned());
             }
         } else if option == "stsseconds" {
             let mut text = format!("max-age={value}");
-            for (part, words) in
+            for (part, message) in
                 [("stsincludesubdomains", "; includeSubDomains"), ("stspreload", "; preload")]
             {
-                text.push_str(if is_set(part) { words } else { "" });
+                text.push_str(if is_set(part) { message } else { "" });
             }
             if value != "0" && (is_secure || is_set("forcestsheader")) {
                 response.insert("strict-transport-security".to_owned(), text);
             }
-        } else if !PARTS.contains(&option) && option != "sslredirect" {
+        } else if !AUXILIARY_OPTIONS.contains(&option) && option != "sslredirect" {
             lost.insert(format!("headers.{option}"));
         }
     }

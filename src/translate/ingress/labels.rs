@@ -19,7 +19,7 @@ pub(super) fn get<'a>(service: &'a Service, key: &str) -> Option<&'a str> {
 }
 
 /// Returns the key that has the labels with a prefix: `labels`, or `deploy.labels`.
-pub(super) fn place(service: &Service, prefix: &str) -> &'static str {
+pub(super) fn source_key(service: &Service, prefix: &str) -> &'static str {
     let has = |key: &String| starts_with(key, prefix);
     let mut of_deploy = service.deploy.iter().flat_map(|deploy| deploy.labels.keys());
     let is_there = !service.labels.keys().any(has) && of_deploy.any(has);
@@ -50,11 +50,11 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns true for a switch that is on, in any spelling that Go accepts.
-pub(super) fn is_on(value: &str) -> bool {
+pub(super) fn is_true(value: &str) -> bool {
     ["true", "t", "1"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
 /// Returns true for a switch that is off.
-pub(super) fn is_off(value: &str) -> bool {
+pub(super) fn is_false(value: &str) -> bool {
     ["false", "f", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::budget::{Budget, REGEX_COST};
 use super::headers;
-use super::labels::{Options, is_on, list, objects};
+use super::labels::{Options, is_true, list, objects};
 use super::rewrites::{Target, changes_any_path, redirect};
-use super::values::{is_path, is_token, is_user, network, problem_of_server};
+use super::values::{auth_server_problem, is_path, is_token, is_user, network};
 use muster_compose::project::Project;
 use muster_core::model::limits::Limit;
 use muster_core::model::{Filters, ForwardAuth, RegexRedirect};
@@ -31,7 +31,7 @@ pub(super) struct Middlewares<'a>(BTreeMap<String, Option<Options<'a>>>);
 
 /// A host with the way in which clients connect.
 #[derive(Debug)]
-pub(super) struct Visit<'a> {
+pub(super) struct RequestTarget<'a> {
     pub(super) host: String,
     pub(super) is_secure: bool,
     /// Names of services, for forward authentication.
@@ -77,13 +77,18 @@ impl<'a> Middlewares<'a> {
     /// # Errors
     ///
     /// Why the site must not be served with the others alone, in words that follow the name of its router.
-    pub(super) fn effect(&self, names: &str, visit: &Visit<'_>) -> Result<Effect, String> {
+    pub(super) fn effect(&self, names: &str, visit: &RequestTarget<'_>) -> Result<Effect, String> {
         let mut effect = Effect::default();
-        self.pass(names, visit, &mut effect)?;
+        self.apply_chain(names, visit, &mut effect)?;
         Ok(effect)
     }
 
-    fn pass(&self, names: &str, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn apply_chain(
+        &self,
+        names: &str,
+        visit: &RequestTarget<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), String> {
         for name in list(names) {
             if effect.is_complete() {
                 return Ok(());
@@ -113,10 +118,10 @@ impl<'a> Middlewares<'a> {
                 if kind == "chain" {
                     let members = options.get("chain.middlewares");
                     let empty = || format!("its middleware `{name}` is a chain without members");
-                    self.pass(members.ok_or_else(empty)?, visit, effect)?;
+                    self.apply_chain(members.ok_or_else(empty)?, visit, effect)?;
                     continue;
                 }
-                let own = Own { kind, options };
+                let own = Middleware { kind, options };
                 own.apply(visit, effect)
                     .map_err(|reason| format!("its middleware `{name}` {reason}"))?;
             }
@@ -130,22 +135,22 @@ fn get<'a>(options: &Options<'a>, path: &str) -> &'a str {
 }
 
 /// A middleware of one kind.
-struct Own<'o, 'a> {
+struct Middleware<'o, 'a> {
     kind: &'o str,
     options: &'o Options<'a>,
 }
 
-impl<'a> Own<'_, 'a> {
+impl<'a> Middleware<'_, 'a> {
     fn get(&self, option: &str) -> &'a str {
         get(self.options, &format!("{}.{option}", self.kind))
     }
 
-    fn texts(&self, option: &str) -> Vec<String> {
+    fn strings(&self, option: &str) -> Vec<String> {
         list(self.get(option)).map(str::to_owned).collect()
     }
 
     /// Notes the options that are not among these.
-    fn lose_others(&self, known: &[&str], effect: &mut Effect) {
+    fn note_unsupported(&self, known: &[&str], effect: &mut Effect) {
         let own = self.options.iter().filter(|(path, value)| {
             let option = path.strip_prefix(self.kind).and_then(|rest| rest.strip_prefix('.'));
             option.is_some_and(|option| !known.contains(&option)) && !value.is_empty()
@@ -158,7 +163,7 @@ impl<'a> Own<'_, 'a> {
     /// # Errors
     ///
     /// Why it has no equivalent, in words that follow its name.
-    fn apply(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn apply(&self, visit: &RequestTarget<'_>, effect: &mut Effect) -> Result<(), String> {
         match self.kind {
             "redirectscheme" => self.redirect_scheme(visit, effect),
             "redirectregex" => self.redirect_pattern(visit, effect),
@@ -167,7 +172,7 @@ impl<'a> Own<'_, 'a> {
             "ipallowlist" | "ipwhitelist" => self.clients(effect),
             "stripprefix" | "addprefix" => self.prefix(effect),
             "headers" => {
-                let allowed = self.texts("allowedhosts");
+                let allowed = self.strings("allowedhosts");
                 if !allowed.is_empty()
                     && !allowed.iter().any(|it| it.eq_ignore_ascii_case(&visit.host))
                 {
@@ -183,19 +188,22 @@ impl<'a> Own<'_, 'a> {
             }
             "compress" => {
                 effect.filters.compress = true;
-                self.lose_others(&["encodings", "defaultencoding", "minresponsebodybytes"], effect);
+                self.note_unsupported(
+                    &["encodings", "defaultencoding", "minresponsebodybytes"],
+                    effect,
+                );
                 Ok(())
             }
             "buffering" => {
                 let size = self.get("maxrequestbodybytes");
                 effect.filters.body_max = size.parse().ok().filter(|size| *size > 0);
                 let memory = ["memrequestbodybytes", "memresponsebodybytes"];
-                self.lose_others(&[&memory[..], &["maxrequestbodybytes"]].concat(), effect);
+                self.note_unsupported(&[&memory[..], &["maxrequestbodybytes"]].concat(), effect);
                 Ok(())
             }
             "replacepathregex" | "stripprefixregex" => {
                 let patterns = match self.kind {
-                    "stripprefixregex" => self.texts("regex"),
+                    "stripprefixregex" => self.strings("regex"),
                     _ => vec![self.get("regex").to_owned()],
                 };
                 if patterns.iter().any(|pattern| changes_any_path(pattern)) {
@@ -212,7 +220,11 @@ impl<'a> Own<'_, 'a> {
         }
     }
 
-    fn redirect_scheme(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn redirect_scheme(
+        &self,
+        visit: &RequestTarget<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), String> {
         let is_usual = matches!(self.get("port"), "" | "443");
         if !self.get("scheme").eq_ignore_ascii_case("https") || !is_usual {
             return Err("redirects to another port than that of HTTPS".to_owned());
@@ -221,9 +233,13 @@ impl<'a> Own<'_, 'a> {
         Ok(())
     }
 
-    fn redirect_pattern(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn redirect_pattern(
+        &self,
+        visit: &RequestTarget<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), String> {
         let (regex, replacement) = (self.get("regex"), self.get("replacement"));
-        let permanent = is_on(self.get("permanent"));
+        let permanent = is_true(self.get("permanent"));
         match redirect((regex, replacement), (&visit.host, visit.is_secure), permanent) {
             Some(Target::Https) => effect.only_https = true,
             Some(Target::To(redirect)) => effect.filters.redirect = Some(redirect),
@@ -237,7 +253,7 @@ impl<'a> Own<'_, 'a> {
     }
 
     fn users(&self, effect: &mut Effect) -> Result<(), String> {
-        let users = self.texts("users");
+        let users = self.strings("users");
         let is_file = !self.get("usersfile").is_empty();
         if is_file || users.is_empty() || !users.iter().all(|line| is_user(line)) {
             return Err("has no users with hashed passwords in its labels".to_owned());
@@ -246,19 +262,19 @@ impl<'a> Own<'_, 'a> {
             return Err("asks for a second password".to_owned());
         }
         effect.filters.users = users;
-        let removed = is_on(self.get("removeheader")).then_some("authorization");
+        let removed = is_true(self.get("removeheader")).then_some("authorization");
         // Traefik puts the user into this header, so the container trusts it.
         let user_header = Some(self.get("headerfield")).filter(|name| is_token(name));
         for name in removed.into_iter().chain(user_header) {
             effect.filters.request_headers.insert(name.to_ascii_lowercase(), String::new());
         }
-        self.lose_others(&["users", "realm", "removeheader"], effect);
+        self.note_unsupported(&["users", "realm", "removeheader"], effect);
         Ok(())
     }
 
-    fn server(&self, visit: &Visit<'_>, effect: &mut Effect) -> Result<(), String> {
+    fn server(&self, visit: &RequestTarget<'_>, effect: &mut Effect) -> Result<(), String> {
         let address = self.get("address").to_owned();
-        if let Some(reason) = problem_of_server(&address, visit.names) {
+        if let Some(reason) = auth_server_problem(&address, visit.names) {
             return Err(format!("asks a server that the ingress cannot reach: {reason}"));
         }
         if effect.filters.forward_auth.is_some() {
@@ -271,10 +287,10 @@ impl<'a> Own<'_, 'a> {
         if !effect.filters.strip_prefixes.is_empty() || !effect.filters.add_prefix.is_empty() {
             effect.lost.insert("the changed path for forwardauth".to_owned());
         }
-        let headers = self.texts("authresponseheaders").into_iter();
+        let headers = self.strings("authresponseheaders").into_iter();
         let headers = headers.filter(|name| is_token(name)).collect();
         effect.filters.forward_auth = Some(ForwardAuth { address, headers });
-        self.lose_others(&["address", "authresponseheaders", "trustforwardheader"], effect);
+        self.note_unsupported(&["address", "authresponseheaders", "trustforwardheader"], effect);
         Ok(())
     }
 
@@ -293,13 +309,13 @@ impl<'a> Own<'_, 'a> {
             return Err("takes the client's address from `X-Forwarded-For`".to_owned());
         }
         effect.filters.clients = allowed;
-        self.lose_others(&["sourcerange", "rejectstatuscode"], effect);
+        self.note_unsupported(&["sourcerange", "rejectstatuscode"], effect);
         Ok(())
     }
 
     fn prefix(&self, effect: &mut Effect) -> Result<(), String> {
         let is_added = self.kind == "addprefix";
-        let prefixes = self.texts(if is_added { "prefix" } else { "prefixes" });
+        let prefixes = self.strings(if is_added { "prefix" } else { "prefixes" });
         let Filters { strip_prefixes, add_prefix, .. } = &mut effect.filters;
         // Prefixes are removed first, and only once.
         let is_free = add_prefix.is_empty() && (is_added || strip_prefixes.is_empty());

@@ -4,11 +4,11 @@ use super::conditions::regex;
 use muster_core::model::Redirect;
 
 /// A path with a query that no pattern is made for.
-const PATH: &str = "/any-path/below?any=1";
+const PROBE_PATH: &str = "/any-path/below?any=1";
 
 /// Returns true if a pattern changes more than particular paths.
 pub(super) fn changes_any_path(pattern: &str) -> bool {
-    regex(pattern).is_none_or(|pattern| pattern.is_match(PATH))
+    regex(pattern).is_none_or(|pattern| pattern.is_match(PROBE_PATH))
 }
 
 /// What a redirect with a pattern does.
@@ -34,18 +34,18 @@ pub(super) fn redirect(
     let scheme = if is_secure { "https" } else { "http" };
     let asked = |path: &str| format!("{scheme}://{host}{path}");
     let after = |path: &str| pattern.replace_all(&asked(path), replacement).into_owned();
-    let new = after(PATH);
-    if new == asked(PATH) {
+    let new = after(PROBE_PATH);
+    if new == asked(PROBE_PATH) {
         return Some(Target::Partial);
     }
-    if !is_secure && new == format!("https://{host}{PATH}") {
+    if !is_secure && new == format!("https://{host}{PROBE_PATH}") {
         return Some(Target::Https);
     }
     let is_url = new.starts_with("http://") || new.starts_with("https://");
     if !is_url || new.contains(LABEL) {
         return Some(Target::Partial);
     }
-    let (to, keep_path) = match new.strip_suffix(PATH) {
+    let (to, keep_path) = match new.strip_suffix(PROBE_PATH) {
         Some(to) => (to.to_owned(), true),
         None if new == after("/") => (new, false),
         None => return Some(Target::Partial),
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn redirects_of_hosts_are_recognised() {
+    fn host_redirects_are_recognised() {
         let to = |to: &str, keep_path| {
             let to = to.to_owned();
             Some(Target::To(Redirect { to, keep_path, permanent: false }))
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_of_particular_paths_are_told_from_others() {
+    fn path_specific_patterns_are_detected() {
         assert!(!changes_any_path("^/.well-known/ca(l|rd)dav"));
         for pattern in ["^/(.*)", "/[^/]+", "["] {
             assert!(changes_any_path(pattern), "{pattern}");

@@ -11,7 +11,7 @@ const LENGTH_MAX: usize = 16 << 10;
 const DEPTH_MAX: usize = 16;
 /// Maximum number of conditions. Rules that people write have a few.
 const CONDITIONS_MAX: usize = 200;
-const UNREADABLE: &str = "its rule cannot be read";
+const SYNTAX_ERROR: &str = "its rule cannot be read";
 
 /// A parsed rule.
 #[derive(Debug, PartialEq)]
@@ -35,7 +35,7 @@ pub(super) fn parse(rule: &str, syntax: &str) -> Result<Rule, String> {
         Parser { rest: rule.trim(), syntax, depth: 0, n_conditions: 0, unsupported: None };
     let matcher = parser.disjunction(false)?;
     if !parser.rest.is_empty() {
-        return Err(UNREADABLE.to_owned());
+        return Err(SYNTAX_ERROR.to_owned());
     }
     Ok(Rule { matcher, unsupported: parser.unsupported })
 }
@@ -91,14 +91,14 @@ impl Parser<'_> {
         }
         let matcher = self.disjunction(is_negated)?;
         self.depth -= 1;
-        if self.eat(")") { Ok(matcher) } else { Err(UNREADABLE.to_owned()) }
+        if self.eat(")") { Ok(matcher) } else { Err(SYNTAX_ERROR.to_owned()) }
     }
 
     fn call(&mut self, is_negated: bool) -> Result<Matcher, String> {
-        let (name, rest) = self.rest.split_once('(').ok_or(UNREADABLE)?;
+        let (name, rest) = self.rest.split_once('(').ok_or(SYNTAX_ERROR)?;
         let name = name.trim();
         if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return Err(UNREADABLE.to_owned());
+            return Err(SYNTAX_ERROR.to_owned());
         }
         self.rest = rest.trim_start();
         let arguments = self.arguments()?;
@@ -120,7 +120,7 @@ impl Parser<'_> {
             if self.n_conditions > CONDITIONS_MAX {
                 return Err(format!("its rule has more than {CONDITIONS_MAX} arguments"));
             }
-            let (argument, rest) = string(self.rest).ok_or(UNREADABLE)?;
+            let (argument, rest) = string(self.rest).ok_or(SYNTAX_ERROR)?;
             arguments.push(argument);
             self.rest = rest.trim_start();
             let has_comma = self.eat(",");
@@ -128,7 +128,7 @@ impl Parser<'_> {
                 return Ok(arguments);
             }
             if !has_comma {
-                return Err(UNREADABLE.to_owned());
+                return Err(SYNTAX_ERROR.to_owned());
             }
         }
     }
@@ -236,7 +236,7 @@ mod tests {
     use muster_core::model::PathMatch;
 
     /// Returns the hosts with their paths, such as `a.de/x=,/y`. `=` marks an exact path, and `?` a remaining matcher.
-    fn shown(rule: &str) -> String {
+    fn render(rule: &str) -> String {
         let matcher = parse(rule, "").unwrap().matcher;
         let path = |path: &PathMatch| match path {
             PathMatch::Prefix(text) => text.clone(),
@@ -273,7 +273,7 @@ mod tests {
             ("HostRegexp(`.*`) && PathPrefix(`/x`)", "*/x"),
         ];
         for (rule, expected) in cases {
-            assert_eq!(shown(rule), expected, "{rule}");
+            assert_eq!(render(rule), expected, "{rule}");
         }
     }
 
@@ -303,7 +303,7 @@ mod tests {
             ("Host(`a`) || HostRegexp(`[`)", "*"),
         ] {
             assert!(parse(rule, "").unwrap().unsupported.is_some(), "{rule}");
-            assert_eq!(shown(rule), expected, "{rule}");
+            assert_eq!(render(rule), expected, "{rule}");
         }
     }
 

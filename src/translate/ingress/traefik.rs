@@ -8,20 +8,20 @@ mod services;
 
 use std::collections::BTreeSet;
 
-use self::entry::Entry;
-use self::router::{Context, Routed, passthrough};
+use self::entry::EntryPoints;
+use self::router::{Context, RouterOutcome, passthrough};
 use self::services::Services;
 use super::super::verdict::Verdict;
 use super::budget::Budget;
-use super::labels::{self, Options, is_off, is_on, objects};
+use super::labels::{self, Options, is_false, is_true, objects};
 use super::middlewares::Middlewares;
-use super::{Address, REMEDY, Remarks};
+use super::{Address, KeyNotes, REMEDY};
 use muster_compose::project::{Project, Service};
 use muster_core::model::RouteTls;
 
 const HTTP_ROUTERS: &str = "traefik.http.routers.";
 /// What to do about connections without HTTP.
-const PUBLISH: &str = "publish the port with `ports`";
+const PUBLISH_REMEDY: &str = "publish the port with `ports`";
 
 /// Reads labels of Traefik. Knows what the services of a project share.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl<'a> Traefik<'a> {
         let mut context = Context {
             middlewares: Middlewares::of(project),
             has_priorities: routers.iter().any(|options| options.contains_key("priority")),
-            shared_entry_points: Entry::shared(&routers),
+            shared_entry_points: EntryPoints::shared(&routers),
             hosts: BTreeSet::new(),
             plain_hosts: BTreeSet::new(),
         };
@@ -60,7 +60,7 @@ impl<'a> Traefik<'a> {
         service: &Service,
         names: &BTreeSet<&str>,
         budget: &Budget,
-        remarks: &mut Remarks<'_>,
+        remarks: &mut KeyNotes<'_>,
     ) -> Vec<Address> {
         if is_disabled(service) {
             return Vec::new();
@@ -69,17 +69,17 @@ impl<'a> Traefik<'a> {
         let (tcp, services) =
             (objects(service, "traefik.tcp.routers."), Services::of(service, "tcp"));
         if http.is_empty() && tcp.is_empty() {
-            note_unread(
+            note_unsupported(
                 service,
-                labels::get(service, "traefik.enable").is_some_and(is_on),
+                labels::get(service, "traefik.enable").is_some_and(is_true),
                 remarks,
             );
         }
         let tcp = tcp.into_iter().map(|(name, options)| (name, passthrough(&options, &services)));
-        let all = http.into_iter().map(|it| (it, REMEDY)).chain(tcp.map(|it| (it, PUBLISH)));
+        let all = http.into_iter().map(|it| (it, REMEDY)).chain(tcp.map(|it| (it, PUBLISH_REMEDY)));
         let mut found = Vec::new();
         for ((name, routed), remedy) in all {
-            note(&name, &routed, remedy, remarks);
+            report_losses(&name, &routed, remedy, remarks);
             found.extend(routed.addresses);
         }
         found
@@ -93,7 +93,7 @@ impl Context<'_> {
         service: &Service,
         names: &BTreeSet<&str>,
         budget: &Budget,
-    ) -> Vec<(String, Routed)> {
+    ) -> Vec<(String, RouterOutcome)> {
         let services = Services::of(service, "http");
         let routers = objects(service, HTTP_ROUTERS).into_iter();
         let router =
@@ -103,11 +103,11 @@ impl Context<'_> {
 }
 
 fn is_disabled(service: &Service) -> bool {
-    labels::get(service, "traefik.enable").is_some_and(is_off)
+    labels::get(service, "traefik.enable").is_some_and(is_false)
 }
 
 /// Notes what a router loses.
-fn note(name: &str, routed: &Routed, remedy: &str, remarks: &mut Remarks<'_>) {
+fn report_losses(name: &str, routed: &RouterOutcome, remedy: &str, remarks: &mut KeyNotes<'_>) {
     let has = |is_closed| routed.addresses.iter().any(|it| it.route.is_closed() == is_closed);
     if let Some(reason) = &routed.problem {
         let closed = if has(true) { "; requests that it might match are refused" } else { "" };
@@ -125,12 +125,12 @@ fn note(name: &str, routed: &Routed, remedy: &str, remarks: &mut Remarks<'_>) {
 }
 
 /// Notes labels that give a service an address in ways that muster does not read.
-fn note_unread(service: &Service, is_enabled: bool, remarks: &mut Remarks<'_>) {
+fn note_unsupported(service: &Service, is_enabled: bool, remarks: &mut KeyNotes<'_>) {
     let has = |prefix| labels::all(service).any(|(key, _)| labels::starts_with(key, prefix));
     let (reason, remedy) = if has("traefik.frontend.") {
         ("labels of Traefik 1 are not supported", REMEDY)
     } else if has("traefik.udp.") {
-        ("muster does not forward UDP with labels of Traefik", PUBLISH)
+        ("muster does not forward UDP with labels of Traefik", PUBLISH_REMEDY)
     } else if is_enabled || has("traefik.http.services.") {
         ("no router has a rule, and the default rule of your Traefik is not known", REMEDY)
     } else {

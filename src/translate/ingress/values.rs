@@ -72,7 +72,7 @@ pub(super) fn is_header_value(text: &str) -> bool {
 }
 
 /// Returns why a server cannot be used for forward authentication. `names` are those of the services.
-pub(super) fn problem_of_server(address: &str, names: &BTreeSet<&str>) -> Option<String> {
+pub(super) fn auth_server_problem(address: &str, names: &BTreeSet<&str>) -> Option<String> {
     let url = match HttpUrl::parse(address) {
         Ok(url) => url,
         Err(reason) => return Some(format!("`{address}` is not a valid address: {reason}")),
@@ -82,7 +82,7 @@ pub(super) fn problem_of_server(address: &str, names: &BTreeSet<&str>) -> Option
 }
 
 /// Returns the lines of a text, or the texts of a list.
-pub(super) fn texts(value: &Value) -> Option<Vec<String>> {
+pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
     let lines = |text: &str| {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.map(str::to_owned).collect::<Vec<_>>()
@@ -109,7 +109,7 @@ pub(super) fn number(value: &Value) -> Option<u64> {
 }
 
 /// Formats a value for messages.
-pub(super) fn shown(value: &Value) -> String {
+pub(super) fn display_value(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_names_and_not_addresses() {
+    fn hosts_must_be_names_not_addresses() {
         for good in ["localhost", "a.example.org", "*.example.org", "*", "xn--mller-kva.de", "1.de"]
         {
             assert!(is_host(good), "{good}");

@@ -1,12 +1,12 @@
 //! Rows of `build`.
 
-use super::{built, cell, ignored, parts};
-use crate::verdict::{By, Row, Verdict};
+use super::{built, cell, ignored, nested};
+use crate::verdict::{AppliedBy, Row, Verdict};
 
 const ATTESTATIONS: &str = "attestations only apply to images in a registry";
 
 pub(super) const ROWS: &[Row] = &[
-    parts("services.*.build"),
+    nested("services.*.build"),
     built("services.*.build.context"),
     built("services.*.build.dockerfile"),
     built("services.*.build.dockerfile_inline"),
@@ -33,7 +33,7 @@ pub(super) const ROWS: &[Row] = &[
     cell(
         "services.*.build.tags",
         Verdict::Approximated,
-        By::Build,
+        AppliedBy::Build,
         "only the host that builds the image has these names",
         "",
     ),

@@ -1,12 +1,12 @@
 //! Rows of `deploy`.
 
-use super::{done, ignored, parts};
+use super::{done, ignored, nested};
 use crate::verdict::Row;
 
-const OWN_PAUSES: &str = "the pause doubles with each restart, up to a minute";
+const BUILTIN_BACKOFF: &str = "the pause doubles with each restart, up to a minute";
 
 pub(super) const ROWS: &[Row] = &[
-    parts("services.*.deploy"),
+    nested("services.*.deploy"),
     done("services.*.deploy.mode"),
     done("services.*.deploy.replicas"),
     done("services.*.deploy.endpoint_mode"),
@@ -15,36 +15,36 @@ pub(super) const ROWS: &[Row] = &[
         "only templates such as `{{.Service.Labels.tier}}` and web addresses use them",
         "use `labels` of the service for its containers",
     ),
-    parts("services.*.deploy.rollback_config"),
+    nested("services.*.deploy.rollback_config"),
     done("services.*.deploy.rollback_config.parallelism"),
     done("services.*.deploy.rollback_config.delay"),
     done("services.*.deploy.rollback_config.order"),
     done("services.*.deploy.rollback_config.failure_action"),
     done("services.*.deploy.rollback_config.monitor"),
     done("services.*.deploy.rollback_config.max_failure_ratio"),
-    parts("services.*.deploy.update_config"),
+    nested("services.*.deploy.update_config"),
     done("services.*.deploy.update_config.parallelism"),
     done("services.*.deploy.update_config.delay"),
     done("services.*.deploy.update_config.order"),
     done("services.*.deploy.update_config.failure_action"),
     done("services.*.deploy.update_config.monitor"),
     done("services.*.deploy.update_config.max_failure_ratio"),
-    parts("services.*.deploy.resources"),
-    parts("services.*.deploy.resources.limits"),
+    nested("services.*.deploy.resources"),
+    nested("services.*.deploy.resources.limits"),
     done("services.*.deploy.resources.limits.cpus"),
     done("services.*.deploy.resources.limits.memory"),
     done("services.*.deploy.resources.limits.pids"),
-    parts("services.*.deploy.resources.reservations"),
+    nested("services.*.deploy.resources.reservations"),
     done("services.*.deploy.resources.reservations.cpus"),
     done("services.*.deploy.resources.reservations.memory"),
     done("services.*.deploy.resources.reservations.devices"),
     done("services.*.deploy.resources.reservations.generic_resources"),
-    parts("services.*.deploy.restart_policy"),
+    nested("services.*.deploy.restart_policy"),
     done("services.*.deploy.restart_policy.condition"),
     done("services.*.deploy.restart_policy.max_attempts"),
-    ignored("services.*.deploy.restart_policy.delay", OWN_PAUSES, ""),
-    ignored("services.*.deploy.restart_policy.window", OWN_PAUSES, ""),
-    parts("services.*.deploy.placement"),
+    ignored("services.*.deploy.restart_policy.delay", BUILTIN_BACKOFF, ""),
+    ignored("services.*.deploy.restart_policy.window", BUILTIN_BACKOFF, ""),
+    nested("services.*.deploy.placement"),
     done("services.*.deploy.placement.constraints"),
     done("services.*.deploy.placement.preferences"),
     done("services.*.deploy.placement.max_replicas_per_node"),

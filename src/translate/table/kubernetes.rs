@@ -3,54 +3,54 @@
 //! A key without a cell uses that of its closest parent. If the verdict depends on the value, the
 //! cell has the verdict for most values, and the export adds a note for the others.
 
-use crate::verdict::{By, Cell, Verdict};
+use crate::verdict::{AppliedBy, Cell, Verdict};
 
 const NO_FIELD: &str = "pods have no such setting";
 const WINDOWS: &str = "it is for Windows containers";
-const ONE_NETWORK: &str = "all pods are on the cluster's network, with addresses from its range";
-const BY_NAME: &str = "reach services by their names";
-const ROLLOUT: &str = "a failed update stops, but is not rolled back";
-const UNDO: &str = "go back with `kubectl rollout undo`";
-const PAUSES: &str = "the pause grows with each restart, up to 5 minutes";
+const FLAT_NETWORK: &str = "all pods are on the cluster's network, with addresses from its range";
+const USE_SERVICE_NAME: &str = "reach services by their names";
+const NO_ROLLBACK: &str = "a failed update stops, but is not rolled back";
+const UNDO_REMEDY: &str = "go back with `kubectl rollout undo`";
+const RESTART_BACKOFF: &str = "the pause grows with each restart, up to 5 minutes";
 const BUILD: &str = "build the image first: MIGRATION.md has the command";
 const DEVICE: &str = "pods get devices from a device plugin, by its resource name";
-const SWARM_NAME: &str = "only Swarm uses it";
+const SWARM_ONLY: &str = "only Swarm uses it";
 const DRIVER: &str = "drivers are Swarm plugins";
 
-const fn cell(verdict: Verdict, by: By, reason: &'static str, remedy: &'static str) -> Cell {
+const fn cell(verdict: Verdict, by: AppliedBy, reason: &'static str, remedy: &'static str) -> Cell {
     Cell { verdict, by, reason, remedy }
 }
 
-const DONE: Cell = cell(Verdict::Done, By::Objects, "", "");
-const LOADED: Cell = cell(Verdict::Done, By::Loader, "", "");
+const DONE: Cell = cell(Verdict::Done, AppliedBy::Objects, "", "");
+const LOADED: Cell = cell(Verdict::Done, AppliedBy::Loader, "", "");
 
-const fn informs(reason: &'static str) -> Cell {
-    cell(Verdict::Done, By::Informative, reason, "")
+const fn informational(reason: &'static str) -> Cell {
+    cell(Verdict::Done, AppliedBy::Informative, reason, "")
 }
 
-const fn nearly(reason: &'static str, remedy: &'static str) -> Cell {
-    cell(Verdict::Approximated, By::Objects, reason, remedy)
+const fn approximated(reason: &'static str, remedy: &'static str) -> Cell {
+    cell(Verdict::Approximated, AppliedBy::Objects, reason, remedy)
 }
 
 const fn ignored(reason: &'static str, remedy: &'static str) -> Cell {
-    cell(Verdict::Ignored, By::Informative, reason, remedy)
+    cell(Verdict::Ignored, AppliedBy::Informative, reason, remedy)
 }
 
 /// Keys with their cells, in the order of the other column.
 pub(super) const CELLS: &[(&str, Cell)] = &[
-    ("version", informs("obsolete")),
+    ("version", informational("obsolete")),
     ("name", DONE),
     ("include", LOADED),
-    ("networks.*", ignored(ONE_NETWORK, BY_NAME)),
-    ("networks.*.name", informs("Docker's name")),
-    ("networks.*.driver", informs("every pod is on the cluster's own network")),
+    ("networks.*", ignored(FLAT_NETWORK, USE_SERVICE_NAME)),
+    ("networks.*.name", informational("Docker's name")),
+    ("networks.*.driver", informational("every pod is on the cluster's own network")),
     (
         "networks.*.internal",
         ignored("pods can reach the outside", "export with `--network-policies`"),
     ),
-    ("networks.*.attachable", informs("for `docker run` in Swarm")),
-    ("networks.*.enable_ipv4", informs("the cluster's network decides")),
-    ("volumes.*.name", informs("Docker's name; the commands that copy the data use it")),
+    ("networks.*.attachable", informational("for `docker run` in Swarm")),
+    ("networks.*.enable_ipv4", informational("the cluster's network decides")),
+    ("volumes.*.name", informational("Docker's name; the commands that copy the data use it")),
     (
         "volumes.*.driver",
         ignored("volumes come from a storage class", "choose one with `--storage-class`"),
@@ -59,14 +59,14 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("volumes.*.external", DONE),
     ("volumes.*.labels", DONE),
     ("configs.*", DONE),
-    ("configs.*.name", informs(SWARM_NAME)),
+    ("configs.*.name", informational(SWARM_ONLY)),
     ("configs.*.labels", ignored("only Swarm uses them", "")),
     (
         "configs.*.template_driver",
         ignored("templates are not supported", "write the result into the file"),
     ),
     ("secrets.*", DONE),
-    ("secrets.*.name", informs(SWARM_NAME)),
+    ("secrets.*.name", informational(SWARM_ONLY)),
     ("secrets.*.labels", ignored("only Swarm uses them", "")),
     ("secrets.*.driver", ignored(DRIVER, "use an operator for external secrets")),
     ("secrets.*.driver_opts", ignored(DRIVER, "")),
@@ -76,28 +76,28 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ),
     ("models", ignored("models are not served", "run the model server as a service")),
     ("jobs", DONE),
-    ("jobs.*.triggers.manual", informs("everybody who can create Jobs can run it")),
+    ("jobs.*.triggers.manual", informational("everybody who can create Jobs can run it")),
     // A service.
     ("services.*", DONE),
-    ("services.*.attach", informs("see `kubectl logs`")),
+    ("services.*.attach", informational("see `kubectl logs`")),
     ("services.*.blkio_config", ignored(NO_FIELD, "")),
-    ("services.*.build", informs(BUILD)),
+    ("services.*.build", informational(BUILD)),
     ("services.*.cgroup", ignored("the runtime decides", "")),
     ("services.*.cgroup_parent", ignored("the kubelet decides", "")),
     (
         "services.*.container_name",
-        nearly("an additional name of the service, if others use it", ""),
+        approximated("an additional name of the service, if others use it", ""),
     ),
     ("services.*.cpu_count", ignored(WINDOWS, "use `cpus`")),
     ("services.*.cpu_percent", ignored(WINDOWS, "use `cpus`")),
     ("services.*.cpu_rt_period", ignored(NO_FIELD, "")),
     ("services.*.cpu_rt_runtime", ignored(NO_FIELD, "")),
     ("services.*.cpuset", ignored(NO_FIELD, "request whole CPUs, with the static CPU manager")),
-    ("services.*.cpu_period", informs("`cpu_quota` in this time is the limit")),
+    ("services.*.cpu_period", informational("`cpu_quota` in this time is the limit")),
     ("services.*.credential_spec", ignored(WINDOWS, "")),
     (
         "services.*.depends_on.*.required",
-        informs("services that are not exported are not waited for"),
+        informational("services that are not exported are not waited for"),
     ),
     (
         "services.*.depends_on.*.restart",
@@ -108,14 +108,14 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ),
     ("services.*.device_cgroup_rules", ignored(DEVICE, "")),
     ("services.*.devices", ignored(DEVICE, "add the plugin's resource to `resources.limits`")),
-    ("services.*.develop", informs("only `muster watch` and `docker compose watch` read it")),
-    ("services.*.dns", nearly("used after the cluster's DNS server", "")),
+    ("services.*.develop", informational("only `muster watch` and `docker compose watch` read it")),
+    ("services.*.dns", approximated("used after the cluster's DNS server", "")),
     ("services.*.domainname", ignored("the cluster sets the domain of pods", "")),
     ("services.*.env_file", LOADED),
     ("services.*.extends", LOADED),
     (
         "services.*.healthcheck.disable",
-        informs("Kubernetes ignores health checks of images anyway"),
+        informational("Kubernetes ignores health checks of images anyway"),
     ),
     (
         "services.*.external_links",
@@ -127,11 +127,11 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.isolation", ignored(WINDOWS, "")),
     ("services.*.label_file", LOADED),
     ("services.*.logging", ignored("nodes store the output, and log agents collect it", "")),
-    ("services.*.mac_address", ignored(ONE_NETWORK, "")),
+    ("services.*.mac_address", ignored(FLAT_NETWORK, "")),
     ("services.*.mem_swappiness", ignored(NO_FIELD, "")),
     ("services.*.memswap_limit", ignored(NO_FIELD, "")),
     ("services.*.models", ignored("models are not served", "run the model server as a service")),
-    ("services.*.networks.*", ignored(ONE_NETWORK, BY_NAME)),
+    ("services.*.networks.*", ignored(FLAT_NETWORK, USE_SERVICE_NAME)),
     ("services.*.networks.*.aliases", DONE),
     ("services.*.oom_kill_disable", ignored(NO_FIELD, "")),
     ("services.*.oom_score_adj", ignored("it depends on requests and limits", "")),
@@ -139,7 +139,7 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.ports.host_ip", ignored("a Service does not listen on a node's address", "")),
     (
         "services.*.ports.published",
-        nearly(
+        approximated(
             "other services use the container's port; the published one is not open",
             "use `--publish load-balancer`, an Ingress, or `kubectl port-forward`",
         ),
@@ -152,11 +152,11 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.pull_refresh_after", ignored("images are not refreshed by age", "")),
     (
         "services.*.runtime",
-        nearly("except for `runc`, the cluster needs a RuntimeClass of this name", ""),
+        approximated("except for `runc`, the cluster needs a RuntimeClass of this name", ""),
     ),
     (
         "services.*.stop_signal",
-        nearly(
+        approximated(
             "only nodes with the feature `ContainerStopSignals` (1.33 and later) send it",
             "set `STOPSIGNAL` in the image",
         ),
@@ -167,10 +167,10 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
     ("services.*.userns_mode", ignored("the cluster decides with `hostUsers`", "")),
     (
         "services.*.volumes_from",
-        nearly("the other service's mounts are copied, and both share its claims", ""),
+        approximated("the other service's mounts are copied, and both share its claims", ""),
     ),
-    ("services.*.volumes.consistency", informs("a hint for Docker Desktop")),
-    ("services.*.volumes.bind.create_host_path", informs("folders on nodes are not created")),
+    ("services.*.volumes.consistency", informational("a hint for Docker Desktop")),
+    ("services.*.volumes.bind.create_host_path", informational("folders on nodes are not created")),
     ("services.*.volumes.bind.recursive", ignored(NO_FIELD, "")),
     ("services.*.volumes.bind.selinux", ignored("the runtime labels volumes", "")),
     ("services.*.volumes.tmpfs.mode", ignored(NO_FIELD, "")),
@@ -182,12 +182,12 @@ pub(super) const CELLS: &[(&str, Cell)] = &[
         "services.*.deploy.resources.reservations.generic_resources",
         ignored("nodes do not declare such resources", "label the nodes"),
     ),
-    ("services.*.deploy.restart_policy.delay", ignored(PAUSES, "")),
+    ("services.*.deploy.restart_policy.delay", ignored(RESTART_BACKOFF, "")),
     (
         "services.*.deploy.restart_policy.max_attempts",
-        nearly("only Jobs have a maximum number of attempts", ""),
+        approximated("only Jobs have a maximum number of attempts", ""),
     ),
-    ("services.*.deploy.restart_policy.window", ignored(PAUSES, "")),
-    ("services.*.deploy.update_config.failure_action", ignored(ROLLOUT, UNDO)),
-    ("services.*.deploy.update_config.max_failure_ratio", ignored(ROLLOUT, UNDO)),
+    ("services.*.deploy.restart_policy.window", ignored(RESTART_BACKOFF, "")),
+    ("services.*.deploy.update_config.failure_action", ignored(NO_ROLLBACK, UNDO_REMEDY)),
+    ("services.*.deploy.update_config.max_failure_ratio", ignored(NO_ROLLBACK, UNDO_REMEDY)),
 ];

@@ -1,16 +1,16 @@
 //! Rows of a service, without `build` and `deploy`.
 
-use super::{done, ignored, informs, loaded, nearly, parts, refused};
+use super::{approximated, done, ignored, informational, loaded, nested, refused};
 use crate::verdict::Row;
 
 const WINDOWS: &str = "it is for Windows containers";
 const POOL_ADDRESS: &str = "each replica gets its own address from the cluster's pool";
-const BY_NAME: &str = "reach the service by its name or an alias";
-const ONE_WAY_OUT: &str = "the default route does not depend on the network";
+const USE_SERVICE_NAME: &str = "reach the service by its name or an alias";
+const FIXED_DEFAULT_ROUTE: &str = "the default route does not depend on the network";
 
 pub(super) const ROWS: &[Row] = &[
     done("services.*.annotations"),
-    informs("services.*.attach", "it applies while `muster up` prints the output"),
+    informational("services.*.attach", "it applies while `muster up` prints the output"),
     done("services.*.blkio_config"),
     done("services.*.cap_add"),
     done("services.*.cap_drop"),
@@ -18,7 +18,7 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.cgroup_parent"),
     done("services.*.command"),
     // Configs and secrets have the same parts.
-    parts("services.*.configs"),
+    nested("services.*.configs"),
     done("services.*.configs.source"),
     done("services.*.configs.target"),
     done("services.*.configs.uid"),
@@ -35,16 +35,16 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.cpus"),
     done("services.*.cpuset"),
     ignored("services.*.credential_spec", WINDOWS, ""),
-    parts("services.*.depends_on"),
+    nested("services.*.depends_on"),
     done("services.*.depends_on.*.condition"),
     done("services.*.depends_on.*.required"),
     done("services.*.depends_on.*.restart"),
     done("services.*.device_cgroup_rules"),
-    parts("services.*.devices"),
+    nested("services.*.devices"),
     done("services.*.devices.source"),
     done("services.*.devices.target"),
     done("services.*.devices.permissions"),
-    informs("services.*.develop", "`muster watch` reads it"),
+    informational("services.*.develop", "`muster watch` reads it"),
     done("services.*.dns"),
     done("services.*.dns_opt"),
     done("services.*.dns_search"),
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.extra_hosts"),
     done("services.*.gpus"),
     done("services.*.group_add"),
-    parts("services.*.healthcheck"),
+    nested("services.*.healthcheck"),
     done("services.*.healthcheck.disable"),
     done("services.*.healthcheck.interval"),
     done("services.*.healthcheck.retries"),
@@ -78,7 +78,7 @@ pub(super) const ROWS: &[Row] = &[
     loaded("services.*.label_file"),
     done("services.*.labels"),
     done("services.*.links"),
-    parts("services.*.logging"),
+    nested("services.*.logging"),
     done("services.*.logging.driver"),
     done("services.*.logging.options"),
     ignored("services.*.mac_address", POOL_ADDRESS, ""),
@@ -92,31 +92,34 @@ pub(super) const ROWS: &[Row] = &[
         "run the model server as a service and name its address in `environment`",
     ),
     done("services.*.network_mode"),
-    parts("services.*.networks"),
+    nested("services.*.networks"),
     done("services.*.networks.*.aliases"),
     ignored("services.*.networks.*.driver_opts", "all networks are muster's own bridges", ""),
-    ignored("services.*.networks.*.gw_priority", ONE_WAY_OUT, ""),
+    ignored("services.*.networks.*.gw_priority", FIXED_DEFAULT_ROUTE, ""),
     ignored("services.*.networks.*.interface_name", "Docker chooses the name", ""),
-    nearly(
+    approximated(
         "services.*.networks.*.ipv4_address",
         "the service is reached at this address on its network, but its program cannot listen on \
          it",
         "listen on all addresses",
     ),
-    ignored("services.*.networks.*.ipv6_address", POOL_ADDRESS, BY_NAME),
+    ignored("services.*.networks.*.ipv6_address", POOL_ADDRESS, USE_SERVICE_NAME),
     ignored("services.*.networks.*.link_local_ips", POOL_ADDRESS, ""),
     ignored("services.*.networks.*.mac_address", POOL_ADDRESS, ""),
-    ignored("services.*.networks.*.priority", ONE_WAY_OUT, ""),
+    ignored("services.*.networks.*.priority", FIXED_DEFAULT_ROUTE, ""),
     done("services.*.oom_kill_disable"),
     done("services.*.oom_score_adj"),
     done("services.*.pid"),
     done("services.*.pids_limit"),
     done("services.*.platform"),
-    parts("services.*.ports"),
-    informs("services.*.ports.app_protocol", "connections are forwarded whatever their protocol"),
+    nested("services.*.ports"),
+    informational(
+        "services.*.ports.app_protocol",
+        "connections are forwarded whatever their protocol",
+    ),
     done("services.*.ports.host_ip"),
     done("services.*.ports.mode"),
-    informs("services.*.ports.name", "a name for people"),
+    informational("services.*.ports.name", "a name for people"),
     done("services.*.ports.protocol"),
     done("services.*.ports.published"),
     done("services.*.ports.target"),
@@ -136,7 +139,7 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.restart"),
     done("services.*.runtime"),
     done("services.*.scale"),
-    parts("services.*.secrets"),
+    nested("services.*.secrets"),
     done("services.*.secrets.source"),
     done("services.*.secrets.target"),
     done("services.*.secrets.uid"),
@@ -160,22 +163,22 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.user"),
     done("services.*.userns_mode"),
     done("services.*.uts"),
-    parts("services.*.volumes"),
+    nested("services.*.volumes"),
     done("services.*.volumes.type"),
     done("services.*.volumes.source"),
     done("services.*.volumes.target"),
     done("services.*.volumes.read_only"),
-    informs("services.*.volumes.consistency", "a hint for Docker Desktop"),
-    parts("services.*.volumes.bind"),
+    informational("services.*.volumes.consistency", "a hint for Docker Desktop"),
+    nested("services.*.volumes.bind"),
     done("services.*.volumes.bind.propagation"),
     done("services.*.volumes.bind.create_host_path"),
     done("services.*.volumes.bind.recursive"),
     done("services.*.volumes.bind.selinux"),
-    parts("services.*.volumes.volume"),
+    nested("services.*.volumes.volume"),
     ignored("services.*.volumes.volume.labels", "labels come from the top level", ""),
     done("services.*.volumes.volume.nocopy"),
     done("services.*.volumes.volume.subpath"),
-    parts("services.*.volumes.tmpfs"),
+    nested("services.*.volumes.tmpfs"),
     done("services.*.volumes.tmpfs.size"),
     done("services.*.volumes.tmpfs.mode"),
     refused(
@@ -183,7 +186,7 @@ pub(super) const ROWS: &[Row] = &[
         "mounting images is not supported",
         "copy the files into the service's image",
     ),
-    nearly(
+    approximated(
         "services.*.volumes_from",
         "only the other service's `volumes` are mounted, not those that its image declares",
         "add them to the other service's `volumes`, with a name",

@@ -1,44 +1,44 @@
 //! Rows of the top level: the project, networks, volumes, configs, secrets, models.
 
-use super::{done, ignored, informs, loaded, parts, refused};
+use super::{done, ignored, informational, loaded, nested, refused};
 use crate::verdict::Row;
 
-const FIXED_ADDRESSES: &str =
+const STATIC_ADDRESSES: &str =
     "containers get addresses from the cluster's pool; only `ipv4_address` counts";
-const BY_NAME: &str = "reach services by their names";
-const ONLY_EXTERNAL: &str = "only those with `external: true` have a name in the cluster";
+const USE_SERVICE_NAME: &str = "reach services by their names";
+const EXTERNAL_ONLY: &str = "only those with `external: true` have a name in the cluster";
 const NO_LABELS: &str =
     "only those created with `muster secret create` or `muster configs create` have labels";
-const GIVE_FILE: &str =
+const CONTENT_REMEDY: &str =
     "give the content with `file` or `environment`, or store it with `muster secret create`";
 
 pub(super) const ROWS: &[Row] = &[
-    informs("version", "obsolete, also in Compose"),
+    informational("version", "obsolete, also in Compose"),
     done("name"),
     loaded("include"),
-    parts("services"),
+    nested("services"),
     // Networks.
-    parts("networks"),
+    nested("networks"),
     done("networks.*.name"),
-    informs("networks.*.driver", "all networks are muster's own, whatever the driver"),
+    informational("networks.*.driver", "all networks are muster's own, whatever the driver"),
     ignored("networks.*.driver_opts", "all networks are muster's own bridges", ""),
-    ignored("networks.*.ipam", FIXED_ADDRESSES, BY_NAME),
+    ignored("networks.*.ipam", STATIC_ADDRESSES, USE_SERVICE_NAME),
     done("networks.*.external"),
     done("networks.*.internal"),
     ignored("networks.*.attachable", "only replicas join networks", ""),
     done("networks.*.labels"),
-    informs("networks.*.enable_ipv4", "all networks have IPv4 addresses"),
+    informational("networks.*.enable_ipv4", "all networks have IPv4 addresses"),
     done("networks.*.enable_ipv6"),
     // Volumes.
-    parts("volumes"),
+    nested("volumes"),
     done("volumes.*.name"),
     done("volumes.*.driver"),
     done("volumes.*.driver_opts"),
     done("volumes.*.external"),
     done("volumes.*.labels"),
     // Configs.
-    parts("configs"),
-    ignored("configs.*.name", ONLY_EXTERNAL, ""),
+    nested("configs"),
+    ignored("configs.*.name", EXTERNAL_ONLY, ""),
     done("configs.*.content"),
     done("configs.*.environment"),
     done("configs.*.file"),
@@ -50,13 +50,13 @@ pub(super) const ROWS: &[Row] = &[
         "write the result into the file",
     ),
     // Secrets.
-    parts("secrets"),
-    ignored("secrets.*.name", ONLY_EXTERNAL, ""),
+    nested("secrets"),
+    ignored("secrets.*.name", EXTERNAL_ONLY, ""),
     done("secrets.*.environment"),
     done("secrets.*.file"),
     done("secrets.*.external"),
     ignored("secrets.*.labels", NO_LABELS, ""),
-    refused("secrets.*.driver", "secret drivers are Swarm plugins", GIVE_FILE),
+    refused("secrets.*.driver", "secret drivers are Swarm plugins", CONTENT_REMEDY),
     ignored("secrets.*.driver_opts", "they belong to `driver`", ""),
     refused(
         "secrets.*.template_driver",
@@ -66,10 +66,10 @@ pub(super) const ROWS: &[Row] = &[
     // Others.
     ignored("models", "models are not served", "run the model server as a service"),
     // Jobs also have the keys of services.
-    parts("jobs"),
-    parts("jobs.*.triggers"),
+    nested("jobs"),
+    nested("jobs.*.triggers"),
     done("jobs.*.triggers.manual"),
-    parts("jobs.*.triggers.schedule"),
+    nested("jobs.*.triggers.schedule"),
     done("jobs.*.triggers.schedule.cron"),
     done("jobs.*.triggers.schedule.timezone"),
     done("jobs.*.triggers.schedule.concurrency"),

@@ -10,7 +10,7 @@ use muster_core::model::{
 };
 
 /// A service `web` that reserves half a CPU and 100 MiB, beside a service `redis`.
-fn with(rules: Value, more: Value) -> Translation {
+fn with_autoscale(rules: Value, more: Value) -> Translation {
     let mut web = json!({
         "image": "nginx:1",
         "x-autoscale": rules,
@@ -25,7 +25,7 @@ fn with(rules: Value, more: Value) -> Translation {
 
 #[track_caller]
 fn read(rules: Value) -> Autoscale {
-    let translation = with(rules.clone(), json!({}));
+    let translation = with_autoscale(rules.clone(), json!({}));
     assert_eq!(translation.refusals, [], "{rules}");
     let web = &translation.revision.deployments[&ServiceName::new("web")];
     web.autoscale.clone().expect("it has rules")
@@ -38,7 +38,7 @@ fn cpu(percent: f64) -> ScaleRule {
 /// The one refusal: where, why, what to do.
 #[track_caller]
 fn check_refused(rules: Value, more: Value, path: &str, reason: &str, remedy: &str) {
-    let translation = with(rules.clone(), more);
+    let translation = with_autoscale(rules.clone(), more);
     let [refusal] = translation.refusals.as_slice() else {
         panic!("{rules}: {:#?}", translation.refusals)
     };
@@ -49,7 +49,7 @@ fn check_refused(rules: Value, more: Value, path: &str, reason: &str, remedy: &s
 }
 
 #[test]
-fn the_short_form_is_what_an_export_reads_too() {
+fn short_form_is_shared_with_exports() {
     let rules = read(json!({"min": 2, "max": 10, "cpu": 70, "memory": "80%"}));
     assert_eq!((rules.min, rules.max, rules.asked), (2, 10, None));
     let memory = ScaleRule { metric: ScaleMetric::Memory, target: ScaleTarget::Utilization(80.0) };
@@ -62,9 +62,9 @@ fn the_short_form_is_what_an_export_reads_too() {
 }
 
 #[test]
-fn it_begins_with_as_many_as_the_file_says_and_min_is_no_more_than_that() {
+fn initial_replicas_come_from_the_file_and_cap_min() {
     let replicas = |more: Value| {
-        let translation = with(json!({"max": 5}), more);
+        let translation = with_autoscale(json!({"max": 5}), more);
         let web = &translation.revision.deployments[&ServiceName::new("web")];
         (web.replicas, web.autoscale.as_ref().map(|rules| rules.min))
     };
@@ -74,7 +74,7 @@ fn it_begins_with_as_many_as_the_file_says_and_min_is_no_more_than_that() {
 }
 
 #[test]
-fn numbers_of_other_services_are_read_with_all_they_take() {
+fn external_metrics_are_parsed_with_all_options() {
     let rules = read(json!({"min": 0, "max": 10, "connections": 50, "metrics": [
         {"prometheus": "http://redis:9121/metrics", "name": "jobs", "labels": {"queue": "mail", "n": 1},
             "aggregate": "max", "per_replica": 10},
@@ -126,7 +126,7 @@ fn numbers_of_other_services_are_read_with_all_they_take() {
 }
 
 #[test]
-fn how_fast_it_grows_and_shrinks_is_read() {
+fn scaling_rate_limits_are_parsed() {
     let rules = read(json!({"max": 10, "interval": "2s", "tolerance": "5%", "behavior": {
         "up": {"window": "30s", "steps": ["4 per 15s", "100% per 1m"], "select": "min"},
         "down": {"window": 0, "steps": ["1 per 30s"], "select": "disabled"},
@@ -144,7 +144,7 @@ fn how_fast_it_grows_and_shrinks_is_read() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place_and_what_to_do() {
+fn errors_include_location_and_remedy() {
     let say = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
     let behavior = |value: Value| json!({"max": 5, "behavior": value});
     let metrics = |value: Value| json!({"max": 5, "metrics": [value]});
@@ -250,12 +250,12 @@ fn what_is_wrong_is_said_with_its_place_and_what_to_do() {
         .map(|n| json!({"json": "http://a/", "path": n.to_string(), "per_replica": 1}))
         .collect();
     let many = json!({"max": 5, "metrics": many});
-    let words = "17 metrics are more than the maximum of 16";
-    check_refused(many, json!({}), "x-autoscale.metrics", words, "fewer");
+    let message = "17 metrics are more than the maximum of 16";
+    check_refused(many, json!({}), "x-autoscale.metrics", message, "fewer");
 }
 
 #[test]
-fn a_part_of_what_is_reserved_needs_a_reservation_or_a_limit() {
+fn utilization_target_needs_a_reservation_or_limit() {
     let none = json!({"deploy": {}});
     let reason = "the service has neither a reservation nor a limit";
     let cpu = json!({"max": 5});
@@ -263,14 +263,14 @@ fn a_part_of_what_is_reserved_needs_a_reservation_or_a_limit() {
     let memory = json!({"max": 5, "memory": 80});
     check_refused(memory, none.clone(), "x-autoscale.memory", reason, "reservations.memory");
     for more in [json!({"deploy": {}, "cpus": "2"}), json!({})] {
-        assert_eq!(with(json!({"max": 5}), more).refusals, []);
+        assert_eq!(with_autoscale(json!({"max": 5}), more).refusals, []);
     }
     let each = json!({"max": 5, "cpu": {"per_replica": 0.5}});
-    assert_eq!(with(each, none).refusals, []);
+    assert_eq!(with_autoscale(each, none).refusals, []);
 }
 
 #[test]
-fn what_runs_once_a_host_or_to_its_end_is_not_scaled() {
+fn global_services_and_jobs_are_not_autoscaled() {
     for mode in ["global", "replicated-job"] {
         let more = json!({"deploy": {"mode": mode}, "cpus": "1"});
         let remedy = "use `deploy.mode: replicated`";
@@ -279,8 +279,8 @@ fn what_runs_once_a_host_or_to_its_end_is_not_scaled() {
 }
 
 #[test]
-fn a_revision_without_rules_is_written_as_ever() {
-    let plain = with(json!(null), json!({}));
+fn revision_without_rules_serializes_unchanged() {
+    let plain = with_autoscale(json!(null), json!({}));
     let translation = translate(
         &project(json!({"name": "app", "services": {"web": {"image": "nginx:1"}}})),
         &context(),
@@ -293,15 +293,15 @@ fn a_revision_without_rules_is_written_as_ever() {
 /// The bounds of a file that allows `vertical`.
 #[track_caller]
 fn vertical(rules: Value) -> Option<Vertical> {
-    let translation = with(rules.clone(), json!({}));
+    let translation = with_autoscale(rules.clone(), json!({}));
     assert_eq!(translation.refusals, [], "{rules}");
     translation.revision.deployments[&ServiceName::new("web")].vertical
 }
 
 #[test]
-fn what_replicas_may_be_given_is_read_and_is_no_rule() {
+fn vertical_bounds_add_no_horizontal_rule() {
     let file = json!({"vertical": {"apply": true, "max": {"cpus": 2, "memory": "1G"}}});
-    let translation = with(file.clone(), json!({}));
+    let translation = with_autoscale(file.clone(), json!({}));
     let web = &translation.revision.deployments[&ServiceName::new("web")];
     assert_eq!((web.autoscale.as_ref(), web.replicas), (None, Replicas::Count(1)));
     let cpu_millis = Some(Bounds { min: 50, max: 2_000 });
@@ -324,7 +324,7 @@ fn what_replicas_may_be_given_is_read_and_is_no_rule() {
 }
 
 #[test]
-fn bounds_that_cannot_be_are_refused() {
+fn invalid_bounds_are_refused() {
     let check = |vertical: Value, path: &str, reason: &str, remedy: &str| {
         let path = format!("x-autoscale.vertical{path}");
         check_refused(json!({"vertical": vertical}), json!({}), &path, reason, remedy);
@@ -359,7 +359,7 @@ fn bounds_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn what_answers_the_same_question_twice_is_refused() {
+fn vertical_and_horizontal_scaling_on_one_metric_is_refused() {
     let max = json!({"cpus": 1, "memory": "1G"});
     let vertical = json!({"apply": true, "max": max});
     let path = "x-autoscale.vertical.max.cpus";

@@ -46,7 +46,7 @@ fn closed(labels: Value) -> Vec<Value> {
 }
 
 /// Returns all notes and refusals, except informative ones.
-fn said(translation: &Translation) -> Vec<String> {
+fn messages(translation: &Translation) -> Vec<String> {
     let all = translation.notes.iter().chain(&translation.refusals);
     let all = all.filter(|note| note.verdict != Verdict::Done);
     all.map(|note| format!("{} {}: {}", note.verdict, note.path, note.reason)).collect()
@@ -54,16 +54,16 @@ fn said(translation: &Translation) -> Vec<String> {
 
 /// Returns the routes of a service with these labels. Nothing may be lost.
 #[track_caller]
-fn of_labels(labels: Value) -> Vec<Value> {
+fn label_routes(labels: Value) -> Vec<Value> {
     let translation = translate(&web(json!({"labels": labels})), &context());
-    assert_eq!(said(&translation), [""; 0]);
+    assert_eq!(messages(&translation), [""; 0]);
     routes(&translation, "web")
 }
 
 /// Returns the routes of a service with these labels, and what is said.
 fn lossy(labels: Value) -> (Vec<Value>, Vec<String>) {
     let translation = translate(&web(json!({"labels": labels})), &context());
-    (routes(&translation, "web"), said(&translation))
+    (routes(&translation, "web"), messages(&translation))
 }
 
 /// Labels of a Traefik router `r` for `a.de` with HTTPS, and others.
@@ -80,7 +80,7 @@ fn traefik(others: Value) -> Value {
 }
 
 #[test]
-fn an_address_is_served_on_the_port_of_the_container() {
+fn route_targets_the_container_port() {
     let port = |mut service: Value| {
         service["x-ingress"] = json!("a.de");
         let translation = translate(&web(service), &context());
@@ -103,27 +103,27 @@ fn an_address_is_served_on_the_port_of_the_container() {
 }
 
 #[test]
-fn routers_of_traefik_become_routes() {
-    assert_eq!(of_labels(traefik(json!({}))), [json!({"hosts": ["a.de"]})]);
+fn traefik_routers_become_routes() {
+    assert_eq!(label_routes(traefik(json!({}))), [json!({"hosts": ["a.de"]})]);
     let port = json!({"services.s.loadbalancer.server.port": "81",
         "services.s.loadbalancer.server.scheme": "https",
         "services.s.loadbalancer.sticky.cookie": "true"});
     let expected = json!({"hosts": ["a.de"], "port": 81, "upstream": "https",
         "filters": {"sticky": "muster_replica"}});
-    assert_eq!(of_labels(traefik(port)), [expected]);
+    assert_eq!(label_routes(traefik(port)), [expected]);
     let http = json!({"hosts": ["a.de"], "tls": "http"});
     let https = json!({"hosts": ["a.de"]});
     let both = json!({"Traefik.HTTP.Routers.R.Rule": "Host(`a.de`)"});
-    assert_eq!(of_labels(both), [https.clone(), http.clone()]);
-    assert_eq!(of_labels(traefik(json!({"routers.r.entrypoints": "web"}))), [http]);
+    assert_eq!(label_routes(both), [https.clone(), http.clone()]);
+    assert_eq!(label_routes(traefik(json!({"routers.r.entrypoints": "web"}))), [http]);
     let tls = json!({"routers.r.entrypoints": "web", "routers.r.tls.certresolver": "le"});
-    assert_eq!(of_labels(traefik(tls)), [https]);
+    assert_eq!(label_routes(traefik(tls)), [https]);
     let priority = traefik(json!({"routers.r.priority": "5", "routers.q.rule": "Host(`b.de`)",
         "routers.q.tls": "true"}));
-    let priorities = of_labels(priority);
+    let priorities = label_routes(priority);
     assert_eq!(priorities.iter().map(|it| &it["priority"]).collect::<Vec<_>>(), [12, 5]);
     assert_eq!(
-        of_labels(json!({"traefik.enable": "false", "traefik.http.routers.r.rule": "x"})),
+        label_routes(json!({"traefik.enable": "false", "traefik.http.routers.r.rule": "x"})),
         [Value::Null; 0]
     );
     let tcp = json!({"traefik.tcp.routers.db.rule": "HostSNI(`db.a.de`)",
@@ -132,7 +132,7 @@ fn routers_of_traefik_become_routes() {
         "traefik.tcp.services.db.loadbalancer.server.port": "5432"});
     let expected = json!({"hosts": ["db.a.de"], "port": 5432, "tls": "passthrough",
         "filters": {"proxy_protocol": true}});
-    assert_eq!(of_labels(tcp), [expected]);
+    assert_eq!(label_routes(tcp), [expected]);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn middlewares_become_filters() {
             names.push(format!("m{index}@docker"));
         }
         all["routers.r.middlewares"] = json!(names.join(","));
-        of_labels(traefik(all))[0]["filters"].clone()
+        label_routes(traefik(all))[0]["filters"].clone()
     };
     let cases = [
         (json!({"basicauth.users": format!("{ANNA},{BOB}")}), json!({"users": [ANNA, BOB]})),
@@ -175,28 +175,28 @@ fn middlewares_become_filters() {
         "middlewares.m.headers.stsPreload": "true", "middlewares.m.headers.frameDeny": "true"});
     let headers = json!({"response_headers": {"strict-transport-security": "max-age=60; preload",
         "x-frame-options": "DENY"}});
-    assert_eq!(of_labels(traefik(hsts))[0]["filters"], headers);
+    assert_eq!(label_routes(traefik(hsts))[0]["filters"], headers);
     let redirect = json!({"routers.r.middlewares": "c", "middlewares.c.chain.middlewares": "m",
         "middlewares.m.redirectregex.regex": "^https://www\\.(.*)",
         "middlewares.m.redirectregex.replacement": "https://$1",
         "routers.r.rule": "Host(`a.de`) || Host(`www.a.de`)"});
     let to = json!({"to": "https://a.de", "keep_path": true, "permanent": false});
     let www = json!({"hosts": ["www.a.de"], "filters": {"redirect": to}});
-    assert_eq!(of_labels(traefik(redirect)), [json!({"hosts": ["a.de"]}), www]);
+    assert_eq!(label_routes(traefik(redirect)), [json!({"hosts": ["a.de"]}), www]);
 }
 
 #[test]
-fn a_redirect_to_https_needs_no_route() {
+fn https_redirect_needs_no_route() {
     let labels = traefik(json!({
         "routers.plain.rule": "Host(`a.de`)", "routers.plain.entrypoints": "web",
         "routers.plain.middlewares": "to-https",
         "middlewares.to-https.redirectscheme.scheme": "https",
     }));
-    assert_eq!(of_labels(labels), [json!({"hosts": ["a.de"]})]);
+    assert_eq!(label_routes(labels), [json!({"hosts": ["a.de"]})]);
 }
 
 #[test]
-fn what_protects_a_router_is_never_lost() {
+fn router_protection_is_never_dropped() {
     let (found, said) = lossy(traefik(json!({"routers.r.middlewares": "authelia@file"})));
     assert_eq!(found, [Value::Null; 0]);
     let expected = "ignored services.web.labels: router `r` is left out: its middleware \
@@ -224,7 +224,7 @@ fn what_protects_a_router_is_never_lost() {
 }
 
 #[test]
-fn protected_router_that_cannot_be_translated_closes_what_it_might_match() {
+fn untranslatable_protected_router_fails_closed() {
     let admin = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin"}]});
     let whole = json!({"hosts": ["a.de"]});
     let rule = "Host(`a.de`) && PathPrefix(`/admin`)";
@@ -248,7 +248,7 @@ fn protected_router_that_cannot_be_translated_closes_what_it_might_match() {
 }
 
 #[test]
-fn protected_router_on_an_unknown_entry_point_closes_routers_that_listen_on_all() {
+fn protected_router_on_unknown_entry_point_closes_unscoped_routers() {
     let labels = |entry_points: &str| {
         traefik(
             json!({"routers.r.entrypoints": entry_points, "middlewares.pw.basicauth.users": ANNA,
@@ -275,11 +275,11 @@ fn conditions_beyond_hosts_and_paths_become_a_matcher() {
     let matcher =
         json!({"all": [{"path_prefix": "/admin"}, {"not": {"client": "192.168.0.0/16"}}]});
     let expected = json!({"hosts": ["a.de"], "paths": [{"prefix": "/admin"}], "matcher": matcher});
-    assert_eq!(of_labels(traefik(json!({"routers.r.rule": rule}))), [expected]);
+    assert_eq!(label_routes(traefik(json!({"routers.r.rule": rule}))), [expected]);
 }
 
 #[test]
-fn labels_that_multiply_are_refused() {
+fn excessive_label_expansion_is_refused() {
     let hosts: Vec<String> = (0..150).map(|n| format!("h{n}.de")).collect();
     let rule = hosts.iter().map(|host| format!("Host(`{host}`)")).collect::<Vec<_>>().join("||");
     let large = "x".repeat(200_000);
@@ -299,7 +299,7 @@ fn removeheader_keeps_the_password_from_the_container() {
     let labels =
         traefik(json!({"routers.r.middlewares": "pw", "middlewares.pw.basicauth.users": ANNA,
         "middlewares.pw.basicauth.removeheader": "true"}));
-    assert_eq!(of_labels(labels)[0]["filters"]["request_headers"], json!({"authorization": ""}));
+    assert_eq!(label_routes(labels)[0]["filters"]["request_headers"], json!({"authorization": ""}));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn caddy_guards_apply_to_the_requests_of_their_matcher() {
 }
 
 #[test]
-fn what_a_site_can_do_without_is_reported() {
+fn dropped_optional_features_are_reported() {
     let (found, said) = lossy(traefik(json!({
         "routers.r.middlewares": "retry,dav", "middlewares.retry.retry.attempts": "4",
         "middlewares.dav.replacepathregex.regex": "^/.well-known/ca(l|rd)dav",
@@ -344,7 +344,7 @@ fn what_a_site_can_do_without_is_reported() {
 }
 
 #[test]
-fn sites_of_caddy_become_routes() {
+fn caddy_sites_become_routes() {
     let cases = [
         (json!({"caddy.reverse_proxy": "{{upstreams 8080}}"}), json!([{"port": 8080}])),
         (
@@ -388,7 +388,7 @@ fn sites_of_caddy_become_routes() {
     for (mut labels, mut expected) in cases {
         labels["caddy"] = json!("A.de");
         expected.as_array_mut().unwrap().iter_mut().for_each(|it| it["hosts"] = json!(["a.de"]));
-        assert_eq!(json!(of_labels(labels.clone())), expected, "{labels}");
+        assert_eq!(json!(label_routes(labels.clone())), expected, "{labels}");
     }
     let two = json!({"caddy_0": "http://a.de", "caddy_0.reverse_proxy": "{{upstreams}}",
         "caddy_1": "b.de, c.de", "caddy_1.reverse_proxy": "{{upstreams}}"});
@@ -396,11 +396,11 @@ fn sites_of_caddy_become_routes() {
         json!({"hosts": ["a.de"], "port": 80, "tls": "http"}),
         json!({"hosts": ["b.de", "c.de"], "port": 80}),
     ];
-    assert_eq!(of_labels(two), expected);
+    assert_eq!(label_routes(two), expected);
 }
 
 #[test]
-fn a_site_of_caddy_protects_those_with_the_same_name() {
+fn caddy_guards_cover_sites_with_the_same_host() {
     let site = |others: Value| {
         let mut labels = json!({"caddy": "a.de", "caddy.reverse_proxy": "{{upstreams}}"});
         labels.as_object_mut().unwrap().extend(others.as_object().unwrap().clone());
@@ -416,7 +416,7 @@ fn a_site_of_caddy_protects_those_with_the_same_name() {
 }
 
 #[test]
-fn the_proxy_of_a_project_takes_the_place_of_the_ingress() {
+fn project_proxy_replaces_the_ingress() {
     let port = json!([{"target": 443, "published": "443"}]);
     let labelled = json!({"image": "x", "labels": traefik(json!({}))});
     for proxy in
@@ -424,7 +424,7 @@ fn the_proxy_of_a_project_takes_the_place_of_the_ingress() {
     {
         let translation = translated(json!({"web": labelled, "proxy": proxy}));
         assert_eq!(routes(&translation, "web"), [Value::Null; 0]);
-        assert_eq!(said(&translation), [""; 0]);
+        assert_eq!(messages(&translation), [""; 0]);
         let note = &translation.notes[0];
         assert!(note.reason.contains("service `proxy`") && note.remedy.is_some(), "{note}");
     }
@@ -433,22 +433,22 @@ fn the_proxy_of_a_project_takes_the_place_of_the_ingress() {
         translated(json!({"web": asking, "proxy": {"image": "nginx", "ports": port}}));
     let expected = "ignored services.web.x-ingress: service `proxy` publishes port 443, which the \
                     ingress of muster needs";
-    assert_eq!(said(&translation), [expected]);
+    assert_eq!(messages(&translation), [expected]);
     let other = json!([{"target": 80, "published": "8080"}]);
     let translation =
         translated(json!({"web": asking, "proxy": {"image": "nginx", "ports": other}}));
-    assert_eq!(said(&translation), [""; 0]);
+    assert_eq!(messages(&translation), [""; 0]);
 }
 
 #[test]
-fn an_address_with_a_mistake_is_not_announced() {
+fn invalid_address_is_not_announced() {
     let asking = json!({"x-ingress": {"host": "a.de", "port": "http"}});
     let translation = translate(&web(asking), &context());
     assert_eq!((translation.notes.len(), translation.refusals.len()), (0, 1));
 }
 
 #[test]
-fn services_that_the_ingress_cannot_reach_have_no_address() {
+fn unreachable_services_get_no_route() {
     for other in [
         json!({"network_mode": "host"}),
         json!({"network_mode": "none"}),
@@ -460,7 +460,7 @@ fn services_that_the_ingress_cannot_reach_have_no_address() {
             service[key] = value;
             let translation = translate(&web(service), &context());
             assert_eq!(translation.refusals, [], "{other}");
-            let said = said(&translation);
+            let said = messages(&translation);
             let expected = format!("ignored services.web.{key}: ");
             let is_it = |it: &String| it.starts_with(&expected) && it.ends_with("no web address");
             assert!(said.iter().any(is_it), "{said:?}");
@@ -476,7 +476,7 @@ fn services_that_the_ingress_cannot_reach_have_no_address() {
 fn two_services_cannot_have_the_same_address() {
     let asking = |value: Value| json!({"image": "x", "x-ingress": value});
     let a = asking(json!(["a.de/api", "b.de"]));
-    let found = |b: Value| said(&translated(json!({"a": a, "b": b})));
+    let found = |b: Value| messages(&translated(json!({"a": a, "b": b})));
     let expected =
         "refused services.b.x-ingress: `a` and `b` both have the address `https://a.de/api`";
     assert_eq!(found(asking(json!("a.de/api/"))), [expected]);
@@ -484,12 +484,12 @@ fn two_services_cannot_have_the_same_address() {
     assert_eq!(found(asking(json!({"host": "b.de", "tls": false}))), [""; 0]);
     let twice = translated(json!({"a": asking(json!(["a.de", "a.de"]))}));
     assert_eq!(
-        said(&twice),
+        messages(&twice),
         ["refused services.a.x-ingress: it has the address `https://a.de` twice"]
     );
     // Files with labels ran before, so they run.
     let labelled = json!({"image": "x", "labels": traefik(json!({}))});
     let translation = translated(json!({"a": labelled, "b": labelled}));
     assert_eq!(translation.refusals, []);
-    assert!(said(&translation)[0].contains("`a` and `b` both have the address"));
+    assert!(messages(&translation)[0].contains("`a` and `b` both have the address"));
 }

@@ -41,7 +41,7 @@ is not listed has the verdict of the key above it. `*` stands for a name that th
 ";
 
 /// Title, what keys begin with, and what is cut off in front of them.
-const PARTS: [(&str, &str); 9] = [
+const SECTIONS: [(&str, &str); 9] = [
     ("Top level", ""),
     ("Services", "services.*."),
     ("`build` of a service", "services.*.build."),
@@ -54,17 +54,18 @@ const PARTS: [(&str, &str); 9] = [
 ];
 
 /// The part of the page that a row belongs to: the one with the longest beginning.
-fn part(row: &Row) -> &'static str {
-    let fitting = PARTS.iter().map(|(_, start)| *start).filter(|start| row.key.starts_with(start));
+fn section_of(row: &Row) -> &'static str {
+    let fitting =
+        SECTIONS.iter().map(|(_, start)| *start).filter(|start| row.key.starts_with(start));
     fitting.max_by_key(|start| start.len()).unwrap_or_default()
 }
 
 fn line(row: &Row, cell: &Cell) -> String {
     let Cell { verdict, by, reason, remedy } = cell;
-    let key = &row.key[part(row).len()..];
+    let key = &row.key[section_of(row).len()..];
     let note = match (*reason, by) {
-        ("", By::Loader) => "when the file is read",
-        ("", By::Build) => "when the image is built",
+        ("", AppliedBy::Loader) => "when the file is read",
+        ("", AppliedBy::Build) => "when the image is built",
         (reason, _) => reason,
     };
     // A bar would end the cell.
@@ -75,7 +76,7 @@ fn line(row: &Row, cell: &Cell) -> String {
 /// `cell` chooses the column.
 fn page(head: &str, cell: impl Fn(&Row) -> Cell) -> String {
     let mut page = head.to_owned();
-    let shown: Vec<&Row> = table::rows().filter(|row| row.cluster.by != By::Parts).collect();
+    let shown: Vec<&Row> = table::rows().filter(|row| row.cluster.by != AppliedBy::Parts).collect();
     let count = |verdict| shown.iter().filter(|row| cell(row).verdict == verdict).count();
     write!(page, "\nOf {} keys", shown.len()).unwrap();
     let verdicts = [Verdict::Done, Verdict::Approximated, Verdict::Ignored, Verdict::Refused];
@@ -83,10 +84,12 @@ fn page(head: &str, cell: impl Fn(&Row) -> Cell) -> String {
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts.map(|(n, verdict)| format!("{n} are {verdict}")).collect();
     writeln!(page, ", {}.", counts.join(", ")).unwrap();
-    for (title, start) in PARTS {
+    for (title, start) in SECTIONS {
         write!(page, "\n## {title}\n\n| key | verdict | note | what to do |\n|---|---|---|---|\n")
             .unwrap();
-        page.extend(shown.iter().filter(|row| part(row) == start).map(|row| line(row, &cell(row))));
+        page.extend(
+            shown.iter().filter(|row| section_of(row) == start).map(|row| line(row, &cell(row))),
+        );
     }
     page
 }

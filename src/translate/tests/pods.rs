@@ -10,17 +10,17 @@ fn translated(services: Value) -> Translation {
     translate(&project(json!({"services": services})), &context())
 }
 
-fn of<'t>(translation: &'t Translation, service: &str) -> &'t Deployment {
+fn deployment<'t>(translation: &'t Translation, service: &str) -> &'t Deployment {
     &translation.revision.deployments[&ServiceName::new(service)]
 }
 
-fn said(translation: &Translation) -> Vec<String> {
+fn verdicts(translation: &Translation) -> Vec<String> {
     let notes = translation.notes.iter().chain(&translation.refusals);
     notes.map(|note| format!("{} {}", note.verdict, note.path)).collect()
 }
 
 #[test]
-fn a_service_that_joins_another_has_its_network_and_its_number_of_replicas() {
+fn pod_member_inherits_network_and_replica_count() {
     let translation = translated(json!({
         "vpn": {"image": "vpn", "deploy": {"replicas": 2}, "ports": [{"target": 80, "published": "80"}]},
         "app": {"image": "app", "network_mode": "service:vpn", "hostname": "app"},
@@ -28,18 +28,18 @@ fn a_service_that_joins_another_has_its_network_and_its_number_of_replicas() {
     }));
     assert_eq!(translation.refusals, []);
     for service in ["app", "side"] {
-        let own = of(&translation, service);
+        let own = deployment(&translation, service);
         assert_eq!(own.joins, Some(ServiceName::new("vpn")), "{service}");
         assert!(own.networks.is_empty());
         assert_eq!(own.replicas, Replicas::Count(2));
     }
-    assert_eq!(of(&translation, "vpn").joins, None);
+    assert_eq!(deployment(&translation, "vpn").joins, None);
     let notes = [
         "approximated services.app.deploy.replicas",
         "ignored services.app.hostname",
         "approximated services.side.deploy.replicas",
     ];
-    let mut said = said(&translation);
+    let mut said = verdicts(&translation);
     said.sort();
     let mut notes = notes.map(str::to_owned).to_vec();
     notes.sort();
@@ -47,22 +47,22 @@ fn a_service_that_joins_another_has_its_network_and_its_number_of_replicas() {
 }
 
 #[test]
-fn a_container_of_the_project_is_joined_by_its_name() {
+fn project_container_can_be_joined_by_name() {
     let translation = translated(json!({
         "vpn": {"image": "vpn", "container_name": "tunnel"},
         "app": {"image": "app", "network_mode": "container:tunnel"},
     }));
-    assert_eq!(of(&translation, "app").joins, Some(ServiceName::new("vpn")));
+    assert_eq!(deployment(&translation, "app").joins, Some(ServiceName::new("vpn")));
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason() {
+fn invalid_pod_is_refused_with_the_reason() {
     let ports = translated(json!({
         "vpn": {"image": "vpn"},
         "app": {"image": "app", "network_mode": "service:vpn",
                 "ports": [{"target": 80, "published": "80"}]},
     }));
-    assert_eq!(said(&ports), ["refused services.app.ports"]);
+    assert_eq!(verdicts(&ports), ["refused services.app.ports"]);
     assert_eq!(ports.refusals[0].remedy.as_deref(), Some("publish them on `vpn`"));
     let circle = translated(json!({
         "a": {"image": "a", "network_mode": "service:b"},
@@ -74,5 +74,5 @@ fn what_cannot_be_is_refused_with_the_reason() {
         "vpn": {"image": "vpn", "depends_on": {"app": {"condition": "service_started", "required": true}}},
         "app": {"image": "app", "network_mode": "service:vpn"},
     }));
-    assert_eq!(said(&waits), ["refused services.app.network_mode"]);
+    assert_eq!(verdicts(&waits), ["refused services.app.network_mode"]);
 }

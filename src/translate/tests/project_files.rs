@@ -31,7 +31,7 @@ fn folder() -> TempDir {
 
 /// Translates a project with the services `web` and `db`, and their bind mounts from the project folder
 /// (`source:target[:ro]`).
-fn mounting(folder: &Path, web: &[&str], db: &[&str], remote: bool) -> Translation {
+fn with_mounts(folder: &Path, web: &[&str], db: &[&str], remote: bool) -> Translation {
     let volumes = |lines: &[&str]| -> Value {
         let volume = |line: &&str| {
             let mut parts = line.split(':');
@@ -59,10 +59,10 @@ fn targets(translation: &Translation) -> Vec<&str> {
 }
 
 #[test]
-fn what_a_service_only_reads_is_part_of_the_revision() {
+fn read_only_mounts_are_embedded_in_the_revision() {
     let folder = folder();
     let web = ["conf:/etc/nginx/conf.d:ro", "conf/site.conf:/site.conf:ro"];
-    let translation = mounting(folder.path(), &web, &[], false);
+    let translation = with_mounts(folder.path(), &web, &[], false);
     let found = files(&translation).iter().map(|file| {
         let content = BASE64.decode(file.content.as_bytes()).unwrap();
         let mount = file.mount.as_deref().unwrap_or_default();
@@ -105,17 +105,17 @@ fn data_stays_on_its_host() {
         ("large:/data:ro", ""),
     ] {
         let db: Vec<&str> = Some(db).filter(|db| !db.is_empty()).into_iter().collect();
-        let translation = mounting(path, &[web], &db, false);
+        let translation = with_mounts(path, &[web], &db, false);
         assert_eq!(targets(&translation), [""; 0], "{web} {db:?}");
         assert!(translation.revision.deployments[&ServiceName::new("web")].has_binds(), "{web}");
     }
 }
 
 #[test]
-fn programs_do_not_change_themselves() {
+fn scripts_are_embedded_read_only() {
     let folder = folder();
     let web = ["start.sh:/start.sh", "conf:/docker-entrypoint-initdb.d"];
-    let translation = mounting(folder.path(), &web, &[], false);
+    let translation = with_mounts(folder.path(), &web, &[], false);
     let scripts = "/docker-entrypoint-initdb.d";
     let expected =
         ["/start.sh".to_owned(), format!("{scripts}/more/a.conf"), format!("{scripts}/site.conf")];
@@ -125,17 +125,17 @@ fn programs_do_not_change_themselves() {
 }
 
 #[test]
-fn no_host_has_the_configuration_of_another_machine() {
+fn config_files_from_a_remote_client_are_embedded() {
     let folder = folder();
     let web = ["conf/site.conf:/site.conf", "empty:/empty", "private:/private", "binary:/binary"];
-    let translation = mounting(folder.path(), &web, &[], true);
+    let translation = with_mounts(folder.path(), &web, &[], true);
     assert_eq!(targets(&translation), ["/site.conf"]);
     let file = &files(&translation)[0];
     assert_eq!((file.uid, file.gid, file.mode), (0, 0, 0o644), "accounts differ");
 }
 
 #[test]
-fn a_step_has_the_files_of_its_service() {
+fn step_inherits_the_files_of_its_service() {
     let folder = folder();
     let bind = |source: &str, target: &str| {
         let source = folder.path().join(source);
@@ -158,10 +158,10 @@ fn a_step_has_the_files_of_its_service() {
 }
 
 #[test]
-fn a_folder_that_is_written_to_on_another_machine_becomes_a_volume() {
+fn writable_folder_on_a_remote_client_becomes_a_volume() {
     let folder = folder();
     let web = ["conf:/data", "new:/new", "/nowhere:/x", "conf/site.conf:/site.conf:ro", "/etc:/e"];
-    let translation = mounting(folder.path(), &web, &["conf:/conf:ro"], true);
+    let translation = with_mounts(folder.path(), &web, &["conf:/conf:ro"], true);
     assert_eq!(translation.refusals, []);
     let shown = |folder: &Folder| (folder.path.clone(), folder.volume.clone());
     let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
@@ -179,19 +179,19 @@ fn a_folder_that_is_written_to_on_another_machine_becomes_a_volume() {
     assert_eq!(targets(&translation), ["/site.conf"]);
     // Hosts may have the other paths.
     assert!(translation.revision.deployments[&ServiceName::new("web")].has_binds());
-    let again = mounting(folder.path(), &web, &[], true);
+    let again = with_mounts(folder.path(), &web, &[], true);
     assert_eq!(again.folders[0].volume, *data);
-    assert!(mounting(folder.path(), &web, &[], false).folders.is_empty());
+    assert!(with_mounts(folder.path(), &web, &[], false).folders.is_empty());
 }
 
 #[test]
-fn what_cannot_leave_another_machine_is_refused_with_a_remedy() {
+fn untransferable_remote_mount_is_refused_with_a_remedy() {
     let folder = folder();
     for (web, expected) in [
         (&["empty:/empty"][..], "no host has the file `./empty`"),
         (&["conf:/a", "conf/more:/b"], "`./conf/more` overlaps with"),
     ] {
-        let refusals = mounting(folder.path(), web, &[], true).refusals;
+        let refusals = with_mounts(folder.path(), web, &[], true).refusals;
         assert!(refusals[0].reason.starts_with(expected), "{refusals:?}");
         assert!(refusals[0].path == "services.web.volumes" && refusals[0].remedy.is_some());
     }

@@ -9,8 +9,8 @@ use super::super::samples::loaded;
 use super::super::*;
 use super::{context, project, web};
 use muster_core::model::{
-    Affinity, Ask, Canary, Concurrency, Condition, Constraint, Deployment, EndpointMode,
-    FailureAction, Gang, Life, MissedFires, MountSource, NetworkName, PortMode, Protocol,
+    Affinity, Canary, Concurrency, Condition, Constraint, Deployment, EndpointMode, FailureAction,
+    Gang, Life, MissedFires, MountSource, NetworkName, PortMode, ProbeAction, Protocol,
     PublishedPort, Replicas, Resources, RestartPolicy, ServiceName, UpdatePolicy,
 };
 
@@ -24,14 +24,14 @@ fn deployment(service: Value) -> Deployment {
 
 /// Paths and verdicts of all notes and refusals, in that order.
 #[track_caller]
-fn said(service: Value) -> Vec<String> {
+fn verdicts(service: Value) -> Vec<String> {
     let translation = translate(&web(service), &context());
     let notes = translation.notes.iter().chain(&translation.refusals);
     notes.map(|note| format!("{} {}", note.verdict, note.path)).collect()
 }
 
 #[test]
-fn services_say_how_they_behave_in_the_foreground() {
+fn foreground_settings_are_translated() {
     for (service, without_policy, silent) in [
         (json!({}), true, false),
         (json!({"restart": "no", "attach": false}), false, true),
@@ -46,7 +46,7 @@ fn services_say_how_they_behave_in_the_foreground() {
 }
 
 #[test]
-fn restart_says_how_often_again() {
+fn restart_policy_sets_the_retry_limit() {
     let no_limit = RestartPolicy::OnFailure { max_attempts: None };
     let three = RestartPolicy::OnFailure { max_attempts: Some(3) };
     let cases = [
@@ -71,11 +71,11 @@ fn restart_says_how_often_again() {
     for (service, expected) in cases {
         assert_eq!(deployment(service.clone()).restart, expected, "{service}");
     }
-    assert_eq!(said(json!({"restart": "sometimes"})), ["refused services.web.restart"]);
+    assert_eq!(verdicts(json!({"restart": "sometimes"})), ["refused services.web.restart"]);
 }
 
 #[test]
-fn a_job_runs_all_its_replicas_at_once_to_their_end_as_often_as_it_may() {
+fn job_runs_all_replicas_to_completion_with_retries() {
     let job = |mode: &str| {
         deployment(json!({"deploy": {
             "mode": mode, "replicas": 4, "restart_policy": {"max_attempts": 2},
@@ -88,13 +88,13 @@ fn a_job_runs_all_its_replicas_at_once_to_their_end_as_often_as_it_may() {
         assert_eq!((job.life, job.replicas), (Life::OneShot, replicas), "{mode}");
         assert_eq!(job.restart, RestartPolicy::OnFailure { max_attempts: Some(2) });
         assert_eq!((job.update.parallelism, job.update.start_first), (0, Some(false)));
-        assert_eq!(said(json!({"deploy": {"mode": mode}})), [""; 0], "nothing is approximated");
+        assert_eq!(verdicts(json!({"deploy": {"mode": mode}})), [""; 0], "nothing is approximated");
     }
     assert_eq!(job("replicated").life, Life::Endless);
 }
 
 #[test]
-fn a_service_that_others_wait_for_to_end_is_a_one_shot() {
+fn service_awaited_for_completion_is_a_one_shot() {
     let translation = translate(
         &project(json!({"name": "app", "services": {
             "migrate": {"image": "x"},
@@ -122,18 +122,18 @@ fn replicas_come_from_deploy_then_scale() {
 }
 
 #[test]
-fn a_client_stays_with_a_replica_when_the_file_says_so() {
+fn client_affinity_is_opt_in() {
     for (value, affinity) in [("client", Affinity::Client), ("none", Affinity::None)] {
         assert_eq!(deployment(json!({"x-affinity": value})).affinity, affinity);
     }
     assert_eq!(deployment(json!({})).affinity, Affinity::None);
     for value in [json!("clients"), json!(true), json!({"by": "client"})] {
-        assert_eq!(said(json!({"x-affinity": value})), ["refused services.web.x-affinity"]);
+        assert_eq!(verdicts(json!({"x-affinity": value})), ["refused services.web.x-affinity"]);
     }
 }
 
 #[test]
-fn an_update_goes_as_the_file_says_and_is_undone_when_it_fails() {
+fn update_follows_its_config_and_rolls_back_on_failure() {
     let update = |config: Value| deployment(json!({"deploy": {"update_config": config}})).update;
     assert_eq!(update(json!({})), UpdatePolicy::default());
     assert_eq!(UpdatePolicy::default().failure_action, FailureAction::Rollback);
@@ -164,12 +164,12 @@ fn an_update_goes_as_the_file_says_and_is_undone_when_it_fails() {
         ("rollback_config", "failure_action", json!("rollback")),
     ] {
         let refused = format!("refused services.web.deploy.{part}.{key}");
-        assert_eq!(said(json!({"deploy": {part: {key: value}}})), [refused]);
+        assert_eq!(verdicts(json!({"deploy": {part: {key: value}}})), [refused]);
     }
 }
 
 #[test]
-fn a_canary_is_a_number_or_a_percentage() {
+fn canary_is_a_count_or_a_percentage() {
     let canary = |value: Value| deployment(json!({"x-rollout": {"canary": value}})).update.canary;
     assert_eq!(canary(json!("10%")), Some(Canary::Percent(10)));
     assert_eq!(canary(json!(2)), Some(Canary::Count(2)));
@@ -189,7 +189,7 @@ fn a_canary_is_a_number_or_a_percentage() {
         json!({"canary": 1, "speed": 2}),
     ] {
         assert_eq!(
-            said(json!({"x-rollout": value})),
+            verdicts(json!({"x-rollout": value})),
             ["refused services.web.x-rollout"],
             "{value}"
         );
@@ -197,7 +197,7 @@ fn a_canary_is_a_number_or_a_percentage() {
 }
 
 #[test]
-fn a_reload_is_a_signal_that_a_program_can_handle() {
+fn reload_signal_must_be_catchable() {
     let reload = |value: Value| deployment(json!({"x-reload": value})).reload;
     assert_eq!(reload(json!("SIGHUP")).as_deref(), Some("SIGHUP"));
     assert_eq!(reload(json!("usr1")).as_deref(), Some("SIGUSR1"));
@@ -205,20 +205,20 @@ fn a_reload_is_a_signal_that_a_program_can_handle() {
     assert_eq!(deployment(json!({})).reload, None);
     for value in [json!("SIGKILL"), json!("reload"), json!(0), json!(1.5), json!(true)] {
         let refused = ["refused services.web.x-reload"];
-        assert_eq!(said(json!({"x-reload": value})), refused, "{value}");
+        assert_eq!(verdicts(json!({"x-reload": value})), refused, "{value}");
     }
     for service in [
         json!({"x-reload": "SIGHUP", "restart": "no"}),
         json!({"x-reload": "SIGHUP", "deploy": {"mode": "replicated-job"}}),
     ] {
-        let all = said(service.clone());
+        let all = verdicts(service.clone());
         let refused = all.iter().filter(|note| note.as_str() == "refused services.web.x-reload");
         assert_eq!(refused.count(), 1, "{service}: {all:?}");
     }
 }
 
 #[test]
-fn services_and_volumes_say_how_they_are_backed_up() {
+fn backup_rules_are_read_from_services_and_volumes() {
     let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
     let of = |service: Value, volume: Value| {
         let mut web = json!({"image": "x", "volumes": mounts});
@@ -242,11 +242,11 @@ fn services_and_volumes_say_how_they_are_backed_up() {
     let command = json!({"x-backup": {"before": "dump"}});
     assert_eq!(refused(json!({}), command), ["volumes.data.x-backup"]);
     let ends = json!({"x-backup": {"before": "dump"}, "restart": "no"});
-    assert!(said(ends).contains(&"ignored services.web.x-backup".to_owned()));
+    assert!(verdicts(ends).contains(&"ignored services.web.x-backup".to_owned()));
 }
 
 #[test]
-fn volumes_say_how_many_copies_they_have() {
+fn standby_copies_are_read_from_volumes() {
     let of = |value: Value| {
         let mounts = json!([{"type": "volume", "source": "data", "target": "/data"}]);
         let file = json!({
@@ -262,7 +262,7 @@ fn volumes_say_how_many_copies_they_have() {
 }
 
 #[test]
-fn ports_are_listened_on_as_the_file_says() {
+fn ports_are_published_as_configured() {
     let port = |published, target| PublishedPort {
         host_ip: None,
         published,
@@ -301,16 +301,16 @@ fn ports_are_listened_on_as_the_file_says() {
 }
 
 #[test]
-fn ports_that_cannot_be_listened_on_are_said() {
+fn unpublishable_ports_are_reported() {
     let without = deployment(json!({"ports": [{"target": 9000}]}));
     assert_eq!((without.ports, without.container.expose), (vec![], vec!["9000/tcp".to_owned()]));
-    assert_eq!(said(json!({"ports": [{"target": 9000}]})), ["approximated services.web.ports"]);
+    assert_eq!(verdicts(json!({"ports": [{"target": 9000}]})), ["approximated services.web.ports"]);
     let dccp = json!({"ports": [{"target": 80, "published": "80", "protocol": "dccp"}]});
-    assert_eq!(said(dccp), ["refused services.web.ports.protocol"]);
+    assert_eq!(verdicts(dccp), ["refused services.web.ports.protocol"]);
     let sctp = json!({"target": 80, "published": "80", "protocol": "sctp", "host_ip": "::1"});
-    assert_eq!(said(json!({"ports": [sctp]})), ["refused services.web.ports.host_ip"]);
+    assert_eq!(verdicts(json!({"ports": [sctp]})), ["refused services.web.ports.host_ip"]);
     let host = json!({"ports": [{"target": 80, "published": "80"}], "network_mode": "host"});
-    assert_eq!(said(host.clone()), ["ignored services.web.ports"]);
+    assert_eq!(verdicts(host.clone()), ["ignored services.web.ports"]);
     assert_eq!(deployment(host).ports, []);
 }
 
@@ -335,14 +335,14 @@ fn two_services_cannot_listen_on_one_port() {
     assert_eq!(published(local(), local()), [""; 0]);
     let twice =
         json!({"ports": [{"target": 1, "published": "80"}, {"target": 2, "published": "80"}]});
-    assert_eq!(said(twice), ["refused services.web.ports"]);
-    assert_eq!(said(json!({"ports": [port(), port()]})), [""; 0]);
-    assert_eq!(said(json!({"ports": [port(), on("::"), on("0.0.0.0")]})), [""; 0]);
-    assert_eq!(said(json!({"ports": [port(), on("::1")]})), ["refused services.web.ports"]);
+    assert_eq!(verdicts(twice), ["refused services.web.ports"]);
+    assert_eq!(verdicts(json!({"ports": [port(), port()]})), [""; 0]);
+    assert_eq!(verdicts(json!({"ports": [port(), on("::"), on("0.0.0.0")]})), [""; 0]);
+    assert_eq!(verdicts(json!({"ports": [port(), on("::1")]})), ["refused services.web.ports"]);
 }
 
 #[test]
-fn a_service_joins_the_default_network_or_those_it_names() {
+fn service_joins_the_default_or_its_listed_networks() {
     let names = |service| -> Vec<String> {
         deployment(service).networks.keys().map(NetworkName::to_string).collect()
     };
@@ -350,7 +350,10 @@ fn a_service_joins_the_default_network_or_those_it_names() {
     assert_eq!(names(json!({"networks": {"a": null, "b": null}})), ["a", "b"]);
     assert_eq!(names(json!({"network_mode": "bridge"})), ["default"]);
     assert_eq!(names(json!({"network_mode": "none"})), [""; 0]);
-    assert_eq!(said(json!({"network_mode": "container:x"})), ["refused services.web.network_mode"]);
+    assert_eq!(
+        verdicts(json!({"network_mode": "container:x"})),
+        ["refused services.web.network_mode"]
+    );
     let unknown = translate(&web(json!({"network_mode": "hst"})), &context()).refusals;
     assert_eq!(unknown[0].reason, "`hst` is not a supported network mode");
     let networks = translate(&web(json!({})), &context()).revision.networks;
@@ -358,7 +361,7 @@ fn a_service_joins_the_default_network_or_those_it_names() {
 }
 
 #[test]
-fn further_names_never_hide_another_service() {
+fn aliases_never_shadow_another_service() {
     let aliases = |service| {
         let networks = translate(&web(service), &context()).revision.deployments;
         let of = |name: &str| {
@@ -376,7 +379,7 @@ fn further_names_never_hide_another_service() {
 }
 
 #[test]
-fn names_that_dns_or_programs_do_not_take_are_said() {
+fn invalid_dns_names_are_reported() {
     let long = "x".repeat(64);
     let services = json!({
         "my_web": {"image": "x"},
@@ -412,7 +415,7 @@ fn names_that_dns_or_programs_do_not_take_are_said() {
 }
 
 /// What is refused of `db` at an address on `back`, and with what; and where the cluster reaches it.
-fn at(address: &str, back: Value, web: Value) -> (Vec<String>, Option<String>) {
+fn with_address(address: &str, back: Value, web: Value) -> (Vec<String>, Option<String>) {
     let services = json!({
         "web": web,
         "db": {"image": "x", "networks": {"back": {"ipv4_address": address}}},
@@ -428,7 +431,7 @@ fn at(address: &str, back: Value, web: Value) -> (Vec<String>, Option<String>) {
 }
 
 #[test]
-fn a_fixed_address_is_a_further_one_of_the_service() {
+fn static_address_is_an_extra_service_address() {
     let subnet = json!({"ipam": {"config": [{"subnet": "172.20.0.0/24"}]}});
     for web in [
         json!({"image": "x", "networks": {"back": {}}, "environment": {"DB": "http://172.20.0.5/"}}),
@@ -436,14 +439,14 @@ fn a_fixed_address_is_a_further_one_of_the_service() {
         json!({"image": "x", "environment": {"DB": "db"}}),
     ] {
         for back in [&subnet, &json!({}), &json!({"external": true})] {
-            let found = at("172.20.0.5", back.clone(), web.clone());
+            let found = with_address("172.20.0.5", back.clone(), web.clone());
             assert_eq!(found, (vec![], Some("172.20.0.5".to_owned())), "{web} {back}");
         }
     }
 }
 
 #[test]
-fn a_fixed_address_that_nobody_could_reach_is_refused() {
+fn unreachable_static_address_is_refused() {
     let subnet =
         json!({"ipam": {"config": [{"subnet": "172.20.0.0/24", "gateway": "172.20.0.1"}]}});
     let plain = json!({"image": "x", "networks": {"back": {}}});
@@ -460,18 +463,18 @@ fn a_fixed_address_that_nobody_could_reach_is_refused() {
         ("172.20.0.5", &outside, "`services.web.extra_hosts` uses it from outside"),
         ("172.20.0.5", &asks, "`services.web.dns` uses it from outside"),
     ] {
-        let (refusals, _) = at(address, subnet.clone(), web.clone());
+        let (refusals, _) = with_address(address, subnet.clone(), web.clone());
         let [refusal] = refusals.as_slice() else { panic!("{address} {web}: {refusals:?}") };
         assert!(refusal.contains(reason), "{refusal}");
     }
     let spread = json!({"image": "x", "networks": {"back": {"ipv4_address": "172.20.0.6"}},
                         "deploy": {"endpoint_mode": "dnsrr"}});
-    let (refusals, _) = at("172.20.0.5", subnet, spread);
+    let (refusals, _) = with_address("172.20.0.5", subnet, spread);
     assert!(refusals[0].contains("the service has no address"), "{refusals:?}");
 }
 
 #[test]
-fn name_servers_are_those_that_the_resolver_can_ask() {
+fn name_servers_must_be_usable_by_the_resolver() {
     let with = |dns: Value| {
         let value = json!({"name": "app", "services": {"web": {"image": "x", "dns": dns}}});
         let translation = translate(&project(value), &context());
@@ -487,25 +490,25 @@ fn name_servers_are_those_that_the_resolver_can_ask() {
 }
 
 #[test]
-fn a_missing_dependency_is_refused_unless_it_may_be_missing() {
+fn missing_dependency_is_refused_unless_optional() {
     let needs = |required: bool| json!({"depends_on": {"gone": {"condition": "service_started", "required": required}}});
-    assert_eq!(said(needs(true)), ["refused services.web.depends_on.gone"]);
-    assert_eq!(said(needs(false)), ["ignored services.web.depends_on.gone"]);
+    assert_eq!(verdicts(needs(true)), ["refused services.web.depends_on.gone"]);
+    assert_eq!(verdicts(needs(false)), ["ignored services.web.depends_on.gone"]);
     assert_eq!(deployment(needs(false)).depends_on, BTreeMap::new());
 }
 
 #[test]
-fn a_variable_without_a_value_is_left_out_and_said() {
+fn unset_variable_is_omitted_and_reported() {
     let service = json!({"environment": {"A": "1", "UNSET": null}});
     let environment = deployment(service.clone()).container.environment;
     assert_eq!(environment, BTreeMap::from([("A".to_owned(), "1".to_owned())]));
-    assert_eq!(said(service), ["approximated services.web.environment"]);
+    assert_eq!(verdicts(service), ["approximated services.web.environment"]);
 }
 
 #[test]
-fn binds_hold_a_service_to_one_host() {
+fn bind_mounts_pin_a_service_to_one_host() {
     let bind = json!({"volumes": [{"type": "bind", "source": "/srv", "target": "/data"}]});
-    assert_eq!(said(bind.clone()), ["approximated services.web.volumes"]);
+    assert_eq!(verdicts(bind.clone()), ["approximated services.web.volumes"]);
     let source = deployment(bind).container.mounts[0].source.clone();
     let expected = MountSource::Bind {
         path: "/srv".to_owned(),
@@ -518,7 +521,7 @@ fn binds_hold_a_service_to_one_host() {
 }
 
 #[test]
-fn replicas_that_share_a_volume_are_said_to_be_together() {
+fn shared_volume_gets_a_colocation_note() {
     let mounts = |deploy: Value| {
         let volume = json!({"type": "volume", "source": "data", "target": "/data"});
         let service = json!({"volumes": [volume], "deploy": deploy});
@@ -532,7 +535,7 @@ fn replicas_that_share_a_volume_are_said_to_be_together() {
 }
 
 #[test]
-fn nobody_waits_for_a_service_without_replicas() {
+fn dependency_with_zero_replicas_is_not_awaited() {
     let project = project(json!({"name": "app", "services": {
         "web": {"image": "x", "depends_on": {"db": {"condition": "service_healthy"}}},
         "db": {"image": "x", "scale": 0},
@@ -545,7 +548,7 @@ fn nobody_waits_for_a_service_without_replicas() {
 }
 
 #[test]
-fn short_memory_file_systems_keep_their_options() {
+fn short_tmpfs_mounts_keep_their_options() {
     let mounts = deployment(json!({"tmpfs": ["/run:size=64m,mode=1777,ro,exec"]})).container.mounts;
     assert_eq!((mounts[0].target.as_str(), mounts[0].read_only), ("/run", true));
     let options = vec!["exec".to_owned()];
@@ -569,7 +572,7 @@ fn deploy_resources_win_over_the_older_keys() {
 }
 
 #[test]
-fn constraints_are_read_or_said() {
+fn constraints_are_parsed_or_reported() {
     let one = |text: &str| json!({"deploy": {"placement": {"constraints": [text]}}});
     let constraint = |attribute: &str, equal, value: &str| Constraint {
         attribute: attribute.to_owned(),
@@ -587,13 +590,13 @@ fn constraints_are_read_or_said() {
         assert_eq!(deployment(one(text)).placement.constraints, expected, "{text}");
     }
     let key = "services.web.deploy.placement.constraints";
-    assert_eq!(said(one("node.role == worker")), [format!("approximated {key}")]);
-    assert_eq!(said(one("engine.version == b")), [format!("refused {key}")]);
-    assert_eq!(said(one("node.labels.a")), [format!("refused {key}")]);
+    assert_eq!(verdicts(one("node.role == worker")), [format!("approximated {key}")]);
+    assert_eq!(verdicts(one("engine.version == b")), [format!("refused {key}")]);
+    assert_eq!(verdicts(one("node.labels.a")), [format!("refused {key}")]);
 }
 
 #[test]
-fn configs_and_secrets_bring_their_content() {
+fn configs_and_secrets_embed_their_content() {
     let translation = translate(
         &project(json!({"name": "app",
             "services": {"web": {"image": "x",
@@ -622,7 +625,7 @@ fn configs_and_secrets_bring_their_content() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_or_is_too_large_is_refused() {
+fn unreadable_or_oversized_file_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let large = folder.path().join("large");
     std::fs::write(&large, vec![0; (1 << 20) + 1]).unwrap();
@@ -639,7 +642,7 @@ fn a_file_that_cannot_be_read_or_is_too_large_is_refused() {
 }
 
 #[test]
-fn what_is_built_can_be_renamed() {
+fn built_image_can_be_renamed() {
     let mut translation = translate(&web(json!({"build": {"context": "."}})), &context());
     let key = ServiceName::new("web");
     assert_eq!(translation.builds[0].reference, "app-web");
@@ -652,7 +655,7 @@ fn what_is_built_can_be_renamed() {
 }
 
 #[test]
-fn a_build_context_is_a_folder_or_a_git_repository() {
+fn build_context_is_a_folder_or_a_git_repository() {
     let of = |build: Value| translate(&web(json!({"build": build})), &context()).builds;
     let git = "https://example.com/a.git#main:sub";
     let address = BuildContext::Address(git.to_owned());
@@ -661,12 +664,12 @@ fn a_build_context_is_a_folder_or_a_git_repository() {
         json!({"context": "https://example.com/a.tar"}),
         json!({"context": git, "dockerfile_inline": "FROM x"}),
     ] {
-        assert_eq!(said(json!({"build": refused})), ["refused services.web.build.context"]);
+        assert_eq!(verdicts(json!({"build": refused})), ["refused services.web.build.context"]);
     }
 }
 
 #[test]
-fn builds_follow_those_whose_images_they_use() {
+fn builds_are_ordered_by_image_dependency() {
     let project = project(json!({"name": "app", "services": {
         "a": {"build": {"context": "/a", "additional_contexts": {"base": "service:b"}}},
         "b": {"build": {"context": "/b", "additional_contexts": {"os": "service:c"}}},
@@ -680,11 +683,11 @@ fn builds_follow_those_whose_images_they_use() {
     assert_eq!(builds[0].contexts["os"], image);
     let unknown = json!({"context": "/a", "additional_contexts": {"base": "service:z"}});
     let refused = ["refused services.web.build.additional_contexts"];
-    assert_eq!(said(json!({"build": unknown})), refused);
+    assert_eq!(verdicts(json!({"build": unknown})), refused);
 }
 
 #[test]
-fn a_build_secret_has_the_id_of_its_target() {
+fn build_secret_id_is_its_target() {
     let project = project(json!({"name": "app",
         "services": {"web": {"build": {"context": "/a", "ssh": ["default", "git=/key"], "secrets": [
             {"source": "file"}, {"source": "variable", "target": "token"},
@@ -709,7 +712,7 @@ fn a_build_secret_has_the_id_of_its_target() {
 }
 
 #[test]
-fn networks_on_the_hosts_own_network_are_refused() {
+fn underlay_network_drivers_are_refused() {
     let translation = translate(
         &project(json!({"name": "app",
             "services": {"web": {"image": "x", "networks": {"lan": null}}},
@@ -721,7 +724,7 @@ fn networks_on_the_hosts_own_network_are_refused() {
 }
 
 #[test]
-fn a_seccomp_profile_travels_with_the_revision() {
+fn seccomp_profile_is_embedded_in_the_revision() {
     let folder = tempfile::tempdir().unwrap();
     let profile = folder.path().join("profile.json");
     std::fs::write(&profile, "{ \"defaultAction\":\n\"SCMP_ACT_ALLOW\" }").unwrap();
@@ -739,30 +742,30 @@ fn a_seccomp_profile_travels_with_the_revision() {
     ];
     assert_eq!(deployment(options(&profile)).container.security_opt, expected);
     let refused = ["refused services.web.security_opt"];
-    assert_eq!(said(options(&folder.path().join("gone.json"))), refused);
+    assert_eq!(verdicts(options(&folder.path().join("gone.json"))), refused);
     std::fs::write(&profile, "no profile").unwrap();
-    assert_eq!(said(options(&profile)), refused);
+    assert_eq!(verdicts(options(&profile)), refused);
 }
 
 #[test]
-fn words_of_a_bind_that_nobody_knows_are_refused() {
+fn unknown_bind_options_are_refused() {
     let bind = |options: Value| json!({"volumes": [{"type": "bind", "source": "/a", "target": "/b", "bind": options}]});
     let one = "approximated services.web.volumes";
     for known in [json!({"propagation": "rslave"}), json!({"recursive": "enabled"})] {
-        assert_eq!(said(bind(known)), [one]);
+        assert_eq!(verdicts(bind(known)), [one]);
     }
     let refused = |key: &str| [one.to_owned(), format!("refused services.web.volumes.bind.{key}")];
-    assert_eq!(said(bind(json!({"propagation": "odd"}))), refused("propagation"));
-    assert_eq!(said(bind(json!({"recursive": "odd"}))), refused("recursive"));
+    assert_eq!(verdicts(bind(json!({"propagation": "odd"}))), refused("propagation"));
+    assert_eq!(verdicts(bind(json!({"recursive": "odd"}))), refused("recursive"));
 }
 
 #[test]
-fn a_value_that_asks_for_what_is_so_anyway_is_not_noted() {
+fn value_equal_to_the_default_gets_no_note() {
     for service in [
         json!({"isolation": "default"}),
         json!({"build": {"context": "/src", "provenance": "false", "isolation": "default"}}),
     ] {
-        assert_eq!(said(service.clone()), [""; 0], "{service}");
+        assert_eq!(verdicts(service.clone()), [""; 0], "{service}");
     }
     let network = |network: Value| {
         let value = json!({"name": "app", "services": {"web": {"image": "x"}},
@@ -775,14 +778,14 @@ fn a_value_that_asks_for_what_is_so_anyway_is_not_noted() {
 }
 
 #[test]
-fn hosts_lines_are_written_as_docker_reads_them() {
+fn extra_hosts_use_the_docker_format() {
     let lines = json!({"extra_hosts": ["a=1.2.3.4", "b=::1", "c=[::2]", "h=host-gateway"]});
     let expected = ["a:1.2.3.4", "b:::1", "c:::2", "h:host-gateway"];
     assert_eq!(deployment(lines).container.extra_hosts, expected);
 }
 
 #[test]
-fn a_report_has_every_key_once_and_where_it_stands() {
+fn report_lists_each_key_once_with_its_location() {
     let report = check::report(&loaded(
         "\
 x-own: 1
@@ -852,7 +855,7 @@ networks:
 }
 
 #[test]
-fn hooks_are_what_the_file_says_and_steps_share_the_mounts_of_their_service() {
+fn hooks_are_translated_and_steps_share_service_mounts() {
     let service = json!({
         "image": "app", "build": null, "networks": {"default": null},
         "volumes": [
@@ -892,8 +895,8 @@ fn hooks_are_what_the_file_says_and_steps_share_the_mounts_of_their_service() {
 }
 
 #[test]
-fn what_a_step_cannot_have_is_said_of_the_step() {
-    let said = said(json!({"pre_start": [
+fn unsupported_step_keys_are_reported_on_the_step() {
+    let said = verdicts(json!({"pre_start": [
         {"image": "x", "use_api_socket": true, "networks": {"default": null}},
         {"image": "x", "networks": {"other": null}},
     ]}));
@@ -904,12 +907,12 @@ fn what_a_step_cannot_have_is_said_of_the_step() {
 }
 
 #[test]
-fn checks_are_ready_unless_the_file_says_live() {
+fn probes_default_to_readiness() {
     let checks = |value: Value| deployment(json!({"x-health": value})).checks;
     let plain = checks(json!({"http": {"path": "/healthz", "port": "8080"}, "interval": "2s"}));
     let ready = plain.ready.expect("a plain check says whether it is ready");
     assert_eq!(plain.live, None);
-    let expected = Ask::Http {
+    let expected = ProbeAction::Http {
         port: 8080,
         path: "/healthz".to_owned(),
         tls: false,
@@ -924,14 +927,14 @@ fn checks_are_ready_unless_the_file_says_live() {
         "live": {"exec": "test -e /ok"},
     }));
     let ready = both.ready.expect("it is asked");
-    assert_eq!(ready.ask, Ask::Tcp { port: 5432 });
+    assert_eq!(ready.ask, ProbeAction::Tcp { port: 5432 });
     assert_eq!((ready.timeout_ms, ready.retries), (1_000, 1));
     assert_eq!((ready.start_period_ms, ready.start_interval_ms), (30_000, 500));
     let command = ["/bin/sh", "-c", "test -e /ok"].map(str::to_owned).to_vec();
-    assert_eq!(both.live.expect("it is asked").ask, Ask::Exec { command });
+    assert_eq!(both.live.expect("it is asked").ask, ProbeAction::Exec { command });
     let secure =
         checks(json!({"http": {"scheme": "https", "status": 204, "headers": {"Host": "a"}}}));
-    let expected = Ask::Http {
+    let expected = ProbeAction::Http {
         port: 443,
         path: "/".to_owned(),
         tls: true,
@@ -945,7 +948,7 @@ fn checks_are_ready_unless_the_file_says_live() {
 }
 
 #[test]
-fn a_bad_check_is_refused_where_it_is_bad() {
+fn invalid_probe_is_refused_at_the_offending_key() {
     let cases = [
         (json!("yes"), ""),
         (json!({}), ""),
@@ -976,12 +979,12 @@ fn a_bad_check_is_refused_where_it_is_bad() {
     ];
     for (value, path) in cases {
         let expected = format!("refused services.web.x-health{path}");
-        assert_eq!(said(json!({"x-health": value.clone()})), [expected], "{value}");
+        assert_eq!(verdicts(json!({"x-health": value.clone()})), [expected], "{value}");
     }
     let alone = json!({"network_mode": "none", "x-health": {"tcp": {"port": 1}}});
-    assert_eq!(said(alone), ["refused services.web.x-health"]);
+    assert_eq!(verdicts(alone), ["refused services.web.x-health"]);
     let alone = json!({"network_mode": "none", "x-health": {"exec": ["a"]}});
-    assert_eq!(said(alone), [""; 0]);
+    assert_eq!(verdicts(alone), [""; 0]);
 }
 
 fn with_job(job: Value) -> Translation {
@@ -990,7 +993,7 @@ fn with_job(job: Value) -> Translation {
 }
 
 #[test]
-fn a_job_is_run_by_hand_unless_it_says_no_and_by_the_clock_when_it_says_so() {
+fn job_is_manual_by_default_and_optionally_scheduled() {
     let triggers = |triggers: Value| {
         let translation = with_job(json!({"image": "tidy", "triggers": triggers}));
         assert_eq!(translation.refusals, []);
@@ -1013,7 +1016,7 @@ fn a_job_is_run_by_hand_unless_it_says_no_and_by_the_clock_when_it_says_so() {
 }
 
 #[test]
-fn a_job_that_cannot_be_due_is_refused_where_it_is_written() {
+fn impossible_schedule_is_refused_with_its_location() {
     let cases = [
         (json!("0 0 30 2 *"), "jobs.tidy.triggers.schedule.cron", "no such day"),
         (json!("every day"), "jobs.tidy.triggers.schedule.cron", "no cron expression"),
@@ -1023,17 +1026,17 @@ fn a_job_that_cannot_be_due_is_refused_where_it_is_written() {
             "no time zone `Mars/Olympus`",
         ),
     ];
-    for (schedule, path, words) in cases {
+    for (schedule, path, message) in cases {
         let job = json!({"image": "x", "triggers": {"schedule": [schedule]}});
         let refusals = with_job(job).refusals;
         let [note] = refusals.as_slice() else { panic!("{refusals:?}") };
         assert_eq!(note.path, path);
-        assert!(note.reason.contains(words) && note.remedy.is_some(), "{note:?}");
+        assert!(note.reason.contains(message) && note.remedy.is_some(), "{note:?}");
     }
 }
 
 #[test]
-fn keys_of_a_job_have_the_verdicts_of_a_services_keys() {
+fn job_keys_share_the_verdicts_of_service_keys() {
     let job = json!({"image": "x", "ports": [{"target": 80, "published": "8080"}],
         "annotations": {"a": "b"}, "volumes": [{"type": "volume", "source": "k", "target": "/k"}],
         "triggers": {"manual": true}});
@@ -1047,7 +1050,7 @@ fn keys_of_a_job_have_the_verdicts_of_a_services_keys() {
 }
 
 #[test]
-fn a_gang_is_a_job_whose_replicas_run_together() {
+fn gang_job_runs_its_replicas_together() {
     let gang = |gang: Value| {
         deployment(json!({"x-gang": gang, "deploy": {"mode": "replicated-job", "replicas": 4}}))
             .gang
@@ -1057,7 +1060,7 @@ fn a_gang_is_a_job_whose_replicas_run_together() {
     let said = Some(Gang { timeout_ms: Some(600_000), port: 1234 });
     assert_eq!(gang(json!({"timeout": "10m", "port": 1234})), said);
     assert_eq!(gang(json!(false)), None);
-    let of = |mode: &str, gang: Value| said_of(mode, gang);
+    let of = |mode: &str, gang: Value| verdicts_of(mode, gang);
     for wrong in [json!("yes"), json!({"timeout": "soon"}), json!({"port": 0}), json!({"size": 3})]
     {
         assert_eq!(of("replicated-job", wrong.clone()), ["refused services.web.x-gang"], "{wrong}");
@@ -1067,12 +1070,12 @@ fn a_gang_is_a_job_whose_replicas_run_together() {
     }
 }
 
-fn said_of(mode: &str, gang: Value) -> Vec<String> {
-    said(json!({"x-gang": gang, "deploy": {"mode": mode}}))
+fn verdicts_of(mode: &str, gang: Value) -> Vec<String> {
+    verdicts(json!({"x-gang": gang, "deploy": {"mode": mode}}))
 }
 
 #[test]
-fn volumes_from_mounts_what_the_other_names() {
+fn volumes_from_inherits_mounts() {
     let volume =
         |source: &str, target: &str| json!({"type": "volume", "source": source, "target": target});
     let services = json!({

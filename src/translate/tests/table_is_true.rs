@@ -24,7 +24,7 @@ const SERVICE_KEYS: &str = "
     working_dir";
 
 #[test]
-fn every_key_of_a_service_has_a_row_of_its_own() {
+fn every_service_key_has_its_own_row() {
     let keys: Vec<&str> = SERVICE_KEYS.split_whitespace().collect();
     assert_eq!(keys.len(), 93);
     for key in keys {
@@ -34,34 +34,34 @@ fn every_key_of_a_service_has_a_row_of_its_own() {
 
 /// Where the rows of a key's parts end: below, all share the verdict of the row.
 #[test]
-fn every_key_the_loader_takes_has_a_row_or_shares_one() {
+fn every_schema_key_is_covered_by_a_row() {
     let paths = key_paths();
     assert!(paths.len() > 300, "only {} paths", paths.len());
     for path in &paths {
         let own = table::row(path);
-        let is_covered = |row: &Row| row.cluster.by != By::Parts;
+        let is_covered = |row: &Row| row.cluster.by != AppliedBy::Parts;
         let mut above = path.match_indices('.').filter_map(|(at, _)| table::row(&path[..at]));
         assert!(own.is_some() || above.any(is_covered), "`{path}` has no row");
     }
 }
 
 #[test]
-fn no_key_has_two_rows_and_none_is_made_up() {
+fn table_has_no_duplicate_or_unknown_keys() {
     let paths = key_paths();
     let mut seen = BTreeSet::new();
     for row in table::rows() {
         assert!(seen.insert(row.key), "`{}` has two rows", row.key);
         assert!(paths.contains(row.key), "`{}` is no key", row.key);
-        let has_parts = table::has_parts(row.key);
-        assert_eq!(has_parts, row.cluster.by == By::Parts, "`{}` and its parts", row.key);
+        let has_parts = table::has_children(row.key);
+        assert_eq!(has_parts, row.cluster.by == AppliedBy::Parts, "`{}` and its parts", row.key);
     }
 }
 
 #[test]
-fn a_row_that_is_not_plainly_done_says_why() {
+fn rows_without_full_support_give_a_reason() {
     for row in table::rows() {
         let cell = &row.cluster;
-        let plain = cell.verdict == Verdict::Done && cell.by != By::Informative;
+        let plain = cell.verdict == Verdict::Done && cell.by != AppliedBy::Informative;
         assert_eq!(plain, cell.reason.is_empty(), "`{}`", row.key);
         assert!(!cell.reason.ends_with('.'), "`{}` ends with a full stop", row.key);
     }
@@ -89,7 +89,7 @@ fn translated(text: &str) -> Translation {
 }
 
 #[test]
-fn what_is_left_to_the_loader_changes_the_revision() {
+fn keys_handled_by_the_loader_change_the_revision() {
     const WITHOUT: &str = "services: {web: {image: x}}";
     let cases = [
         ("include", "include: [other.yaml]\nservices: {web: {image: x}}"),
@@ -101,7 +101,7 @@ fn what_is_left_to_the_loader_changes_the_revision() {
         ("services.*.label_file", "services: {web: {image: x, label_file: labels.env}}"),
         ("services.*.profiles", "services: {web: {image: x, profiles: [off]}, db: {image: x}}"),
     ];
-    let rows = table::rows().filter(|row| row.cluster.by == By::Loader).map(|row| row.key);
+    let rows = table::rows().filter(|row| row.cluster.by == AppliedBy::Loader).map(|row| row.key);
     assert_eq!(rows.collect::<Vec<_>>(), cases.map(|(key, _)| key));
     let without = translated(WITHOUT);
     for (key, text) in cases {
@@ -120,21 +120,24 @@ fn what_is_left_to_the_loader_changes_the_revision() {
 }
 
 #[test]
-fn every_row_does_what_it_says() {
+fn every_row_matches_the_translation() {
     for row in table::rows() {
         let sample = SAMPLES.iter().find(|sample| sample.0 == row.key);
         let cell = &row.cluster;
-        let is_seen = matches!(cell.by, By::Revision | By::Build) || cell.verdict != Verdict::Done;
+        let is_seen = matches!(cell.by, AppliedBy::Revision | AppliedBy::Build)
+            || cell.verdict != Verdict::Done;
         assert_eq!(is_seen, sample.is_some(), "`{}` and its sample", row.key);
         let Some(sample) = sample else { continue };
         let with = translate(&with_key(sample, true), &context());
         let without = translate(&with_key(sample, false), &context());
         match cell.by {
-            By::Revision => {
+            AppliedBy::Revision => {
                 assert!(with.revision != without.revision, "`{}` changes nothing", row.key);
             }
-            By::Build => assert!(with.builds != without.builds, "`{}` changes nothing", row.key),
-            By::Loader | By::Parts | By::Informative | By::Objects => {}
+            AppliedBy::Build => {
+                assert!(with.builds != without.builds, "`{}` changes nothing", row.key)
+            }
+            AppliedBy::Loader | AppliedBy::Parts | AppliedBy::Informative | AppliedBy::Objects => {}
         }
         let said = |translation: &Translation| {
             let notes = translation.notes.iter().chain(&translation.refusals);
@@ -151,7 +154,7 @@ fn every_row_does_what_it_says() {
 }
 
 /// Keys that change the container, but not the call that makes it: who carries them out instead.
-const NOT_IN_THE_CALL: [(&str, &str); 8] = [
+const NOT_IN_CREATE_REQUEST: [(&str, &str); 8] = [
     ("services.*.configs.", "files are written into the container before it starts"),
     ("services.*.secrets.uid", "the mounted file has it"),
     ("services.*.secrets.gid", "the same"),
@@ -163,12 +166,12 @@ const NOT_IN_THE_CALL: [(&str, &str); 8] = [
 ];
 
 #[test]
-fn what_changes_a_container_reaches_docker() {
+fn container_keys_reach_docker() {
     let mut n_checked = 0;
     let mut missing = Vec::new();
     for sample in SAMPLES.iter().filter(|sample| sample.0.starts_with("services.*.")) {
         let row = table::row(sample.0).unwrap();
-        if row.cluster.by != By::Revision {
+        if row.cluster.by != AppliedBy::Revision {
             continue;
         }
         let container = |is_set| {
@@ -180,7 +183,7 @@ fn what_changes_a_container_reaches_docker() {
             continue; // The Deployment has it: replicas, ports, names.
         }
         n_checked += 1;
-        let is_excused = NOT_IN_THE_CALL.iter().any(|(key, _)| sample.0.starts_with(key));
+        let is_excused = NOT_IN_CREATE_REQUEST.iter().any(|(key, _)| sample.0.starts_with(key));
         if (body_of(with) == body_of(without)) != is_excused {
             missing.push(sample.0);
         }

@@ -9,17 +9,17 @@ use crate::support::{Cluster, MUSTER};
 const PYTHON: &str = "target/dashboard-tools/bin/python";
 
 /// Ends the tests if the browser hangs.
-const SECONDS_MAX: &str = "900";
+const TIMEOUT_SECONDS: &str = "900";
 
 #[test]
-fn people_use_the_dashboard_in_a_browser() {
+fn dashboard_works_in_a_browser() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     unittest(&["tests.dashboard.test_cluster"], &[("MUSTER_LAB_NAME", cluster.name())]);
 }
 
 #[test]
-fn the_page_shows_every_view_and_state_of_a_fake_agent() {
+fn page_shows_every_view_and_state_of_a_fake_agent() {
     unittest(&["tests.dashboard.test_page", "tests.dashboard.test_files"], &[]);
 }
 
@@ -29,7 +29,7 @@ fn unittest(modules: &[&str], variables: &[(&str, &str)]) {
     // Use the same environment as other lab commands: the developer's proxy or context must not apply.
     let kept = ["PATH", "HOME", "TMPDIR", "MUSTER_LAB_DIR", "MUSTER_SCREENSHOTS"];
     let output = Command::new("timeout")
-        .args(["--kill-after=5", SECONDS_MAX, PYTHON])
+        .args(["--kill-after=5", TIMEOUT_SECONDS, PYTHON])
         .args(["-B", "-m", "unittest", "-v"])
         .args(modules)
         .current_dir(root)

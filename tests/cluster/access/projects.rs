@@ -16,7 +16,7 @@ LABEL muster.pre_stop='{"hooks":[{"command":["true"],"privileged":true}],"limit_
 "#;
 
 #[test]
-fn a_member_deploys_until_the_volumes_of_the_project_are_full() {
+fn member_deploys_until_the_volume_limit_is_reached() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("shop", FILE);

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use muster::api::{Me, SignedIn};
+use muster::api::{Permissions, SignedIn};
 use muster::model::Role;
 
-use crate::support::{Cluster, SOON, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, wait_for};
 
 /// An external HTTPS client that trusts the cluster's CA.
 struct Browser<'c> {
@@ -15,7 +15,7 @@ struct Browser<'c> {
 
 impl Browser<'_> {
     /// Returns the status, or 0 without a response, and the body.
-    fn ask(&self, host: &str, path: &str, options: &[&str]) -> (u16, String) {
+    fn request(&self, host: &str, path: &str, options: &[&str]) -> (u16, String) {
         let url = format!("https://{}:7443{path}", self.cluster.address(host));
         let curl = ["curl", "-s", "-m", "20", "--cacert", "ca.pem", "-w", "\n%{http_code}", &url];
         let output =
@@ -27,7 +27,7 @@ impl Browser<'_> {
     fn use_link(&self, host: &str, link: &str) -> (u16, String) {
         let (_, code) = link.split_once("#code=").expect("a link has a code");
         let body = format!(r#"{{"code":"{code}"}}"#);
-        self.ask(host, "/v1/session", &["-H", "content-type: application/json", "-d", &body])
+        self.request(host, "/v1/session", &["-H", "content-type: application/json", "-d", &body])
     }
 
     /// Returns the header with the token.
@@ -40,12 +40,12 @@ impl Browser<'_> {
 
     fn wait_for_status(&self, host: &str, token: &str, status: u16) {
         let what = format!("`{host}` responds with {status}");
-        wait_for(&what, SOON, || self.ask(host, "/v1/me", &["-H", token]).0 == status);
+        wait_for(&what, SHORT_TIMEOUT, || self.request(host, "/v1/me", &["-H", token]).0 == status);
     }
 }
 
 #[test]
-fn a_session_works_on_every_host_until_it_is_ended() {
+fn session_works_on_every_host_until_revoked() {
     let cluster = Cluster::form(2);
     let folder = cluster.folder("browser");
     let muster = |line: &str| cluster.shell("h1", &folder, &format!("MUSTER {line}"));
@@ -62,9 +62,10 @@ fn a_session_works_on_every_host_until_it_is_ended() {
     let ben = browser.sign_in(&link);
     assert_eq!(browser.use_link("h1", &link).0, 403, "a link works once");
     browser.wait_for_status("h2", &ben, 200);
-    let me: Me = serde_json::from_str(&browser.ask("h2", "/v1/me", &["-H", &ben]).1).unwrap();
+    let me: Permissions =
+        serde_json::from_str(&browser.request("h2", "/v1/me", &["-H", &ben]).1).unwrap();
     assert_eq!((me.name.as_str(), me.role), ("ben", Role::Viewer));
-    let post = |path, body| browser.ask("h1", path, &["-H", &ben, "-d", body]).0;
+    let post = |path, body| browser.request("h1", path, &["-H", &ben, "-d", body]).0;
     assert_eq!(post("/v1/apps/shop/apply", r#"{"action":"restart"}"#), 403);
     assert_eq!(post("/v1/dashboard/link", r#"{"ttl_seconds":60,"session_seconds":60}"#), 403);
 
@@ -85,7 +86,7 @@ fn a_session_works_on_every_host_until_it_is_ended() {
         assert!(refused.stderr.contains("permission denied"), "{refused:?}");
     }
     let link = anna("--context lab dashboard link --host h1").success();
-    wait_for("`h1` knows the link", SOON, || {
+    wait_for("`h1` knows the link", SHORT_TIMEOUT, || {
         muster("dashboard sessions").success().contains("anna")
     });
     let anna = browser.sign_in(&link);

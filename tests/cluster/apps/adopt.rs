@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, fetch, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, fetch, wait_for,
+};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 
@@ -46,24 +48,24 @@ impl Shop {
         shop.compose("up -d").success();
         // While the image creates the database, it starts and stops the server once.
         let create = "CREATE TABLE IF NOT EXISTS log AS SELECT generate_series(1, 1000) AS i";
-        wait_for("the database answers", LATER, || shop.sql("shop-db-1", create).code == 0);
+        wait_for("the database answers", LONG_TIMEOUT, || shop.sql("shop-db-1", create).code == 0);
         shop.docker("exec shop-cache-1 redis-cli set visits 17").success();
         Some(shop)
     }
 
-    fn docker(&self, words: &str) -> Ended {
-        self.cluster.shell("h1", &self.folder, &format!("docker {words}"))
+    fn docker(&self, message: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("docker {message}"))
     }
 
-    fn compose(&self, words: &str) -> Ended {
-        self.cluster.shell("h1", &self.folder, &format!("{} {words}", self.compose))
+    fn compose(&self, message: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("{} {message}", self.compose))
     }
 
-    fn muster(&self, words: &str) -> Ended {
-        self.cluster.shell("h1", &self.folder, &format!("MUSTER {words}"))
+    fn muster(&self, message: &str) -> CommandOutput {
+        self.cluster.shell("h1", &self.folder, &format!("MUSTER {message}"))
     }
 
-    fn sql(&self, container: &str, text: &str) -> Ended {
+    fn sql(&self, container: &str, text: &str) -> CommandOutput {
         self.docker(&format!("exec {container} psql -AtqU postgres -c '{text}'"))
     }
 
@@ -84,17 +86,17 @@ impl Shop {
     }
 
     /// Checks that muster runs the project with its data, and nobody else does.
-    fn expect_new(&self) {
+    fn expect_adopted(&self) {
         let [old, new] = self.running();
         assert!(old.is_empty() && new.len() == 3, "{old:?} {new:?}");
         let [db, cache] = ["db", "cache"].map(|service| {
             let mut containers = self.cluster.containers("h1", service);
             containers.pop().expect("it runs")
         });
-        wait_for("all rows are there", SOON, || self.rows(&db) == Some(1000));
+        wait_for("all rows are there", SHORT_TIMEOUT, || self.rows(&db) == Some(1000));
         let visits = self.docker(&format!("exec {cache} redis-cli get visits")).success();
         assert_eq!(visits, "17");
-        wait_for("the page answers", SOON, || self.serves());
+        wait_for("the page answers", SHORT_TIMEOUT, || self.serves());
     }
 
     fn serves(&self) -> bool {
@@ -104,7 +106,7 @@ impl Shop {
 }
 
 #[test]
-fn a_project_is_taken_over_with_its_data_or_runs_on_as_before() {
+fn project_is_adopted_with_its_data_or_left_running() {
     let Some(shop) = Shop::open(2) else { return };
     let before = shop.docker("ps -q --no-trunc").success();
     let broken = FILE.replace("httpd, -f", "'false', -f");
@@ -113,36 +115,36 @@ fn a_project_is_taken_over_with_its_data_or_runs_on_as_before() {
     assert_eq!(failed.code, 1, "{failed:?}");
     assert!(failed.stderr.contains("its old containers run again"), "{failed:?}");
     assert_eq!(shop.docker("ps -q --no-trunc").success(), before, "the same containers run");
-    wait_for("all rows are there", SOON, || shop.rows("shop-db-1") == Some(1000));
+    wait_for("all rows are there", SHORT_TIMEOUT, || shop.rows("shop-db-1") == Some(1000));
     let policies = "inspect -f '{{.HostConfig.RestartPolicy.Name}}' shop-web-1 shop-cache-1";
     assert_eq!(shop.docker(policies).success(), "always\nunless-stopped");
-    wait_for("the page answers", SOON, || shop.serves());
+    wait_for("the page answers", SHORT_TIMEOUT, || shop.serves());
 
     std::fs::write(shop.folder.join("compose.yaml"), FILE).expect("the folder is ours");
     shop.muster("adopt -y").success();
-    shop.expect_new();
+    shop.expect_adopted();
     let plan = shop.muster("plan");
     assert_eq!(plan.code, 0, "the app is as the file says: {plan:?}");
     let again = shop.compose("up -d");
     assert!(again.code != 0, "the old containers cannot start by mistake: {again:?}");
-    shop.expect_new();
+    shop.expect_adopted();
     shop.muster("adopt --clean").success();
     assert_eq!(shop.docker("ps -aq --filter name=before-muster").success(), "");
-    shop.expect_new();
+    shop.expect_adopted();
     // Both volumes move together, and Docker Compose created the old copies.
     shop.muster("volume mv shop_cache h2").success();
     shop.muster("volume rm -y --host h1 shop_spare").success();
     assert!(!shop.docker("volume ls -q").success().contains("shop_spare"));
     shop.muster("volume mv --replace shop_cache h1").success();
-    shop.expect_new();
+    shop.expect_adopted();
     shop.muster("down").success();
     shop.compose("up -d").success();
-    wait_for("Docker Compose runs it again", SOON, || shop.serves());
+    wait_for("Docker Compose runs it again", SHORT_TIMEOUT, || shop.serves());
     assert_eq!(shop.docker("exec shop-cache-1 redis-cli get visits").success(), "17");
 }
 
 #[test]
-fn after_a_power_cut_in_between_only_the_new_containers_run() {
+fn power_cut_during_adoption_leaves_only_new_containers() {
     let Some(shop) = Shop::open(1) else { return };
     shop.cluster.spawn_in("h1", "adopt", &shop.folder, &[MUSTER, "adopt", "-y"]);
     let cut_power = || {
@@ -150,13 +152,13 @@ fn after_a_power_cut_in_between_only_the_new_containers_run() {
         shop.cluster.control(&["boot", "h1"]);
         shop.cluster.start_agent("h1");
     };
-    wait_for("the first old container stops", LATER, || shop.running()[0].len() < 3);
+    wait_for("the first old container stops", LONG_TIMEOUT, || shop.running()[0].len() < 3);
     cut_power();
-    wait_for("the old containers are put aside", LATER, || {
+    wait_for("the old containers are put aside", LONG_TIMEOUT, || {
         let names = shop.docker("ps -a --format '{{.Names}}'").success();
         names.lines().filter(|name| name.ends_with(".before-muster")).count() == 3
     });
-    shop.expect_new();
+    shop.expect_adopted();
 
     let volumes = shop.docker("volume ls --quiet | sort").success();
     cut_power();

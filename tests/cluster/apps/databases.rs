@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::{Cluster, Ended, HOSTS, LATER, SOON, example, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, HOSTS, LONG_TIMEOUT, SHORT_TIMEOUT, example, wait_for,
+};
 
 pub(crate) const APP: &str = "etcd-cluster";
 pub(crate) const IMAGE: &str = "quay.io/coreos/etcd:v3.5.21";
@@ -28,7 +30,7 @@ pub(crate) type Members = BTreeMap<u32, (String, String)>;
 #[track_caller]
 pub(crate) fn members(cluster: &Cluster, app: &str, count: usize) -> Members {
     let mut members = Members::new();
-    wait_for(&format!("{count} replicas of `{app}` are ready"), LATER, || {
+    wait_for(&format!("{count} replicas of `{app}` are ready"), LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", app).map(|app| app.replicas).unwrap_or_default();
         let ready = replicas.into_iter().filter_map(|one| {
             let container = one.past.id.filter(|_| one.ready)?;
@@ -40,7 +42,11 @@ pub(crate) fn members(cluster: &Cluster, app: &str, count: usize) -> Members {
     members
 }
 
-fn etcdctl(cluster: &Cluster, (host, container): &(String, String), arguments: &[&str]) -> Ended {
+fn etcdctl(
+    cluster: &Cluster,
+    (host, container): &(String, String),
+    arguments: &[&str],
+) -> CommandOutput {
     let exec = ["docker", "exec", container.as_str(), "etcdctl"];
     cluster.exec(host, &[&exec, arguments].concat())
 }
@@ -49,7 +55,7 @@ fn etcdctl(cluster: &Cluster, (host, container): &(String, String), arguments: &
 #[track_caller]
 pub(crate) fn await_value(cluster: &Cluster, member: &(String, String), key: &str, value: &str) {
     let get = ["get", "--consistency=s", "--print-value-only", key];
-    wait_for(&format!("{member:?} has `{key}`"), LATER, || {
+    wait_for(&format!("{member:?} has `{key}`"), LONG_TIMEOUT, || {
         etcdctl(cluster, member, &get).stdout.trim() == value
     });
 }
@@ -57,7 +63,7 @@ pub(crate) fn await_value(cluster: &Cluster, member: &(String, String), key: &st
 /// Writes as soon as the members have a leader.
 #[track_caller]
 pub(crate) fn write(cluster: &Cluster, member: &(String, String), key: &str, value: &str) {
-    wait_for(&format!("{member:?} accepts `{key}`"), LATER, || {
+    wait_for(&format!("{member:?} accepts `{key}`"), LONG_TIMEOUT, || {
         etcdctl(cluster, member, &["put", key, value]).stdout.trim() == "OK"
     });
 }
@@ -79,7 +85,7 @@ fn volumes(cluster: &Cluster) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn members_of_a_database_find_one_another_and_survive_a_host() {
+fn database_members_discover_each_other_and_survive_host_loss() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&[IMAGE]);
     cluster.muster_in("h1", &example(APP), &["up"]).success();
@@ -105,7 +111,7 @@ fn members_of_a_database_find_one_another_and_survive_a_host() {
     write(&cluster, left[0].1, "colour", "green");
     left.iter().for_each(|(_, member)| await_value(&cluster, member, "colour", "green"));
     let expected = format!("`etcd-data-{lost}` is on `h3`, which does not respond");
-    wait_for("it is said what the replica waits for", LATER, || {
+    wait_for("it is said what the replica waits for", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", APP).map(|app| app.replicas).unwrap_or_default();
         replicas.iter().any(|one| one.reason.as_ref() == Some(&expected))
     });
@@ -131,11 +137,11 @@ fn members_of_a_database_find_one_another_and_survive_a_host() {
     assert_eq!(volumes(&cluster), places, "each has its volume");
 
     cluster.muster("h1", &["down", "-v", "-p", APP]).success();
-    wait_for("the volumes are gone", SOON, || volumes(&cluster).is_empty());
+    wait_for("the volumes are gone", SHORT_TIMEOUT, || volumes(&cluster).is_empty());
 }
 
 #[test]
-fn a_volume_of_one_replica_moves_with_it_alone() {
+fn per_replica_volume_moves_with_its_replica_only() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("notes", NOTES);

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
@@ -23,7 +23,7 @@ const FILE: &str = "services:
 const DOCKERFILE: &str = "FROM python:3.11-slim\nCOPY version /version\nCOPY app /app\n";
 
 /// A server that sends its host name, and then everything that it receives.
-const SERVE: &str = r#"
+const SERVER_SCRIPT: &str = r#"
 import shutil, socket, socketserver
 class Echo(socketserver.StreamRequestHandler):
     # Without a buffer, it does not wait for more data.
@@ -36,7 +36,7 @@ socketserver.ThreadingTCPServer(("", 7000), Echo).serve_forever()
 "#;
 
 /// Opens a connection that stays open, then many at once, each with a large transfer in both directions.
-const CLIENTS: &str = r#"
+const CLIENTS_SCRIPT: &str = r#"
 import socket, sys, threading
 LENGTH = 1 << 19
 def connect():
@@ -69,35 +69,35 @@ print("closed", flush=True)
 "#;
 
 /// Prints the name of the replica that answers.
-const ASK: &str =
+const QUERY_SCRIPT: &str =
     "import socket; print(socket.create_connection(('127.0.0.1', 7001), 5).makefile().readline())";
 
 #[test]
-fn a_service_is_developed_from_a_laptop() {
+fn watch_and_forward_work_from_a_laptop() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("dev", FILE);
     write(&folder, "Dockerfile", DOCKERFILE);
     write(&folder, "version", "1");
-    write(&folder, "app/serve.py", SERVE);
+    write(&folder, "app/serve.py", SERVER_SCRIPT);
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
     let line = format!("export HOME={}/home; exec {MUSTER} --context lab", folder.display());
-    let spawn = |name: &str, words: &str| {
-        cluster.spawn_in("outside", name, &folder, &["sh", "-c", &format!("{line} {words}")]);
+    let spawn = |name: &str, message: &str| {
+        cluster.spawn_in("outside", name, &folder, &["sh", "-c", &format!("{line} {message}")]);
     };
     spawn("watch", "watch");
-    wait_for("it watches", LATER, || {
+    wait_for("it watches", LONG_TIMEOUT, || {
         cluster.output_of("outside", "watch").contains("watching 2 files")
     });
-    files_get_into_all_replicas(&cluster, &folder);
-    new_replicas_have_them(&cluster, &folder);
-    an_image_is_rebuilt(&cluster, &folder);
+    check_file_sync(&cluster, &folder);
+    check_new_replicas_get_files(&cluster, &folder);
+    check_rebuild(&cluster, &folder);
     spawn("forward", "forward web 7001:7000");
-    wait_for("it forwards", SOON, || {
+    wait_for("it forwards", SHORT_TIMEOUT, || {
         cluster.output_of("outside", "forward").contains("forwarding")
     });
-    connections_go_to_ready_replicas(&cluster, &folder);
+    check_port_forwarding(&cluster, &folder);
     assert!(cluster.is_running("outside", "watch") && cluster.is_running("outside", "forward"));
     let log =
         cluster.muster("h1", &["audit"]).success() + &cluster.muster("h2", &["audit"]).success();
@@ -111,7 +111,7 @@ fn write(folder: &Path, path: &str, text: &str) {
 }
 
 /// Returns the output of a command in each container of the service.
-fn inside(cluster: &Cluster, command: &str) -> Vec<String> {
+fn exec_in_all(cluster: &Cluster, command: &str) -> Vec<String> {
     let mut all = Vec::new();
     for host in HOSTS {
         for id in cluster.containers(host, "web") {
@@ -124,47 +124,47 @@ fn inside(cluster: &Cluster, command: &str) -> Vec<String> {
 }
 
 #[track_caller]
-fn all_say(cluster: &Cluster, n_replicas: usize, command: &str, expected: &str) {
-    let took = wait_for(command, LATER, || {
-        let all = inside(cluster, command);
+fn await_output(cluster: &Cluster, n_replicas: usize, command: &str, expected: &str) {
+    let took = wait_for(command, LONG_TIMEOUT, || {
+        let all = exec_in_all(cluster, command);
         all.len() == n_replicas && all.iter().all(|one| one == expected)
     });
     println!("{n_replicas} replicas said {expected:?} after {took:?}");
 }
 
-fn files_get_into_all_replicas(cluster: &Cluster, folder: &Path) {
+fn check_file_sync(cluster: &Cluster, folder: &Path) {
     write(folder, "app/page", "1");
     write(folder, "app/cache/x", "1");
-    all_say(cluster, 2, "cat /app/page; ls /app", "1page\nserve.py");
+    await_output(cluster, 2, "cat /app/page; ls /app", "1page\nserve.py");
     // Change many files at once, like `git switch`.
     fs::remove_file(folder.join("app/page")).expect("it is there");
     for n in 0..10_000 {
         write(folder, &format!("app/many/{}/{n}.txt", n % 100), "text");
     }
-    all_say(cluster, 2, "find /app/many -type f | wc -l; ls /app", "10000\nmany\nserve.py");
+    await_output(cluster, 2, "find /app/many -type f | wc -l; ls /app", "10000\nmany\nserve.py");
     // Change one file among many.
     write(folder, "app/many/7/7.txt", "saved");
-    all_say(cluster, 2, "cat /app/many/7/7.txt", "saved");
+    await_output(cluster, 2, "cat /app/many/7/7.txt", "saved");
     fs::remove_dir_all(folder.join("app/many")).expect("it is there");
     write(folder, "app/page", "2");
-    all_say(cluster, 2, "cat /app/page; ls /app", "2page\nserve.py");
+    await_output(cluster, 2, "cat /app/page; ls /app", "2page\nserve.py");
 }
 
-fn new_replicas_have_them(cluster: &Cluster, folder: &Path) {
+fn check_new_replicas_get_files(cluster: &Cluster, folder: &Path) {
     cluster.muster_in("h1", folder, &["scale", "web=3"]).success();
-    all_say(cluster, 3, "cat /app/page", "2");
+    await_output(cluster, 3, "cat /app/page", "2");
 }
 
-fn an_image_is_rebuilt(cluster: &Cluster, folder: &Path) {
+fn check_rebuild(cluster: &Cluster, folder: &Path) {
     write(folder, "version", "2");
-    all_say(cluster, 2, "cat /version /app/page", "22");
+    await_output(cluster, 2, "cat /version /app/page", "22");
     cluster.await_settled("h1", "dev");
 }
 
-fn connections_go_to_ready_replicas(cluster: &Cluster, folder: &Path) {
-    cluster.spawn_in("outside", "clients", folder, &["python3", "-c", CLIENTS]);
+fn check_port_forwarding(cluster: &Cluster, folder: &Path) {
+    cluster.spawn_in("outside", "clients", folder, &["python3", "-c", CLIENTS_SCRIPT]);
     let said = || cluster.output_of("outside", "clients");
-    wait_for("all transfers are complete", LATER, || said().contains("still there"));
+    wait_for("all transfers are complete", LONG_TIMEOUT, || said().contains("still there"));
     let first = said().split_whitespace().next().expect("it begins with a name").to_owned();
     assert_eq!(said(), format!("{first} 50 still there\n"));
     // When one replica stops, new connections go to the other one.
@@ -174,8 +174,8 @@ fn connections_go_to_ready_replicas(cluster: &Cluster, folder: &Path) {
     let replica = name.next().expect("it is listed");
     let container = replica.container.expect("it runs");
     cluster.docker(&replica.host, &["kill", &container]);
-    wait_for("the old connection ends", SOON, || said().ends_with("closed\n"));
-    wait_for("a new one is answered", LATER, || {
-        cluster.exec("outside", &["python3", "-c", ASK]).stdout.starts_with("web-")
+    wait_for("the old connection ends", SHORT_TIMEOUT, || said().ends_with("closed\n"));
+    wait_for("a new one is answered", LONG_TIMEOUT, || {
+        cluster.exec("outside", &["python3", "-c", QUERY_SCRIPT]).stdout.starts_with("web-")
     });
 }

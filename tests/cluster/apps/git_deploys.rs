@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Cluster, LATER, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, wait_for};
 
 /// Creates keys and a repository.
 const PREPARE: &str = "set -e
@@ -46,7 +46,9 @@ fn commits_are_built_and_deployed_even_after_a_power_cut() {
     let content = || shell("h2", "MUSTER exec -T -p shop web cat /built /mounted").stdout;
     commit("one", "echo 1");
     cluster.spawn_in("outside", "sshd", &folder, &["unshare", "--mount", "sh", "-c", SSHD]);
-    wait_for("the server", LATER, || cluster.output_of("outside", "sshd").contains("listening"));
+    wait_for("the server", LONG_TIMEOUT, || {
+        cluster.output_of("outside", "sshd").contains("listening")
+    });
 
     let url = format!("ssh://root@{}:2222{}/shop", cluster.address("outside"), folder.display());
     let add = format!("MUSTER deploy git {url} --every 5s --ssh-key");
@@ -67,5 +69,5 @@ fn commits_are_built_and_deployed_even_after_a_power_cut() {
 
     cluster.control(&["kill", "h1"]);
     commit("three", "echo 3");
-    wait_for("the other host deploys", LATER, || content().trim() == "3\nthree");
+    wait_for("the other host deploys", LONG_TIMEOUT, || content().trim() == "3\nthree");
 }

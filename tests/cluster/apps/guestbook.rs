@@ -2,18 +2,18 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, SOON, example, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, example, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 const APP: &str = "guestbook-postgres";
 const PORT: u16 = 8090;
 
 #[test]
-fn the_guestbook_waits_for_its_database_and_keeps_entries() {
+fn guestbook_waits_for_its_database_and_keeps_entries() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim", "postgres:15"]);
     cluster.muster_in("h1", &example(APP), &["up"]).success();
-    web_started_after_the_database_was_healthy(&cluster);
+    check_start_order(&cluster);
 
     let signed = sign(&cluster, "h2", "name=Ada&message=Hello");
     assert_eq!(signed, "303", "signed through the host that may not run it");
@@ -24,7 +24,7 @@ fn the_guestbook_waits_for_its_database_and_keeps_entries() {
     let container = cluster.containers(&keeper, "db").remove(0);
     let pid = cluster.docker(&keeper, &["inspect", "-f", "{{.State.Pid}}", &container]);
     cluster.exec(&keeper, &["sh", "-c", "kill -KILL \"$0\"", &pid]).success();
-    wait_for("the entry is served again", LATER, || {
+    wait_for("the entry is served again", LONG_TIMEOUT, || {
         cluster.page("h2", PORT).is_some_and(|page| page.contains("<b>Ada</b>: Hello"))
     });
     assert_eq!(cluster.host_of("db"), keeper, "data stays where it is");
@@ -35,7 +35,7 @@ fn the_guestbook_waits_for_its_database_and_keeps_entries() {
 }
 
 /// Compares Docker's timestamps. This works across hosts because they share one kernel clock.
-fn web_started_after_the_database_was_healthy(cluster: &Cluster) {
+fn check_start_order(cluster: &Cluster) {
     let health = "{{range .State.Health.Log}}{{if eq .ExitCode 0}}{{.End.Unix}} {{end}}{{end}}";
     let keeper = cluster.host_of("db");
     let db = cluster.containers(&keeper, "db").remove(0);
@@ -60,7 +60,7 @@ fn web_started_after_the_database_was_healthy(cluster: &Cluster) {
 /// Submits a form and returns the HTTP status.
 fn sign(cluster: &Cluster, host: &str, form: &str) -> String {
     let url = format!("http://{}:{PORT}/", cluster.address(host));
-    wait_for("the page answers", SOON, || cluster.page(host, PORT).is_some());
+    wait_for("the page answers", SHORT_TIMEOUT, || cluster.page(host, PORT).is_some());
     let command =
         ["curl", "-sS", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "-d", form, &url];
     cluster.exec_in("outside", Path::new("/"), &command).success()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const FILE: &str = "services:
   web:
@@ -27,7 +27,7 @@ fn run(cluster: &Cluster, folder: &Path, words: &str) -> String {
 }
 
 /// Start times of the containers of a service, by host and id.
-fn started(cluster: &Cluster, service: &str) -> Vec<(String, String, String)> {
+fn start_times(cluster: &Cluster, service: &str) -> Vec<(String, String, String)> {
     let mut all = Vec::new();
     for host in cluster.hosts() {
         for id in cluster.containers(&host, service) {
@@ -43,16 +43,16 @@ fn states(cluster: &Cluster, folder: &Path) -> String {
 }
 
 #[test]
-fn services_stop_stay_stopped_start_and_restart_in_their_containers() {
+fn stop_start_and_restart_reuse_containers() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("habits", FILE);
     run(&cluster, &folder, "up");
-    let first = started(&cluster, "web");
+    let first = start_times(&cluster, "web");
     assert_eq!(first.len(), 3, "{first:?}");
 
     run(&cluster, &folder, "restart -t 1 web");
-    let second = started(&cluster, "web");
+    let second = start_times(&cluster, "web");
     let places = |all: &[(String, String, String)]| {
         all.iter().map(|(host, id, _)| (host.clone(), id.clone())).collect::<Vec<_>>()
     };
@@ -60,7 +60,7 @@ fn services_stop_stay_stopped_start_and_restart_in_their_containers() {
     assert!(first.iter().zip(&second).all(|(one, two)| one.2 != two.2), "{first:?} {second:?}");
 
     run(&cluster, &folder, "stop");
-    assert!(started(&cluster, "web").is_empty() && started(&cluster, "db").is_empty());
+    assert!(start_times(&cluster, "web").is_empty() && start_times(&cluster, "db").is_empty());
     assert_eq!(states(&cluster, &folder), "db:exited web:exited web:exited web:exited ");
     // Stopped services stay stopped after a power failure.
     cluster.control(&["kill", "h2"]);
@@ -68,23 +68,23 @@ fn services_stop_stay_stopped_start_and_restart_in_their_containers() {
     cluster.start_agent("h2");
     cluster.await_alive("h1", 2);
     cluster.await_settled("h1", "habits");
-    assert!(started(&cluster, "web").is_empty(), "they stay stopped");
+    assert!(start_times(&cluster, "web").is_empty(), "they stay stopped");
 
     run(&cluster, &folder, "start");
-    assert_eq!(started(&cluster, "web").len(), 3);
-    wait_for("a file from every host", SOON, || serves(&cluster));
+    assert_eq!(start_times(&cluster, "web").len(), 3);
+    wait_for("a file from every host", SHORT_TIMEOUT, || serves(&cluster));
 
     run(&cluster, &folder, "pause web");
     assert_eq!(states(&cluster, &folder), "db:running web:paused web:paused web:paused ");
     run(&cluster, &folder, "unpause web");
     run(&cluster, &folder, "kill -s HUP db");
-    wait_for("the program got its signal", LATER, || {
+    wait_for("the program got its signal", LONG_TIMEOUT, || {
         run(&cluster, &folder, "logs --no-log-prefix db").contains("told")
     });
     run(&cluster, &folder, "rm -fs web");
     assert_eq!(run(&cluster, &folder, "wait web").lines().count(), 3);
     run(&cluster, &folder, "up --force-recreate");
-    assert_eq!(started(&cluster, "web").len(), 3);
+    assert_eq!(start_times(&cluster, "web").len(), 3);
 }
 
 fn serves(cluster: &Cluster) -> bool {
@@ -112,7 +112,7 @@ const PIPELINE: &str = "services:
 ";
 
 #[test]
-fn a_pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
+fn pipeline_gets_the_output_and_the_exit_code_of_its_tests() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let words = ["up", "--abort-on-container-exit", "--exit-code-from", "tests"];
@@ -157,7 +157,7 @@ fn scripts_find_and_stop_containers_with_docker() {
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("named", NAMED);
     run(&cluster, &folder, "up");
-    let docker = |words: &str| cluster.docker("h1", &words.split(' ').collect::<Vec<_>>());
+    let docker = |message: &str| cluster.docker("h1", &message.split(' ').collect::<Vec<_>>());
     assert!(docker("exec named-web-1 env").contains("ROUND=1"));
     let old = docker("inspect -f {{.Id}} named-web-1");
     // Programs that resolve a name once need the address of the service, which does not change.
@@ -181,15 +181,15 @@ fn scripts_find_and_stop_containers_with_docker() {
     run(&cluster, &folder, "restart web");
     assert_eq!(docker("inspect -f {{.State.Running}} store"), "false");
     assert_eq!(states(&cluster, &folder), "db:exited web:running ");
-    let web = started(&cluster, "web");
+    let web = start_times(&cluster, "web");
     run(&cluster, &folder, "up");
     assert_eq!(docker("inspect -f {{.State.Running}} store"), "true");
-    assert_eq!(started(&cluster, "web"), web, "it was running");
+    assert_eq!(start_times(&cluster, "web"), web, "it was running");
 
     let name = run(&cluster, &folder, "run -d --name page --publish 8096:80 web");
     assert_eq!(name, "web-run/1\n");
     let url = format!("http://{}:8096/hostname", cluster.address("h1"));
-    wait_for("a file of the one-off container", SOON, || {
+    wait_for("a file of the one-off container", SHORT_TIMEOUT, || {
         cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).code == 0
     });
     docker("exec page true");

@@ -1,9 +1,9 @@
 //! Replica lifecycle: start and stop hooks, probes run by the agents, and reported exit reasons.
 
-use crate::support::{Cluster, LATER, SOON, Visitors, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, LoadGenerator, SHORT_TIMEOUT, wait_for};
 
 /// Every hook writes a line into the volume, as the program itself does.
-const HOOKED: &str = r#"services:
+const HOOKS_APP: &str = r#"services:
   app:
     image: busybox:1
     command:
@@ -36,10 +36,10 @@ fn failing(which: &str, code: u32) -> String {
 }
 
 #[test]
-fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
+fn start_and_stop_hooks_survive_an_agent_restart() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("hooks", HOOKED);
+    let folder = cluster.compose("hooks", HOOKS_APP);
     cluster.muster_in("h1", &folder, &["up"]).success();
     let host = cluster.host_of("app");
     let lines = || -> Vec<String> {
@@ -48,7 +48,7 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
             cluster.docker(&host, &[&["run", "--rm", "--network=none"], &volume[..]].concat());
         text.lines().map(str::to_owned).collect()
     };
-    wait_for("the program writes", SOON, || lines().len() >= 4);
+    wait_for("the program writes", SHORT_TIMEOUT, || lines().len() >= 4);
     let first = lines();
     assert_eq!(first[..2], ["one", "two"], "steps come first");
     assert!(first.contains(&"main".to_owned()) && first.contains(&"hello you".to_owned()));
@@ -66,7 +66,7 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
     // A container that exits on its own gets no pre-stop hook, but every start runs the post-start hook.
     let id = cluster.containers(&host, "app").remove(0);
     cluster.docker(&host, &["kill", &id]);
-    wait_for("it is greeted again", SOON, || lines().len() >= 6);
+    wait_for("it is greeted again", SHORT_TIMEOUT, || lines().len() >= 6);
     let second = lines();
     assert_eq!(second.len(), 6, "{second:?}");
     assert!(!second.contains(&"bye".to_owned()), "{second:?}");
@@ -75,7 +75,7 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
     let last = lines();
     assert_eq!(last[6..], ["bye", "term"], "the farewell comes before the signal");
 
-    for (which, words) in [
+    for (which, message) in [
         ("post_start", "post_start exited with code 3 (why)"),
         ("pre_start", "pre_start step 1 exited with code 4"),
     ] {
@@ -83,10 +83,10 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
         let folder = cluster.compose(&which.replace('_', "-"), &failing(which, code));
         let ended = cluster.muster_in("h1", &folder, &["up"]);
         assert_eq!(ended.code, 1, "{ended:?}");
-        assert!(ended.stderr.contains(words), "{ended:?}");
+        assert!(ended.stderr.contains(message), "{ended:?}");
         cluster.muster_in("h1", &folder, &["down"]).success();
     }
-    wait_for("nothing is left", LATER, || {
+    wait_for("nothing is left", LONG_TIMEOUT, || {
         ["h1", "h2"].iter().all(|host| {
             cluster.docker(host, &["ps", "-a", "-q", "--filter", "label=muster.app"]).is_empty()
         })
@@ -94,7 +94,7 @@ fn hooks_run_at_the_start_and_at_the_end_and_survive_their_agent() {
 }
 
 /// A server whose `/ready` and `/live` responses are controlled by files.
-const ASKED: &str = r#"services:
+const PROBED_APP: &str = r#"services:
   page:
     image: busybox:1
     command: ["sh", "-c", "mkdir -p /www && cd /www && echo ok > ready && echo ok > live && hostname > index.html && exec httpd -f -p 8000"]
@@ -119,13 +119,13 @@ const ASKED: &str = r#"services:
     x-health: { exec: "b() { b | b & }; b", interval: 1s, timeout: 1s, retries: 2 }
 "#;
 
-const TWO: [&str; 2] = ["h1", "h2"];
+const TWO_HOSTS: [&str; 2] = ["h1", "h2"];
 
 #[test]
-fn row_31_replicas_are_asked_left_out_and_started_again() {
+fn row_31_failed_probes_exclude_or_restart_replicas() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("asked", ASKED);
+    let folder = cluster.compose("asked", PROBED_APP);
     // `hanging` is never ready, and `up` does not wait for ever.
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     let replica = |index: u32| {
@@ -134,22 +134,22 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
         all.find(|one| one.replica.service.as_str() == "page" && one.replica.index == index)
     };
     let is_ready = |index: u32| replica(index).is_some_and(|one| one.ready);
-    wait_for("both are ready", LATER, || is_ready(1) && is_ready(2));
+    wait_for("both are ready", LONG_TIMEOUT, || is_ready(1) && is_ready(2));
     let host = replica(1).expect("it runs").host;
     let name = replica(1).and_then(|one| one.container).expect("it has a container");
     let pages = || -> Vec<String> {
-        let pages = TWO.iter().cycle().take(12).filter_map(|host| cluster.page(host, 8000));
+        let pages = TWO_HOSTS.iter().cycle().take(12).filter_map(|host| cluster.page(host, 8000));
         pages.map(|page| page.trim().to_owned()).collect()
     };
-    wait_for("both are asked by visitors", SOON, || {
+    wait_for("both are asked by visitors", SHORT_TIMEOUT, || {
         let pages = pages();
         ["page-1", "page-2"].iter().all(|name| pages.iter().any(|page| page == name))
     });
 
     // Not ready: removed from the endpoints, but not restarted.
     cluster.docker(&host, &["exec", &name, "rm", "/www/ready"]);
-    let took = wait_for("it is not ready", SOON, || !is_ready(1));
-    wait_for("nobody is sent there", SOON, || pages().iter().all(|page| page == "page-2"));
+    let took = wait_for("it is not ready", SHORT_TIMEOUT, || !is_ready(1));
+    wait_for("nobody is sent there", SHORT_TIMEOUT, || pages().iter().all(|page| page == "page-2"));
     let told = replica(1).expect("it runs");
     assert_eq!(told.restarts, 0, "{told:?}");
     let why = "not ready: GET /ready on port 8000: status 404";
@@ -157,11 +157,11 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     let seen = cluster.muster_in("h2", &folder, &["ps"]).success();
     assert!(seen.contains("(unhealthy)"), "{seen}");
     cluster.docker(&host, &["exec", &name, "sh", "-c", "echo ok > /www/ready"]);
-    wait_for("it is ready again", SOON, || is_ready(1));
+    wait_for("it is ready again", SHORT_TIMEOUT, || is_ready(1));
 
     // Not live: restarted, which recreates its files.
     cluster.docker(&host, &["exec", &name, "rm", "/www/live"]);
-    let again = wait_for("it is started again", SOON, || {
+    let again = wait_for("it is started again", SHORT_TIMEOUT, || {
         replica(1).is_some_and(|one| one.ready && one.restarts == 1)
     });
     println!("not ready after {took:?}, started again and ready after {again:?}");
@@ -184,7 +184,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
         let mut all = detail.replicas.into_iter();
         all.find(|one| one.replica.service.as_str() == "bomb").expect("it runs")
     };
-    wait_for("what forks without end is ill", SOON, || {
+    wait_for("what forks without end is ill", SHORT_TIMEOUT, || {
         let bomb = bomb();
         bomb.health == muster::model::Health::Unhealthy && bomb.reason.is_some()
     });
@@ -198,7 +198,7 @@ fn row_31_replicas_are_asked_left_out_and_started_again() {
     cluster.control(&["stop", &host, "agent", "KILL"]);
     cluster.start_agent(&host);
     cluster.await_alive("h1", 2);
-    wait_for("both are ready", SOON, || is_ready(1) && is_ready(2));
+    wait_for("both are ready", SHORT_TIMEOUT, || is_ready(1) && is_ready(2));
     assert_eq!(replica(2).expect("it runs").restarts, before.restarts);
 }
 
@@ -219,28 +219,28 @@ fn slow(version: u32) -> String {
 }
 
 #[test]
-fn an_update_without_a_health_check_waits_until_the_program_listens() {
+fn update_without_a_health_check_waits_for_the_port() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("slow", &slow(1));
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
-    let pages = TWO.map(|host| cluster.page(host, 8000));
+    let pages = TWO_HOSTS.map(|host| cluster.page(host, 8000));
     assert!(pages.iter().all(Option::is_some), "`up` ends before it listens: {pages:?}");
-    let containers = || TWO.map(|host| cluster.containers(host, "slow")).concat();
+    let containers = || TWO_HOSTS.map(|host| cluster.containers(host, "slow")).concat();
     let before = containers();
 
-    let visitors = Visitors::come(&cluster, &TWO, 8000);
+    let visitors = LoadGenerator::start(&cluster, &TWO_HOSTS, 8000);
     std::fs::write(folder.join("compose.yaml"), slow(2)).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
     let after = containers();
     assert!(after.len() == 2 && after.iter().all(|id| !before.contains(id)), "{after:?}");
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert_eq!(visits.failed(), 0, "{visits:?}");
     assert!(visits.served > 50, "{visits:?}");
 }
 
 /// One service crashes, one exceeds its memory limit, and one is healthy.
-const ENDING: &str = r#"services:
+const CRASHING_APP: &str = r#"services:
   crash:
     image: busybox:1
     command: ["sh", "-c", "sleep 0.3; exit 7"]
@@ -259,30 +259,30 @@ const ENDING: &str = r#"services:
 "#;
 
 #[test]
-fn row_05_28_29_containers_that_end_start_again_and_ps_says_why() {
+fn row_05_28_29_exited_containers_restart_and_ps_says_why() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
-    let folder = cluster.compose("ending", ENDING);
+    let folder = cluster.compose("ending", CRASHING_APP);
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
-    wait_for("the page is served", LATER, || {
-        TWO.iter().all(|host| cluster.page(host, 8000).is_some())
+    wait_for("the page is served", LONG_TIMEOUT, || {
+        TWO_HOSTS.iter().all(|host| cluster.page(host, 8000).is_some())
     });
 
     // Row 5: killed from outside, it is back soon, and others serve meanwhile.
-    let host = cluster.spread(&TWO, "well").into_keys().next().expect("it runs");
+    let host = cluster.spread(&TWO_HOSTS, "well").into_keys().next().expect("it runs");
     let id = cluster.containers(&host, "well").remove(0);
     let pid = cluster.docker(&host, &["inspect", "-f", "{{.State.Pid}}", &id]);
     let is_running = || cluster.containers(&host, "well").contains(&id);
     let killed = cluster.exec(&host, &["kill", "-9", &pid]);
     assert_eq!(killed.code, 0, "{killed:?}");
-    wait_for("its end is seen", SOON, || {
+    wait_for("its end is seen", SHORT_TIMEOUT, || {
         let detail = cluster.ps(&host, "ending").expect("it runs");
         detail
             .replicas
             .iter()
             .any(|one| one.replica.service.as_str() == "well" && one.restarts == 1)
     });
-    let took = wait_for("it runs again", SOON, is_running);
+    let took = wait_for("it runs again", SHORT_TIMEOUT, is_running);
     let served = (0..20).filter(|_| cluster.page("h1", 8000).is_some()).count();
     println!("row 5: it runs again {took:?} after its end was seen; {served} of 20 pages served");
     assert_eq!(served, 20);
@@ -294,13 +294,13 @@ fn row_05_28_29_containers_that_end_start_again_and_ps_says_why() {
         let one = all.find(|one| one.replica.service.as_str() == service);
         one.and_then(|one| one.reason).unwrap_or_default()
     };
-    wait_for("a crash loop is named", LATER, || {
+    wait_for("a crash loop is named", LONG_TIMEOUT, || {
         let why = words("crash");
         why.starts_with("crash loop: ")
             && why.contains(" exits in ")
             && why.contains(", exited with code 7; retrying in ")
     });
-    wait_for("want of memory is named", LATER, || {
+    wait_for("want of memory is named", LONG_TIMEOUT, || {
         words("hungry").contains("killed: out of memory (limit 16M)")
     });
     let restarts = |service: &str| {
@@ -308,12 +308,12 @@ fn row_05_28_29_containers_that_end_start_again_and_ps_says_why() {
         let mut all = detail.replicas.into_iter();
         all.find(|one| one.replica.service.as_str() == service).map_or(0, |one| one.restarts)
     };
-    wait_for("many tries", LATER, || restarts("crash") >= 7);
+    wait_for("many tries", LONG_TIMEOUT, || restarts("crash") >= 7);
     let n = restarts("crash");
     assert!(n < 40, "tried ever more seldom: {n}");
     println!("rows 28, 29: {}; {}", words("crash"), words("hungry"));
     // The host is not blamed, so healthy replicas stay on it.
-    assert_eq!(cluster.spread(&TWO, "well").values().sum::<usize>(), 2);
+    assert_eq!(cluster.spread(&TWO_HOSTS, "well").values().sum::<usize>(), 2);
 }
 
 /// `app` follows `db`. Both write a line when they exit.
@@ -344,7 +344,7 @@ volumes: {{ out: }}
 }
 
 #[test]
-fn services_follow_the_ones_they_depend_on_and_go_before_them() {
+fn dependents_restart_after_and_stop_before_dependencies() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("chain", &chain(1));
@@ -353,7 +353,7 @@ fn services_follow_the_ones_they_depend_on_and_go_before_them() {
     let app = cluster.containers(&host, "app");
     std::fs::write(folder.join("compose.yaml"), chain(2)).expect("the folder is ours");
     cluster.muster_in("h2", &folder, &["up"]).success();
-    wait_for("it follows", LATER, || {
+    wait_for("it follows", LONG_TIMEOUT, || {
         let now = cluster.containers(&host, "app");
         now.len() == 1 && now != app
     });

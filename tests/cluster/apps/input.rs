@@ -3,13 +3,13 @@
 
 use std::fs;
 
-use crate::support::{Cluster, Ended, SOON, wait_for};
+use crate::support::{Cluster, CommandOutput, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
 /// An error that names each of `words`, once, with exit code 1.
 #[track_caller]
-fn refused(ended: &Ended, words: &[&str]) {
+fn assert_refused(ended: &CommandOutput, words: &[&str]) {
     assert_eq!(ended.code, 1, "{ended:?}");
     let n_errors = ended.stderr.lines().filter(|line| line.starts_with("error")).count();
     assert_eq!(n_errors, 1, "{}", ended.stderr);
@@ -20,7 +20,7 @@ fn refused(ended: &Ended, words: &[&str]) {
 }
 
 #[test]
-fn a_file_saved_as_utf_16_runs_and_a_dollar_in_an_env_file_is_reported() {
+fn utf_16_file_runs_and_dollar_in_env_file_is_reported() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     // PowerShell writes UTF-16 with a byte-order mark.
@@ -76,17 +76,17 @@ fn bad_input_changes_nothing() {
     ];
     for (app, text, words) in cases {
         let folder = cluster.compose(app, text);
-        refused(&cluster.muster_in("h2", &folder, &["up"]), words);
+        assert_refused(&cluster.muster_in("h2", &folder, &["up"]), words);
         assert_eq!(state(&cluster), before, "after the case `{app}`");
     }
     let empty = cluster.folder("empty");
-    refused(&cluster.muster_in("h1", &empty, &["up"]), &["compose.yaml"]);
+    assert_refused(&cluster.muster_in("h1", &empty, &["up"]), &["compose.yaml"]);
     let gone = cluster.muster("h1", &["down", "-p", "nosuch"]);
     assert!(
         gone.code == 0 && gone.stderr.contains("nosuch"),
         "as `docker compose` has it: {gone:?}"
     );
-    refused(&cluster.muster_in("h1", &folder, &["scale", "two=3"]), &["two"]);
+    assert_refused(&cluster.muster_in("h1", &folder, &["scale", "two=3"]), &["two"]);
     assert_eq!(state(&cluster), before);
 }
 
@@ -106,49 +106,49 @@ fn state(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn tokens_are_good_once_and_for_their_own_cluster() {
+fn tokens_are_single_use_and_bound_to_their_cluster() {
     let cluster = Cluster::agents(3);
     cluster.muster("h1", &["init"]).success();
-    refused(&cluster.muster("h2", &["join", "not-a-token"]), &["token"]);
+    assert_refused(&cluster.muster("h2", &["join", "not-a-token"]), &["token"]);
 
     let token = cluster.token();
     cluster.muster("h2", &["join", &token]).success();
     cluster.await_alive("h1", 2);
-    refused(&cluster.muster("h3", &["join", &token]), &["token"]);
+    assert_refused(&cluster.muster("h3", &["join", &token]), &["token"]);
 
     // A well-formed token with the wrong secret.
     let mut forged = cluster.token();
     let last = forged.pop().expect("a token is not empty");
     forged.push(if last == 'a' { 'b' } else { 'a' });
-    refused(&cluster.muster("h3", &["join", &forged]), &["token"]);
+    assert_refused(&cluster.muster("h3", &["join", &forged]), &["token"]);
 
     // The token's issuer is unreachable.
     let token = cluster.token();
     cluster.control(&["cut", "h3"]);
     let cut = cluster.muster("h3", &["join", &token]);
-    refused(&cut, &["10.77.0.11"]);
+    assert_refused(&cut, &["10.77.0.11"]);
     cluster.control(&["heal", "h3"]);
     assert_eq!(cluster.nodes("h1").len(), 2, "nobody came in");
 
     cluster.muster("h3", &["join", &token]).success();
     cluster.await_alive("h1", 3);
-    refused(&cluster.muster("h3", &["init"]), &["already"]);
+    assert_refused(&cluster.muster("h3", &["init"]), &["already"]);
 }
 
 #[test]
-fn a_pool_that_a_host_uses_for_something_else_is_refused_at_init_and_at_join() {
+fn overlapping_pool_is_rejected_at_init_and_join() {
     let cluster = Cluster::agents(2);
     let route = |verb: &str, host: &str| {
         cluster.exec(host, &["ip", "route", verb, "10.212.0.0/16", "dev", "eth0"]).success();
     };
     route("add", "h1");
     let words = ["10.208.0.0/12", "10.212.0.0/16", "eth0", "--pool"];
-    refused(&cluster.muster("h1", &["init"]), &words);
-    refused(&cluster.muster("h1", &["init", "--pool", "127.0.0.0/8"]), &["127.0.0.0/8"]);
+    assert_refused(&cluster.muster("h1", &["init"]), &words);
+    assert_refused(&cluster.muster("h1", &["init", "--pool", "127.0.0.0/8"]), &["127.0.0.0/8"]);
     cluster.muster("h1", &["init", "--pool", "10.96.0.0/12"]).success();
     cluster.exec("h2", &["ip", "route", "add", "10.97.0.0/16", "dev", "eth0"]).success();
     let words = ["10.96.0.0/12", "10.97.0.0/16", "muster token create"];
-    refused(&cluster.muster("h2", &["join", &cluster.token()]), &words);
+    assert_refused(&cluster.muster("h2", &["join", &cluster.token()]), &words);
     assert_eq!(cluster.nodes("h1").len(), 1, "it is no member");
     cluster.exec("h2", &["ip", "route", "del", "10.97.0.0/16", "dev", "eth0"]).success();
     cluster.muster("h2", &["join", &cluster.token()]).success();
@@ -156,13 +156,13 @@ fn a_pool_that_a_host_uses_for_something_else_is_refused_at_init_and_at_join() {
 }
 
 #[test]
-fn a_port_that_a_program_of_one_host_has_is_found_when_it_is_planned() {
+fn host_port_conflict_is_detected_during_planning() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     let listen = "import socket, time; l = socket.create_server(('', 9000)); time.sleep(1000)";
     let folder = cluster.folder("other");
     cluster.spawn_in("h2", "other", &folder, &["python3", "-c", listen]);
-    wait_for("a listener", SOON, || {
+    wait_for("a listener", SHORT_TIMEOUT, || {
         !cluster.exec("h2", &["ss", "-Hltn", "sport", "=", ":9000"]).stdout.trim().is_empty()
     });
     let file = |ports: &str| {
@@ -173,13 +173,16 @@ fn a_port_that_a_program_of_one_host_has_is_found_when_it_is_planned() {
     };
     let folder = cluster.compose("port", &file("'9000:80'"));
     for command in ["plan", "up"] {
-        refused(&cluster.muster_in("h1", &folder, &[command]), &["9000/tcp", "`h2`", "python3"]);
+        assert_refused(
+            &cluster.muster_in("h1", &folder, &[command]),
+            &["9000/tcp", "`h2`", "python3"],
+        );
     }
     assert!(cluster.ps("h1", "port").is_none(), "nothing was stored");
     // The other host's address is accepted, but an address that no host has is not.
     let folder = cluster.compose("port", &file("'192.0.2.7:9002:80'"));
     for command in ["plan", "up"] {
-        refused(&cluster.muster_in("h1", &folder, &[command]), &["9002/tcp", "`192.0.2.7`"]);
+        assert_refused(&cluster.muster_in("h1", &folder, &[command]), &["9002/tcp", "`192.0.2.7`"]);
     }
     let there = format!("'{}:9002:80'", cluster.address("h2"));
     let folder = cluster.compose("port", &file(&there));

@@ -7,11 +7,11 @@ use std::path::Path;
 use muster::api::{JobView, RunView};
 use muster::model::{Phase, RunState};
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 /// Schedule interval of `tick`, in seconds.
-const EVERY: u64 = 5;
+const INTERVAL_SECONDS: u64 = 5;
 
 /// A server, a one-shot on all hosts, and jobs.
 const FILE: &str = r#"services:
@@ -47,7 +47,7 @@ jobs:
 "#;
 
 /// Three processes that rendezvous at the first one, and exit once all have connected.
-const TRAIN: &str = r#"services:
+const TRAINING_APP: &str = r#"services:
   train:
     image: python:3.11-slim
     configs: [{ source: script, target: /train.py }]
@@ -84,7 +84,7 @@ fn job(cluster: &Cluster, host: &str, name: &str) -> JobView {
 }
 
 /// Asks Docker for the containers with this name on all hosts, including exited ones.
-fn made(cluster: &Cluster, name: &str) -> BTreeMap<String, usize> {
+fn all_containers(cluster: &Cluster, name: &str) -> BTreeMap<String, usize> {
     let filter = format!("label=muster.service={name}");
     let count = |host: &&str| {
         let text = cluster.docker(host, &["ps", "--all", "--quiet", "--filter", &filter]);
@@ -94,23 +94,23 @@ fn made(cluster: &Cluster, name: &str) -> BTreeMap<String, usize> {
 }
 
 #[test]
-fn jobs_run_once_each_by_hand_and_by_the_clock_whoever_dies() {
+fn manual_and_scheduled_jobs_run_once_despite_failures() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("jobs", FILE);
-    one_shots_end_and_are_not_run_again(&cluster, &folder);
-    a_job_is_run_by_hand(&cluster);
-    one_container_of_a_service_is_run(&cluster);
-    a_job_that_forks_for_ever_ends(&cluster);
-    every_time_has_one_run_while_homes_die(&cluster);
-    members_of_a_training_meet(&cluster);
+    check_one_shots(&cluster, &folder);
+    check_manual_job(&cluster);
+    check_one_off_run(&cluster);
+    check_fork_bomb(&cluster);
+    check_schedule_during_failover(&cluster);
+    check_gang(&cluster);
 }
 
-fn one_shots_end_and_are_not_run_again(cluster: &Cluster, folder: &Path) {
+fn check_one_shots(cluster: &Cluster, folder: &Path) {
     let up = cluster.muster_in("h1", folder, &["up"]);
     assert_eq!(up.code, 0, "{up:?}");
     assert!(up.stderr.contains("3/3 completed"), "{up:?}");
-    let once = || made(cluster, "once").values().sum::<usize>();
+    let once = || all_containers(cluster, "once").values().sum::<usize>();
     assert_eq!(once(), 3, "one on each host");
     let again = cluster.muster_in("h2", folder, &["up"]);
     assert_eq!(again.code, 0, "{again:?}");
@@ -125,7 +125,9 @@ fn one_shots_end_and_are_not_run_again(cluster: &Cluster, folder: &Path) {
     let failing = cluster.muster_in("h1", folder, &["--profile", "failing", "up"]);
     assert_eq!(failing.code, 1, "{failing:?}");
     assert!(failing.stderr.contains("exited with code 4"), "{failing:?}");
-    wait_for("it has failed for good", SOON, || phases("retried") == [Some(Phase::Failed)]);
+    wait_for("it has failed for good", SHORT_TIMEOUT, || {
+        phases("retried") == [Some(Phase::Failed)]
+    });
     let detail = cluster.ps("h1", "jobs").expect("it runs");
     let restarts = detail.replicas.iter().find(|one| one.replica.service.as_str() == "retried");
     assert_eq!(restarts.map(|one| one.restarts), Some(2));
@@ -133,7 +135,7 @@ fn one_shots_end_and_are_not_run_again(cluster: &Cluster, folder: &Path) {
     cluster.await_settled("h1", "jobs");
 }
 
-fn a_job_is_run_by_hand(cluster: &Cluster) {
+fn check_manual_job(cluster: &Cluster) {
     let run = cluster.muster("h2", &["job", "run", "hello", "--wait", "-p", "jobs"]);
     assert_eq!((run.code, run.stdout.trim()), (0, "page 200"), "{run:?}");
     let hello = job(cluster, "h3", "hello");
@@ -142,10 +144,12 @@ fn a_job_is_run_by_hand(cluster: &Cluster) {
     let logs = cluster.muster("h3", &["job", "logs", "hello", "1", "-p", "jobs"]).success();
     assert_eq!(logs.trim(), "page 200");
     cluster.muster("h1", &["job", "rm", "hello", "1", "-p", "jobs"]).success();
-    wait_for("its container is gone", SOON, || made(cluster, "hello").is_empty());
+    wait_for("its container is gone", SHORT_TIMEOUT, || {
+        all_containers(cluster, "hello").is_empty()
+    });
 }
 
-fn one_container_of_a_service_is_run(cluster: &Cluster) {
+fn check_one_off_run(cluster: &Cluster) {
     let script = "import os, socket, sys
 socket.create_connection(('page', 80), 5)
 print(os.environ['A'])
@@ -153,18 +157,20 @@ sys.exit(5)";
     let words = ["run", "--rm", "-p", "jobs", "-e", "A=seven", "page", "python3", "-c", script];
     let run = cluster.muster("h3", &words);
     assert_eq!((run.code, run.stdout.trim()), (5, "seven"), "{run:?}");
-    wait_for("its container is gone", SOON, || made(cluster, "page-run").is_empty());
+    wait_for("its container is gone", SHORT_TIMEOUT, || {
+        all_containers(cluster, "page-run").is_empty()
+    });
     let detached = cluster.muster("h1", &["run", "-d", "-p", "jobs", "page", "sleep", "1000"]);
     assert_eq!(detached.stdout.trim(), "page-run/2", "{detached:?}");
-    wait_for("it runs", SOON, || cluster.spread(&HOSTS, "page-run").len() == 1);
+    wait_for("it runs", SHORT_TIMEOUT, || cluster.spread(&HOSTS, "page-run").len() == 1);
     cluster.muster("h2", &["job", "rm", "page-run", "2", "-p", "jobs"]).success();
-    wait_for("it was ended", SOON, || made(cluster, "page-run").is_empty());
+    wait_for("it was ended", SHORT_TIMEOUT, || all_containers(cluster, "page-run").is_empty());
 }
 
-fn a_job_that_forks_for_ever_ends(cluster: &Cluster) {
+fn check_fork_bomb(cluster: &Cluster) {
     let begun = cluster.muster("h1", &["job", "run", "bomb", "-p", "jobs"]);
     assert_eq!(begun.code, 0, "{begun:?}");
-    wait_for("its first process was refused another", LATER, || {
+    wait_for("its first process was refused another", LONG_TIMEOUT, || {
         let bomb = job(cluster, "h2", "bomb");
         bomb.runs.first().is_some_and(|run| run.state.is_over())
     });
@@ -176,7 +182,7 @@ fn a_job_that_forks_for_ever_ends(cluster: &Cluster) {
 }
 
 /// Records the runs of each scheduled time.
-fn note(dues: &mut BTreeMap<u64, RunView>, job: JobView) {
+fn record_runs(dues: &mut BTreeMap<u64, RunView>, job: JobView) {
     for run in job.runs {
         let Some(due) = run.due else { continue };
         let first = dues.entry(due).or_insert_with(|| run.clone());
@@ -185,48 +191,48 @@ fn note(dues: &mut BTreeMap<u64, RunView>, job: JobView) {
     }
 }
 
-fn every_time_has_one_run_while_homes_die(cluster: &Cluster) {
+fn check_schedule_during_failover(cluster: &Cluster) {
     let mut dues = BTreeMap::new();
     let n_begun = || job(cluster, "h1", "tick").runs.first().map_or(0, |run| run.run);
-    wait_for("it ticks", LATER, || n_begun() > 1);
+    wait_for("it ticks", LONG_TIMEOUT, || n_begun() > 1);
     // All queries go to `h1`. At least one of the other hosts is the coordinator at some point.
     for host in ["h2", "h3"] {
         cluster.control(&["kill", host]);
         let before = n_begun();
-        let took = wait_for("it ticks without a host", LATER, || {
-            note(&mut dues, job(cluster, "h1", "tick"));
+        let took = wait_for("it ticks without a host", LONG_TIMEOUT, || {
+            record_runs(&mut dues, job(cluster, "h1", "tick"));
             n_begun() >= before + 3
         });
-        println!("three runs of one every {EVERY} s without {host}: after {took:?}");
+        println!("three runs of one every {INTERVAL_SECONDS} s without {host}: after {took:?}");
         cluster.control(&["boot", host]);
         cluster.start_agent(host);
         cluster.await_alive("h1", 3);
         let before = n_begun();
-        wait_for("it ticks with all", LATER, || {
-            note(&mut dues, job(cluster, "h1", "tick"));
+        wait_for("it ticks with all", LONG_TIMEOUT, || {
+            record_runs(&mut dues, job(cluster, "h1", "tick"));
             n_begun() >= before + 2
         });
     }
     let times: Vec<u64> = dues.keys().copied().collect();
-    assert!(times.iter().all(|due| due % EVERY == 0), "{times:?}");
+    assert!(times.iter().all(|due| due % INTERVAL_SECONDS == 0), "{times:?}");
     let n_good = dues.values().filter(|run| run.state == RunState::Succeeded).count();
     println!("{} times were due and seen, {n_good} runs succeeded", times.len());
     assert!(n_good + 2 >= times.len(), "{dues:?}");
 }
 
-fn members_of_a_training_meet(cluster: &Cluster) {
-    let folder = cluster.compose("train", TRAIN);
+fn check_gang(cluster: &Cluster) {
+    let folder = cluster.compose("train", TRAINING_APP);
     let up = cluster.muster_in("h2", &folder, &["up"]);
     assert_eq!(up.code, 0, "{up:?}");
     assert!(up.stderr.contains("train     3/3"), "{up:?}");
     let logs = || cluster.muster("h1", &["logs", "-p", "train", "--no-log-prefix"]).success();
-    wait_for("all have met", SOON, || logs().contains("met ['1', '2']"));
+    wait_for("all have met", SHORT_TIMEOUT, || logs().contains("met ['1', '2']"));
     let logs = logs();
     for rank in 0..3 {
-        let words = format!("rank {rank} of 3 at 1.train.train.internal 29400");
-        assert!(logs.contains(&words), "{logs}");
+        let message = format!("rank {rank} of 3 at 1.train.train.internal 29400");
+        assert!(logs.contains(&message), "{logs}");
     }
-    wait_for("all have ended well", SOON, || {
+    wait_for("all have ended well", SHORT_TIMEOUT, || {
         let detail = cluster.ps("h3", "train").expect("it is there");
         detail.services[0].completed == 3
     });

@@ -11,7 +11,7 @@ const CONFIGS: usize = 18;
 const LINES: usize = 50_000;
 
 #[test]
-fn an_app_larger_than_a_message_is_taken_by_a_host_that_is_not_its_coordinator() {
+fn non_coordinator_accepts_an_app_larger_than_one_message() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let small = "services:\n  web: {image: busybox:1, command: sleep 1d, stop_signal: SIGKILL}\n";

@@ -4,7 +4,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const FILE: &str = "services:
   site:
@@ -18,7 +18,7 @@ const FILE: &str = "services:
 ";
 const START: &str = "#!/bin/sh\nexec httpd -f -p 8080 -h /www\n";
 /// Each lab host has its own folder at this path. Most other folders are shared.
-const OWN_FOLDER: &str = "/var/lib/muster/site";
+const HOST_LOCAL_DIR: &str = "/var/lib/muster/site";
 
 /// Writes the project to a folder.
 fn write(folder: &Path, page: &str) {
@@ -32,7 +32,7 @@ fn write(folder: &Path, page: &str) {
 }
 
 fn expect_page(cluster: &Cluster, text: &str) {
-    wait_for(&format!("all replicas serve `{text}`"), LATER, || {
+    wait_for(&format!("all replicas serve `{text}`"), LONG_TIMEOUT, || {
         ["h1", "h2"].iter().all(|host| {
             let [container] = &cluster.containers(host, "site")[..] else { return false };
             let read = ["docker", "exec", container, "cat", "/www/index.html"];
@@ -43,12 +43,12 @@ fn expect_page(cluster: &Cluster, text: &str) {
 }
 
 #[test]
-fn what_services_read_from_the_project_folder_is_on_every_host() {
+fn project_files_reach_every_host() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.folder("site");
     let in_own_folder = |line: &str| {
-        let line = format!("mkdir -p {OWN_FOLDER} && cd {OWN_FOLDER} && {line}");
+        let line = format!("mkdir -p {HOST_LOCAL_DIR} && cd {HOST_LOCAL_DIR} && {line}");
         cluster.shell("h1", Path::new("/"), &line)
     };
     let copy = format!("cp -a {}/. .", folder.display());
@@ -75,21 +75,21 @@ fn what_services_read_from_the_project_folder_is_on_every_host() {
     expect_page(&cluster, "first");
     in_own_folder("MUSTER down").success();
     let left = "find /run/muster/secrets /var/lib/muster/programs -type f";
-    wait_for("no files are left", SOON, || {
+    wait_for("no files are left", SHORT_TIMEOUT, || {
         ["h1", "h2"].iter().all(|host| cluster.shell(host, Path::new("/"), left).stdout.is_empty())
     });
-    from_a_laptop(&cluster, &folder);
+    check_remote_up(&cluster, &folder);
 }
 
 /// Runs the project from a machine that is not a host.
-fn from_a_laptop(cluster: &Cluster, folder: &Path) {
+fn check_remote_up(cluster: &Cluster, folder: &Path) {
     write(folder, "third");
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     let asks = |line: &str| cluster.operator(folder, line);
     asks(&format!("MUSTER context add lab {}", token.trim())).success();
     asks("MUSTER --context lab up").success();
     expect_page(cluster, "third");
-    data_of_a_laptop(cluster, folder);
+    check_remote_data(cluster, folder);
 }
 
 /// A service that writes to a folder of the project.
@@ -101,7 +101,7 @@ const NOTES: &str = "services:
     volumes: ['./data:/data', './new:/new']
 ";
 
-fn data_of_a_laptop(cluster: &Cluster, folder: &Path) {
+fn check_remote_data(cluster: &Cluster, folder: &Path) {
     let folder = folder.join("notes");
     std::fs::create_dir_all(folder.join("data/deep")).expect("the folder is ours");
     let write = |name: &str, text: &str| {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const FILE: &str = "services:
   page:
@@ -43,7 +43,7 @@ signal.signal(signal.SIGHUP, read)
 read()
 ThreadingHTTPServer(("", 80), Page).serve_forever()
 "#;
-const ASK: &str =
+const QUERY_SCRIPT: &str =
     "import urllib.request as r; print(r.urlopen('http://localhost').read().decode())";
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
@@ -61,9 +61,9 @@ fn containers(cluster: &Cluster) -> Vec<(&'static str, String)> {
 
 /// Every replica serves `text`, in the containers that were there before.
 fn expect_page(cluster: &Cluster, before: &[(&str, String)], text: &str) {
-    wait_for(&format!("all replicas serve `{text}`"), LATER, || {
+    wait_for(&format!("all replicas serve `{text}`"), LONG_TIMEOUT, || {
         before.iter().all(|(host, id)| {
-            let ended = cluster.exec(host, &["docker", "exec", id, "python3", "-c", ASK]);
+            let ended = cluster.exec(host, &["docker", "exec", id, "python3", "-c", QUERY_SCRIPT]);
             ended.stdout.trim() == text
         })
     });
@@ -71,7 +71,7 @@ fn expect_page(cluster: &Cluster, before: &[(&str, String)], text: &str) {
 }
 
 #[test]
-fn changed_secrets_and_configs_reach_a_program_that_reads_them_again() {
+fn changed_secrets_and_configs_are_reloaded_in_place() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("reload", FILE);
@@ -105,5 +105,5 @@ fn changed_secrets_and_configs_reach_a_program_that_reads_them_again() {
     cluster.control(&["boot", "h2"]);
     cluster.start_agent("h2");
     let serves = || cluster.page("h2", 8090).as_deref() == Some("second here");
-    wait_for("the page after a power cut", SOON, serves);
+    wait_for("the page after a power cut", SHORT_TIMEOUT, serves);
 }

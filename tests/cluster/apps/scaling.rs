@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use muster::api::AutoscaleView;
 
-use crate::support::{Cluster, LATER, SOON, holds_for, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, holds_for, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 /// Decision interval set in the Compose files.
-const PERIOD: Duration = Duration::from_secs(3);
+const DECISION_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A queue on the third host that reports its length in three ways, and its workers.
 const QUEUES: &str = r#"services:
@@ -79,13 +79,13 @@ fn set_length(cluster: &Cluster, length: u32) {
 }
 
 #[test]
-fn replicas_follow_a_queue_and_stay_when_nobody_knows_its_length() {
+fn replicas_scale_with_queue_length_and_hold_without_metrics() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1", "python:3.11-slim"]);
     let folder = cluster.compose("scaling", QUEUES);
     cluster.muster_in("h1", &folder, &["up"]).success();
     set_length(&cluster, 0);
-    wait_for("one rests and the others do not", LATER, || {
+    wait_for("one rests and the others do not", LONG_TIMEOUT, || {
         WORKERS.map(|service| running(&cluster, service)) == [1, 1, 0]
     });
 
@@ -96,30 +96,32 @@ fn replicas_follow_a_queue_and_stay_when_nobody_knows_its_length() {
             let views = autoscale(&cluster, "h2", "scaling");
             views.iter().find(|one| one.service.as_str() == service).map(|one| one.target)
         };
-        wait_for(&format!("`{service}` is to have five"), SOON, || all() == Some(5));
+        wait_for(&format!("`{service}` is to have five"), SHORT_TIMEOUT, || all() == Some(5));
     }
     let took = began.elapsed();
     println!("all three asked for five replicas {took:?} after the queue grew");
     for service in WORKERS {
-        wait_for(&format!("five of `{service}` run"), LATER, || running(&cluster, service) == 5);
+        wait_for(&format!("five of `{service}` run"), LONG_TIMEOUT, || {
+            running(&cluster, service) == 5
+        });
     }
     let shown = cluster.muster("h3", &["autoscale", "-p", "scaling"]).success();
     assert!(shown.contains("`mail.length` is 42, the target is 10 per replica"), "{shown}");
     let events = cluster.muster("h2", &["events"]).success();
-    let words = "service `by-json` of app `scaling` scales from 1 to 5 replicas";
-    assert!(events.contains(words), "{events}");
+    let message = "service `by-json` of app `scaling` scales from 1 to 5 replicas";
+    assert!(events.contains(message), "{events}");
 
-    vanishes(&cluster);
+    check_missing_metrics(&cluster);
     // Metrics were missing for longer than the window, which restarts when they return.
     set_length(&cluster, 12);
     for service in WORKERS {
-        wait_for(&format!("two of `{service}` are left"), LATER, || {
+        wait_for(&format!("two of `{service}` are left"), LONG_TIMEOUT, || {
             running(&cluster, service) == 2
         });
     }
-    asked_for_by_hand(&cluster);
+    check_manual_scaling(&cluster);
     set_length(&cluster, 0);
-    wait_for("it rests again", LATER, || running(&cluster, "at-rest") == 0);
+    wait_for("it rests again", LONG_TIMEOUT, || running(&cluster, "at-rest") == 0);
     cluster.await_settled("h1", "scaling");
     let ps = cluster.muster("h1", &["ps", "-p", "scaling"]);
     assert!(
@@ -129,34 +131,34 @@ fn replicas_follow_a_queue_and_stay_when_nobody_knows_its_length() {
 }
 
 /// Covers missing pages, non-numeric or absurd values, and a failing command.
-fn vanishes(cluster: &Cluster) {
+fn check_missing_metrics(cluster: &Cluster) {
     queue(
         cluster,
         "rm /srv/stats.json /srv/length; echo 'jobs_waiting{queue=\"mail\"} NaN' > /srv/metrics",
     );
-    wait_for("nothing is known", SOON, || {
+    wait_for("nothing is known", SHORT_TIMEOUT, || {
         autoscale(cluster, "h1", "scaling").iter().all(|one| one.hold.is_some())
     });
-    holds_for(5 * PERIOD, || {
+    holds_for(5 * DECISION_INTERVAL, || {
         assert_eq!(WORKERS.map(|service| running(cluster, service)), [5, 5, 5], "without numbers");
     });
     let views = autoscale(cluster, "h2", "scaling");
     let reasons: Vec<&str> = views.iter().filter_map(|one| one.hold.as_deref()).collect();
-    let words = ["invalid value", "`cat` exited with code 1", "HTTP status 404"];
-    for (reason, words) in reasons.iter().zip(words) {
-        assert!(reason.contains(words), "{words}: {reasons:?}");
+    let message = ["invalid value", "`cat` exited with code 1", "HTTP status 404"];
+    for (reason, message) in reasons.iter().zip(message) {
+        assert!(reason.contains(message), "{message}: {reasons:?}");
     }
     let shown = cluster.muster("h3", &["ps", "-p", "scaling"]);
     assert!(shown.stderr.contains("and stays there: `mail.length` is missing"), "{shown:?}");
 }
 
-fn asked_for_by_hand(cluster: &Cluster) {
+fn check_manual_scaling(cluster: &Cluster) {
     let refused = cluster.muster("h2", &["scale", "-p", "scaling", "by-json=13"]);
     assert_eq!(refused.code, 1, "{refused:?}");
     assert!(refused.stderr.contains("can have 1 to 12 replicas"), "{refused:?}");
     cluster.muster("h2", &["scale", "-p", "scaling", "by-json=4"]).success();
     assert_eq!(running(cluster, "by-json"), 4);
-    wait_for("the rules go on", LATER, || running(cluster, "by-json") == 2);
+    wait_for("the rules go on", LONG_TIMEOUT, || running(cluster, "by-json") == 2);
 }
 
 /// Each replica has a limit of 0.2 CPUs and a target of 0.1.
@@ -174,7 +176,7 @@ const BUSY: &str = r#"services:
 "#;
 
 #[test]
-fn replicas_follow_the_cpu_that_is_taken() {
+fn replicas_scale_with_cpu_usage() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("busy", BUSY);
@@ -185,12 +187,12 @@ fn replicas_follow_the_cpu_that_is_taken() {
     cluster.docker(&host, &["exec", "-d", &container, "sh", "-c", compute]);
     let began = Instant::now();
     // One replica runs at its limit, so the mean of two matches the target.
-    wait_for("there is a second one", LATER, || running(&cluster, "busy") == 2);
+    wait_for("there is a second one", LONG_TIMEOUT, || running(&cluster, "busy") == 2);
     println!("a second replica ran {:?} after the first began to compute", began.elapsed());
     let shown = cluster.muster("h2", &["autoscale", "-p", "busy"]).success();
     assert!(shown.contains("`cpu` is ") && shown.contains("the target is 50 %"), "{shown}");
     // Ten seconds of measurements, six times.
-    wait_for("it is known what would do", LATER, || {
+    wait_for("it is known what would do", LONG_TIMEOUT, || {
         autoscale(&cluster, "h3", "busy")[0].recommended.is_some_and(|one| one.cpus > 0.1)
     });
     let metrics = ["curl", "-fsS", "--unix-socket", "/run/muster.sock", "http://muster/metrics"];
@@ -198,7 +200,7 @@ fn replicas_follow_the_cpu_that_is_taken() {
     let sample = "muster_autoscale_max_replicas{app=\"busy\",service=\"busy\"} 6";
     assert!(text.contains(sample), "{text}");
     cluster.docker(&host, &["exec", &container, "rm", "/busy"]);
-    wait_for("one is left", LATER, || running(&cluster, "busy") == 1);
+    wait_for("one is left", LONG_TIMEOUT, || running(&cluster, "busy") == 1);
     cluster.await_settled("h3", "busy");
 }
 
@@ -220,7 +222,7 @@ const SIZED: &str = r#"services:
 "#;
 
 /// Returns each container's host, id, start time, and limits for CPU, memory and memory plus swap.
-fn held(cluster: &Cluster) -> Vec<[String; 5]> {
+fn inspect_limits(cluster: &Cluster) -> Vec<[String; 5]> {
     let format = "{{.Id}} {{.State.StartedAt}} {{.HostConfig.NanoCpus}} {{.HostConfig.Memory}} {{.HostConfig.MemorySwap}}";
     let inspect = |host: &str| {
         let containers = cluster.containers(host, "sized");
@@ -244,13 +246,13 @@ fn starts(held: &[[String; 5]]) -> Vec<(String, String)> {
 }
 
 /// Returns true if both containers have these limits, in millicores and MiB.
-fn all_have(held: &[[String; 5]], millis: u64, mib: u64) -> bool {
+fn all_have_limits(held: &[[String; 5]], millis: u64, mib: u64) -> bool {
     let (nanos, bytes) = ((millis * 1_000_000).to_string(), (mib << 20).to_string());
     held.len() == 2 && held.iter().all(|[_, _, cpu, memory, _]| *cpu == nanos && *memory == bytes)
 }
 
 #[test]
-fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
+fn replicas_are_resized_without_a_restart() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("sized", SIZED);
@@ -258,13 +260,15 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     let began = Instant::now();
     let mut first = Vec::new();
-    wait_for("both run as the file says", SOON, || {
-        first = held(&cluster);
-        all_have(&first, 1_000, 256)
+    wait_for("both run as the file says", SHORT_TIMEOUT, || {
+        first = inspect_limits(&cluster);
+        all_have_limits(&first, 1_000, 256)
     });
-    wait_for("they have the least", LATER, || all_have(&held(&cluster), 50, 16));
+    wait_for("they have the least", LONG_TIMEOUT, || {
+        all_have_limits(&inspect_limits(&cluster), 50, 16)
+    });
     println!("limits were other ones {:?} after `up`", began.elapsed());
-    let now = held(&cluster);
+    let now = inspect_limits(&cluster);
     assert_eq!(starts(&now), starts(&first), "the same containers, started when they were");
     let swaps: Vec<&String> = now.iter().map(|[.., swap]| swap).collect();
     assert_eq!(swaps, [&(32 << 20).to_string(); 2], "as much swap again as memory");
@@ -274,9 +278,9 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
         "{shown}"
     );
     let events = cluster.muster("h3", &["events"]).success();
-    let words = "the limits of service `sized` of app `sized` change from 1 CPUs, 256 MiB to 0.05 \
+    let message = "the limits of service `sized` of app `sized` change from 1 CPUs, 256 MiB to 0.05 \
                  CPUs, 16 MiB per replica";
-    assert!(events.contains(words), "{events}");
+    assert!(events.contains(message), "{events}");
     let nodes = cluster.nodes("h1");
     let reserved: u64 = nodes.iter().map(|node| node.reserved.memory).sum();
     assert_eq!(reserved, 32 << 20, "what is given counts");
@@ -286,30 +290,32 @@ fn replicas_are_given_what_they_need_and_are_not_started_again_for_it() {
     let host = spread.keys().next().expect("it runs somewhere").clone();
     let container = cluster.containers(&host, "sized")[0].clone();
     cluster.docker(&host, &["kill", &container]);
-    wait_for("it runs again", SOON, || {
-        let now = starts(&held(&cluster));
+    wait_for("it runs again", SHORT_TIMEOUT, || {
+        let now = starts(&inspect_limits(&cluster));
         now.len() == 2 && now != starts(&first)
     });
     cluster.await_settled("h1", "sized");
-    let now = held(&cluster);
-    assert!(all_have(&now, 50, 16), "{now:?}");
+    let now = inspect_limits(&cluster);
+    assert!(all_have_limits(&now, 50, 16), "{now:?}");
 
     // One replica hits its limit, so the limits of both are raised.
     let compute = "touch /busy; while [ -e /busy ]; do :; done";
     cluster.docker(&host, &["exec", "-d", &container, "sh", "-c", compute]);
-    wait_for("they have more", LATER, || {
-        held(&cluster)
+    wait_for("they have more", LONG_TIMEOUT, || {
+        inspect_limits(&cluster)
             .iter()
             .all(|[_, _, cpu, ..]| cpu.parse::<u64>().is_ok_and(|n| n > 50_000_000))
     });
-    assert_eq!(starts(&held(&cluster)), starts(&now), "nobody is started again");
+    assert_eq!(starts(&inspect_limits(&cluster)), starts(&now), "nobody is started again");
     cluster.docker(&host, &["exec", &container, "rm", "/busy"]);
 
     // Removing the rules from the file restores the original limits.
     let text = SIZED.split("    x-autoscale").next().expect("it has some");
     let folder = cluster.compose("sized", text);
     cluster.muster_in("h2", &folder, &["up"]).success();
-    wait_for("they have what the file says", SOON, || all_have(&held(&cluster), 1_000, 256));
-    assert_eq!(starts(&held(&cluster)), starts(&now), "nobody is started again");
+    wait_for("they have what the file says", SHORT_TIMEOUT, || {
+        all_have_limits(&inspect_limits(&cluster), 1_000, 256)
+    });
+    assert_eq!(starts(&inspect_limits(&cluster)), starts(&now), "nobody is started again");
     cluster.await_settled("h3", "sized");
 }

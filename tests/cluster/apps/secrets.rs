@@ -1,6 +1,6 @@
 //! Secrets at rest: they work after a power cut, and are on no disk.
 
-use crate::support::{Cluster, LATER, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, wait_for};
 
 const PORT: u16 = 8080;
 /// Serves its secret as a page, from a folder that the image lacks.
@@ -23,7 +23,7 @@ configs: { known: { file: ./known } }
 ";
 
 #[test]
-fn row_55_a_secret_is_back_after_a_power_cut_and_on_no_disk() {
+fn row_55_secret_survives_a_power_cut_without_plaintext_on_disk() {
     let cluster = Cluster::form(1);
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("vault", VAULT);
@@ -34,13 +34,13 @@ fn row_55_a_secret_is_back_after_a_power_cut_and_on_no_disk() {
     }
     cluster.muster_in("h1", &folder, &["up"]).success();
     let serves = || cluster.page("h1", PORT).as_deref() == Some(secret.as_str());
-    wait_for("the page is the secret", LATER, serves);
+    wait_for("the page is the secret", LONG_TIMEOUT, serves);
     let before = cluster.containers("h1", "vault");
 
     cluster.control(&["kill", "h1"]);
     cluster.control(&["boot", "h1"]);
     cluster.start_agent("h1");
-    wait_for("the page is the secret after a power cut", LATER, serves);
+    wait_for("the page is the secret after a power cut", LONG_TIMEOUT, serves);
     assert_eq!(cluster.containers("h1", "vault"), before, "it is the same container");
 
     let inspected = cluster.docker("h1", &["inspect", &before[0]]);
@@ -54,7 +54,7 @@ fn row_55_a_secret_is_back_after_a_power_cut_and_on_no_disk() {
     assert_eq!(files_with(&cluster, "/var/lib/muster", &known), "", "the state is encrypted");
 
     cluster.muster_in("h1", &folder, &["down"]).success();
-    wait_for("the files are gone from memory", LATER, || {
+    wait_for("the files are gone from memory", LONG_TIMEOUT, || {
         cluster.exec("h1", &["ls", "/run/muster/secrets"]).stdout.trim().is_empty()
     });
 }
@@ -63,8 +63,8 @@ fn forms(text: &str) -> [String; 2] {
     [text.to_owned(), data_encoding::BASE64.encode(text.as_bytes())]
 }
 
-fn hits(words: &str, text: &str) -> usize {
-    forms(text).iter().map(|form| words.matches(form).count()).sum()
+fn hits(message: &str, text: &str) -> usize {
+    forms(text).iter().map(|form| message.matches(form).count()).sum()
 }
 
 /// Names of files below a folder of the host that have the text, plain or as base64.

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, MUSTER, SOON, example, wait_for};
+use crate::support::{Cluster, MUSTER, SHORT_TIMEOUT, example, wait_for};
 
 #[test]
 fn up_with_no_agent_starts_a_cluster_of_one() {
     let cluster = Cluster::bare(1);
     cluster.load("h1", &["busybox:1"]);
     cluster.muster_in("h1", &example("hello"), &["up"]).success();
-    wait_for("the page answers", SOON, || {
+    wait_for("the page answers", SHORT_TIMEOUT, || {
         cluster.page("h1", 8000).is_some_and(|page| page.starts_with("Hello from "))
     });
     let nodes = cluster.nodes("h1");
@@ -22,7 +22,7 @@ fn up_with_no_agent_starts_a_cluster_of_one() {
 }
 
 #[test]
-fn without_an_agent_other_commands_say_so() {
+fn other_commands_report_a_missing_agent() {
     let cluster = Cluster::bare(1);
     for command in [&["nodes"][..], &["ls"], &["ps", "-p", "app"], &["down", "-p", "app"]] {
         let ended = cluster.exec_in("h1", Path::new("/"), &[&[MUSTER], command].concat());

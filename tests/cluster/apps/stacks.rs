@@ -4,7 +4,7 @@ use std::fs;
 
 use muster::api::AppSummary;
 
-use crate::support::{Cluster, LATER, MUSTER, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, wait_for};
 
 const PROXY: &str = "services:
   proxy: { image: busybox:1, command: sleep 1h, stop_signal: SIGKILL }
@@ -21,7 +21,7 @@ networks:
 ";
 
 #[test]
-fn a_folder_of_apps_is_applied_and_what_is_gone_is_removed() {
+fn apply_deploys_a_folder_and_prunes_missing_apps() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let stacks = cluster.folder("stacks");
@@ -58,7 +58,7 @@ fn a_folder_of_apps_is_applied_and_what_is_gone_is_removed() {
     assert_eq!(running(), ["by-hand", "proxy"], "only what it has started is removed");
 
     cluster.spawn_in("h1", "watch", &stacks, &[MUSTER, "apply", ".", "--watch"]);
-    wait_for("it watches", LATER, || cluster.output_of("h1", "watch").contains("watching"));
+    wait_for("it watches", LONG_TIMEOUT, || cluster.output_of("h1", "watch").contains("watching"));
     write("photos", PHOTOS);
-    wait_for("the new app runs", LATER, || running() == ["by-hand", "photos", "proxy"]);
+    wait_for("the new app runs", LONG_TIMEOUT, || running() == ["by-hand", "photos", "proxy"]);
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, SOON, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, wait_for};
 
 const FILE: &str = r#"services:
   page:
@@ -30,13 +30,13 @@ fn run(cluster: &Cluster, host: &str, folder: &Path, line: &str) -> String {
 
 /// Both hosts serve the secret.
 fn expect_page(cluster: &Cluster, text: &str) {
-    wait_for(&format!("both hosts serve `{text}`"), SOON, || {
+    wait_for(&format!("both hosts serve `{text}`"), SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 8089).as_deref() == Some(text))
     });
 }
 
 #[test]
-fn a_secret_of_the_cluster_reaches_containers_and_is_rotated() {
+fn stored_secret_reaches_containers_and_is_rotated() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("vault", FILE);
@@ -48,7 +48,7 @@ fn a_secret_of_the_cluster_reaches_containers_and_is_rotated() {
     run(&cluster, "h1", &folder, "printf first | MUSTER secret create shared_key");
     run(&cluster, "h1", &folder, "MUSTER configs create site site");
     let stored = || cluster.muster("h2", &["configs", "show", "site"]).stdout.len() == SIZE;
-    wait_for("the config on the other host", SOON, stored);
+    wait_for("the config on the other host", SHORT_TIMEOUT, stored);
     run(&cluster, "h2", &folder, "MUSTER up --wait");
     expect_page(&cluster, "first");
     let url = format!("http://{}:8089/site", cluster.address("h1"));

@@ -5,7 +5,7 @@ use std::path::Path;
 use muster::api::{AppDetail, RevisionView};
 use muster::model::Stage;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, Visitors, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, LoadGenerator, MUSTER, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
@@ -33,33 +33,35 @@ configs:
 }
 
 #[test]
-fn an_update_fails_no_request() {
+fn update_drops_no_requests() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("pages", &pages(1));
     cluster.muster_in("h1", &folder, &["up"]).success();
-    wait_for("version 1 is served", SOON, || cluster.page("h2", 8081).as_deref() == Some("1\n"));
+    wait_for("version 1 is served", SHORT_TIMEOUT, || {
+        cluster.page("h2", 8081).as_deref() == Some("1\n")
+    });
 
-    let visitors = Visitors::come(&cluster, &HOSTS, 8081);
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, 8081);
     std::fs::write(folder.join("compose.yaml"), pages(2)).expect("the folder is ours");
     let planned = cluster.muster_in("h1", &folder, &["plan"]);
     assert_eq!(planned.code, 2, "changes are pending: {planned:?}");
     cluster.muster_in("h1", &folder, &["up"]).success();
     for host in HOSTS {
-        wait_for("version 2 is served", SOON, || {
+        wait_for("version 2 is served", SHORT_TIMEOUT, || {
             cluster.page(host, 8081).as_deref() == Some("2\n")
         });
     }
     cluster.muster_in("h2", &folder, &["scale", "page=5"]).success();
-    wait_for("five replicas run", LATER, || {
+    wait_for("five replicas run", LONG_TIMEOUT, || {
         cluster.spread(&HOSTS, "page").values().sum::<usize>() == 5
     });
     cluster.await_settled("h3", "pages");
     cluster.muster_in("h2", &folder, &["scale", "page=2"]).success();
-    wait_for("two replicas run", LATER, || {
+    wait_for("two replicas run", LONG_TIMEOUT, || {
         cluster.spread(&HOSTS, "page").values().sum::<usize>() == 2
     });
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert_eq!(visits.failed(), 0, "{visits:?}");
     assert!(visits.served > 50, "{visits:?}");
 
@@ -69,7 +71,7 @@ fn an_update_fails_no_request() {
 }
 
 /// The same page, from a version whose health check never passes.
-fn ill_pages(version: u32) -> String {
+fn unhealthy_pages(version: u32) -> String {
     let text = pages(version);
     let check =
         text.lines().find(|line| line.contains("x-health:")).expect("it has a health check");
@@ -77,25 +79,25 @@ fn ill_pages(version: u32) -> String {
 }
 
 #[test]
-fn row_31_a_version_that_is_never_healthy_is_rolled_back_and_fails_no_request() {
+fn row_31_unhealthy_version_rolls_back_without_dropping_requests() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("pages", &pages(1));
     cluster.muster_in("h1", &folder, &["up"]).success();
-    wait_for("all hosts serve", SOON, || {
+    wait_for("all hosts serve", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 8081).as_deref() == Some("1\n"))
     });
     let before: Vec<String> = all_containers(&cluster);
-    let visitors = Visitors::come(&cluster, &HOSTS, 8081);
-    std::fs::write(folder.join("compose.yaml"), ill_pages(2)).expect("the folder is ours");
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, 8081);
+    std::fs::write(folder.join("compose.yaml"), unhealthy_pages(2)).expect("the folder is ours");
     // h2 does not know about the image yet.
     let ended = cluster.muster_in("h2", &folder, &["up"]);
     assert_eq!(ended.code, 1, "yours to mend: {ended:?}");
-    let words = "service `page` was rolled back to revision 1: replica `page/1` is not healthy";
-    assert!(ended.stderr.contains(words), "{ended:?}");
+    let message = "service `page` was rolled back to revision 1: replica `page/1` is not healthy";
+    assert!(ended.stderr.contains(message), "{ended:?}");
 
     let seen = cluster.muster_in("h3", &folder, &["ps"]);
-    assert!(seen.stderr.contains(words), "{seen:?}");
+    assert!(seen.stderr.contains(message), "{seen:?}");
     let detail = cluster.ps("h2", "pages").expect("it runs");
     assert!(detail.settled && !detail.failed, "{detail:?}");
     assert_eq!(stage(&detail), Some(Stage::RolledBack));
@@ -114,27 +116,29 @@ fn row_31_a_version_that_is_never_healthy_is_rolled_back_and_fails_no_request() 
     // Now manually: deploy a good version, then roll back.
     std::fs::write(folder.join("compose.yaml"), pages(3)).expect("the folder is ours");
     cluster.muster_in("h2", &folder, &["up"]).success();
-    wait_for("version 3 is served", SOON, || cluster.page("h3", 8081).as_deref() == Some("3\n"));
+    wait_for("version 3 is served", SHORT_TIMEOUT, || {
+        cluster.page("h3", 8081).as_deref() == Some("3\n")
+    });
     let looked = cluster.muster_in("h3", &folder, &["rollback", "--dry-run"]);
     assert!(looked.stdout.contains("page/1"), "{looked:?}");
     let back = cluster.muster_in("h3", &folder, &["rollback"]);
     assert!(back.stderr.contains("rolling back app `pages` to revision 1"), "{back:?}");
     back.success();
     for host in HOSTS {
-        wait_for("version 1 is served", SOON, || {
+        wait_for("version 1 is served", SHORT_TIMEOUT, || {
             cluster.page(host, 8081).as_deref() == Some("1\n")
         });
     }
     let diff = cluster.muster_in("h1", &folder, &["diff", "3", "4"]).success();
     assert!(diff.contains("environment.VERSION"), "{diff}");
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert_eq!(visits.failed(), 0, "{visits:?}");
     assert!(visits.served > 50, "{visits:?}");
     println!("rolled back twice under {} requests, none failed", visits.served);
 }
 
 #[test]
-fn row_29_what_ends_a_moment_after_its_first_start_fails_up_with_its_last_words() {
+fn row_29_early_crash_fails_up_and_prints_the_last_logs() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     let text = |command: &str| {
@@ -161,7 +165,7 @@ fn row_29_what_ends_a_moment_after_its_first_start_fails_up_with_its_last_words(
 }
 
 #[test]
-fn row_29_an_update_that_crashes_after_it_has_served_is_undone_and_reported() {
+fn row_29_late_crash_is_rolled_back_and_reported() {
     let cluster = Cluster::form(1);
     cluster.load("h1", &["busybox:1"]);
     let up = |version: u32, then: &str, options: &[&str]| {
@@ -183,17 +187,21 @@ fn row_29_an_update_that_crashes_after_it_has_served_is_undone_and_reported() {
     let ended = up(2, "sleep 2; exit 4", &["--no-monitor"]);
     let expected = if ended.code == 0 { "is still watching `page`" } else { "was rolled back" };
     assert!(ended.stderr.contains(expected), "{ended:?}");
-    wait_for("the update is rolled back", LATER, || {
+    wait_for("the update is rolled back", LONG_TIMEOUT, || {
         cluster.ps("h1", "late").is_some_and(|detail| stage(&detail) == Some(Stage::RolledBack))
     });
-    wait_for("version 1 is served", SOON, || cluster.page("h1", 8082).as_deref() == Some("1\n"));
+    wait_for("version 1 is served", SHORT_TIMEOUT, || {
+        cluster.page("h1", 8082).as_deref() == Some("1\n")
+    });
     let events = cluster.muster("h1", &["events"]).success();
     assert!(events.contains("service `page` of app `late` was rolled back"), "{events}");
 
     let ended = up(3, "sleep 1d", &[]);
     let warning = "warning: since the last change, service `page` was rolled back to revision 1";
     assert!(ended.code == 0 && ended.stderr.contains(warning), "{ended:?}");
-    wait_for("version 3 is served", SOON, || cluster.page("h1", 8082).as_deref() == Some("3\n"));
+    wait_for("version 3 is served", SHORT_TIMEOUT, || {
+        cluster.page("h1", 8082).as_deref() == Some("3\n")
+    });
 }
 
 fn all_containers(cluster: &Cluster) -> Vec<String> {
@@ -211,15 +219,15 @@ fn history(cluster: &Cluster) -> Vec<RevisionView> {
 }
 
 #[test]
-fn a_drain_fails_no_request_and_leaves_the_host_empty_until_it_is_active() {
+fn drain_drops_no_requests_and_keeps_the_host_empty() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("pages", &pages(1));
     cluster.muster_in("h1", &folder, &["up"]).success();
-    wait_for("all hosts serve", SOON, || {
+    wait_for("all hosts serve", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 8081).as_deref() == Some("1\n"))
     });
-    let visitors = Visitors::come(&cluster, &HOSTS, 8081);
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, 8081);
     let on_h2 = || cluster.spread(&["h2"], "page").values().sum::<usize>();
     assert!(on_h2() > 0, "three replicas are spread over three hosts");
     // Run the command on a host other than the drained one.
@@ -231,13 +239,13 @@ fn a_drain_fails_no_request_and_leaves_the_host_empty_until_it_is_active() {
     cluster.muster_in("h2", Path::new("/"), &["node", "activate", "h2"]).success();
     cluster.muster_in("h1", &folder, &["scale", "page=9"]).success();
     assert!(on_h2() > 0, "an active host is used again");
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert_eq!(visits.failed(), 0, "{visits:?}");
     assert!(visits.served > 50, "{visits:?}");
 }
 
 #[test]
-fn row_46_an_interrupted_up_is_continued_by_the_next() {
+fn row_46_next_up_resumes_an_interrupted_one() {
     let cluster = Cluster::form(3);
     cluster.load("h1", &["busybox:1"]);
     let text = "services:
@@ -250,7 +258,7 @@ fn row_46_an_interrupted_up_is_continued_by_the_next() {
     let folder = cluster.compose("interrupted", text);
     let running = || cluster.spread(&HOSTS, "idle").values().sum::<usize>();
     cluster.spawn_in("h1", "up", &folder, &[MUSTER, "up"]);
-    wait_for("the first replica runs", LATER, || running() > 0);
+    wait_for("the first replica runs", LONG_TIMEOUT, || running() > 0);
     // It may have ended in the meantime, on a fast machine.
     if cluster.is_running("h1", "up") {
         cluster.control(&["stop", "h1", "up", "KILL"]);

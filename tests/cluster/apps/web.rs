@@ -5,31 +5,31 @@ use std::net::Ipv4Addr;
 
 use muster::api::{AppDetail, Liveness};
 
-use crate::support::{Cluster, SOON, example, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, example, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const APP: &str = "web-redis";
 const PORT: u16 = 8080;
 
 #[test]
-fn web_redis_runs_on_three_hosts_from_images_that_one_has() {
+fn web_redis_runs_on_three_hosts_with_images_from_one() {
     let cluster = Cluster::form(3);
-    nodes_say_the_truth(&cluster);
+    check_nodes(&cluster);
     cluster.load("h1", &["python:3.11-slim", "redis:7"]);
 
     cluster.muster_in("h1", &example(APP), &["up", "--wait"]).success();
 
     let detail = cluster.ps("h2", APP).expect("the app is known on every host");
     assert!(detail.settled && !detail.failed, "{detail:?}");
-    ps_says_what_docker_says(&cluster, &detail);
-    images_were_streamed(&cluster);
-    pages_count_visits(&cluster);
-    names_resolve(&cluster, &detail);
-    addresses_stay(&cluster, &detail);
-    everything_goes(&cluster);
+    check_ps_matches_docker(&cluster, &detail);
+    check_image_transfer(&cluster);
+    check_visit_counter(&cluster);
+    check_dns(&cluster, &detail);
+    check_stable_addresses(&cluster, &detail);
+    check_down(&cluster);
 }
 
-fn nodes_say_the_truth(cluster: &Cluster) {
+fn check_nodes(cluster: &Cluster) {
     for host in HOSTS {
         let nodes = cluster.nodes(host);
         let names: BTreeSet<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
@@ -45,7 +45,7 @@ fn nodes_say_the_truth(cluster: &Cluster) {
     assert_eq!(subnets.len(), 3, "each host has addresses of its own: {subnets:?}");
 }
 
-fn ps_says_what_docker_says(cluster: &Cluster, detail: &AppDetail) {
+fn check_ps_matches_docker(cluster: &Cluster, detail: &AppDetail) {
     assert_eq!(detail.replicas.len(), 4, "three of web, one of redis: {detail:?}");
     for host in HOSTS {
         let listed = cluster.docker(host, &["ps", "--format", "{{.Names}}"]);
@@ -59,7 +59,7 @@ fn ps_says_what_docker_says(cluster: &Cluster, detail: &AppDetail) {
     assert_eq!(spread.len(), 3, "the replicas are spread: {spread:?}");
 }
 
-fn images_were_streamed(cluster: &Cluster) {
+fn check_image_transfer(cluster: &Cluster) {
     let here = cluster.containers("h1", "web");
     let image = |host: &str, container: &str| {
         cluster.docker(host, &["inspect", "-f", "{{.Image}}", container])
@@ -72,9 +72,9 @@ fn images_were_streamed(cluster: &Cluster) {
 }
 
 /// Asks through each host in turn; every visit is counted once, by the one Redis.
-fn pages_count_visits(cluster: &Cluster) {
+fn check_visit_counter(cluster: &Cluster) {
     for host in HOSTS {
-        wait_for(&format!("the page answers through {host}"), SOON, || {
+        wait_for(&format!("the page answers through {host}"), SHORT_TIMEOUT, || {
             cluster.page(host, PORT).is_some()
         });
     }
@@ -113,7 +113,7 @@ fn look_up(cluster: &Cluster, host: &str, name: &str) -> BTreeSet<Ipv4Addr> {
     addresses.map(|address| address.parse().expect("an address")).collect()
 }
 
-fn names_resolve(cluster: &Cluster, detail: &AppDetail) {
+fn check_dns(cluster: &Cluster, detail: &AppDetail) {
     for service in &detail.services {
         let name = service.service.as_str();
         let addresses: BTreeSet<Ipv4Addr> = service.addresses.values().copied().collect();
@@ -130,7 +130,7 @@ fn names_resolve(cluster: &Cluster, detail: &AppDetail) {
 }
 
 /// The address of a Service outlives its replicas.
-fn addresses_stay(cluster: &Cluster, before: &AppDetail) {
+fn check_stable_addresses(cluster: &Cluster, before: &AppDetail) {
     cluster.muster_in("h2", &example(APP), &["scale", "web=5"]).success();
     cluster.await_settled("h1", APP);
     let after = cluster.ps("h3", APP).expect("the app runs");
@@ -141,7 +141,7 @@ fn addresses_stay(cluster: &Cluster, before: &AppDetail) {
 }
 
 /// `down` removes containers and networks. It removes the volume only with `-v`.
-fn everything_goes(cluster: &Cluster) {
+fn check_down(cluster: &Cluster) {
     let keeper = cluster.host_of("redis");
     cluster.muster_in("h3", &example(APP), &["down"]).success();
     nothing_runs(cluster);
@@ -169,7 +169,7 @@ fn nothing_runs(cluster: &Cluster) {
         );
         assert_eq!(networks, "", "networks on {host}");
     }
-    wait_for("the app is forgotten", SOON, || {
+    wait_for("the app is forgotten", SHORT_TIMEOUT, || {
         cluster.ps("h1", APP).is_none_or(|detail| detail.replicas.is_empty())
     });
 }

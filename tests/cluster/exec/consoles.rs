@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
@@ -19,29 +19,29 @@ const FILE: &str = "services:
 ";
 
 /// Bytes that are piped through a container.
-const MUCH: usize = 8 << 20;
+const PIPED_BYTES: usize = 8 << 20;
 
 #[test]
-fn people_sit_in_front_of_programs_wherever_these_are() {
+fn interactive_exec_works_across_hosts() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["debian:bookworm-slim"]);
     let folder = cluster.compose("front", FILE);
     cluster.muster_in("h1", &folder, &["up"]).success();
-    let [there, here] = cluster.sides_of("page");
+    let [there, here] = cluster.host_and_other("page");
     for host in HOSTS {
-        commands_run_from(&cluster, host, &folder);
+        check_exec_from(&cluster, host, &folder);
     }
-    what_cannot_be_is_said(&cluster, &here, &folder);
-    runs_take_input(&cluster, &here, &folder);
-    a_terminal_has_its_sizes(&cluster, &here, &folder);
-    who_goes_leaves_nothing(&cluster, &here, &there, &folder);
-    nobody_is_left(&cluster);
-    it_is_noted_without_arguments(&cluster, &here, &there);
-    an_operator_elsewhere_can(&cluster, &folder);
-    a_host_that_is_lost_is_told_of(&cluster, &here, &there, &folder);
+    check_errors(&cluster, &here, &folder);
+    check_run_stdin(&cluster, &here, &folder);
+    check_terminal_size(&cluster, &here, &folder);
+    check_disconnect_cleanup(&cluster, &here, &there, &folder);
+    await_no_sessions(&cluster);
+    check_audit_log(&cluster, &here, &there);
+    check_remote_operator(&cluster, &folder);
+    check_lost_host(&cluster, &here, &there, &folder);
 }
 
-fn commands_run_from(cluster: &Cluster, host: &str, folder: &Path) {
+fn check_exec_from(cluster: &Cluster, host: &str, folder: &Path) {
     let both = cluster.muster_in(
         host,
         folder,
@@ -56,19 +56,19 @@ fn commands_run_from(cluster: &Cluster, host: &str, folder: &Path) {
     assert!(matches!(missing.code, 126 | 127), "{missing:?}");
     assert!(missing.stdout.contains("nosuch"), "as Docker has it: {missing:?}");
     cluster.muster_in(host, folder, &["exec", "-d", "page", "touch", "/tmp/detached"]).success();
-    wait_for("it was done", SOON, || {
+    wait_for("it was done", SHORT_TIMEOUT, || {
         cluster.muster_in(host, folder, &["exec", "page", "rm", "/tmp/detached"]).code == 0
     });
-    let bytes: Vec<u8> = (0..MUCH).map(|at| (at ^ (at >> 11) ^ (at >> 19)) as u8).collect();
+    let bytes: Vec<u8> = (0..PIPED_BYTES).map(|at| (at ^ (at >> 11) ^ (at >> 19)) as u8).collect();
     std::fs::write(folder.join("in"), &bytes).expect("the folder is ours");
     let line = "MUSTER exec -T page cat <in >out && MUSTER exec -T page wc -c <in";
     let piped = cluster.shell(host, folder, line).success();
-    assert_eq!(piped, MUCH.to_string());
+    assert_eq!(piped, PIPED_BYTES.to_string());
     let out = std::fs::read(folder.join("out")).expect("it was written");
-    assert!(out == bytes, "{} bytes of {MUCH} came back", out.len());
+    assert!(out == bytes, "{} bytes of {PIPED_BYTES} came back", out.len());
 }
 
-fn what_cannot_be_is_said(cluster: &Cluster, host: &str, folder: &Path) {
+fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
     for (words, said) in [
         (&["exec", "nothing", "ls"][..], "no service `nothing`"),
         (&["exec", "--index", "7", "page", "ls"], "service `page` has no replica 7"),
@@ -80,7 +80,7 @@ fn what_cannot_be_is_said(cluster: &Cluster, host: &str, folder: &Path) {
     }
 }
 
-fn runs_take_input(cluster: &Cluster, host: &str, folder: &Path) {
+fn check_run_stdin(cluster: &Cluster, host: &str, folder: &Path) {
     for _ in 0..3 {
         // The program writes before a client can attach, and its prompt has no newline.
         let line = "echo typed | MUSTER run --rm page sh -c \
@@ -99,13 +99,13 @@ fn runs_take_input(cluster: &Cluster, host: &str, folder: &Path) {
     assert_eq!((run.code, run.stdout.as_str()), (0, "short\n"), "{run:?}");
     let line = "echo unread | MUSTER run --rm --interactive=false page sh -c 'cat; echo none'";
     assert_eq!(cluster.shell(host, folder, line).success(), "none");
-    wait_for("nothing of them is left", SOON, || {
-        HOSTS.iter().all(|host| made(cluster, host, "page-run").is_empty())
+    wait_for("nothing of them is left", SHORT_TIMEOUT, || {
+        HOSTS.iter().all(|host| all_containers(cluster, host, "page-run").is_empty())
     });
 }
 
 /// Asks Docker for the containers with this name, including exited ones.
-fn made(cluster: &Cluster, host: &str, name: &str) -> String {
+fn all_containers(cluster: &Cluster, host: &str, name: &str) -> String {
     let filter = format!("label=muster.service={name}");
     cluster.docker(host, &["ps", "--all", "--quiet", "--filter", &filter])
 }
@@ -141,15 +141,15 @@ impl<'c> Terminal<'c> {
     }
 
     #[track_caller]
-    fn types(&self, text: &str) {
+    fn send_keys(&self, text: &str) {
         let line = format!("printf '{text}' >{}.keys", self.name);
         self.cluster.shell(&self.host, &self.folder, &line).success();
     }
 
     #[track_caller]
-    fn shows(&self, words: &str) {
-        wait_for(&format!("`{words}` is shown"), LATER, || {
-            self.cluster.output_of(&self.host, self.name).contains(words)
+    fn await_screen(&self, message: &str) {
+        wait_for(&format!("`{message}` is shown"), LONG_TIMEOUT, || {
+            self.cluster.output_of(&self.host, self.name).contains(message)
         });
     }
 
@@ -159,63 +159,65 @@ impl<'c> Terminal<'c> {
     }
 }
 
-fn a_terminal_has_its_sizes(cluster: &Cluster, host: &str, folder: &Path) {
+fn check_terminal_size(cluster: &Cluster, host: &str, folder: &Path) {
     for (name, line) in
         [("shell", "exec MUSTER exec page sh"), ("single", "exec MUSTER run --rm page sh")]
     {
         let terminal = Terminal::open(cluster, host, (name, line), folder);
-        terminal.types("stty size; echo is-$((40+2))\\n");
-        terminal.shows("is-42");
-        terminal.shows("30 100");
+        terminal.send_keys("stty size; echo is-$((40+2))\\n");
+        terminal.await_screen("is-42");
+        terminal.await_screen("30 100");
         let tty = terminal.file("tty");
         let resize = ["stty", "-F", &tty, "cols", "132", "rows", "43"];
         cluster.exec(host, &resize).success();
-        wait_for("the new size is seen", SOON, || {
-            terminal.types("stty size\\n");
+        wait_for("the new size is seen", SHORT_TIMEOUT, || {
+            terminal.send_keys("stty size\\n");
             cluster.output_of(host, name).contains("43 132")
         });
         // Ctrl-C interrupts the remote process, not the local one.
-        terminal.types("sh -c \"echo on-$((1+1)); sleep 1000\"\\n");
-        terminal.shows("on-2");
-        terminal.types("\\003");
-        terminal.types("exit 7\\n");
-        terminal.shows("code 7");
-        terminal.shows(" icanon");
-        wait_for("the terminal is done", SOON, || !cluster.is_running(host, name));
+        terminal.send_keys("sh -c \"echo on-$((1+1)); sleep 1000\"\\n");
+        terminal.await_screen("on-2");
+        terminal.send_keys("\\003");
+        terminal.send_keys("exit 7\\n");
+        terminal.await_screen("code 7");
+        terminal.await_screen(" icanon");
+        wait_for("the terminal is done", SHORT_TIMEOUT, || !cluster.is_running(host, name));
     }
 }
 
 /// Whether a container of the page has such a process.
-fn runs_there(cluster: &Cluster, host: &str, words: &str) -> bool {
+fn has_process(cluster: &Cluster, host: &str, message: &str) -> bool {
     let id = cluster.containers(host, "page").pop().expect("it runs");
-    cluster.docker(host, &["top", &id]).contains(words)
+    cluster.docker(host, &["top", &id]).contains(message)
 }
 
-fn who_goes_leaves_nothing(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_disconnect_cleanup(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
     // Over pipes, with stdin held open.
     let line = format!("mkfifo held; exec 3<>held; exec {MUSTER} exec page cat /dev/stdin <&3");
     cluster.spawn_in(here, "pipes", folder, &["sh", "-c", &line]);
-    wait_for("it runs there", SOON, || runs_there(cluster, there, "cat /dev/stdin"));
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "cat /dev/stdin"));
     cluster.control(&["stop", here, "pipes", "KILL"]);
-    wait_for("its input was closed", SOON, || !runs_there(cluster, there, "cat /dev/stdin"));
+    wait_for("its input was closed", SHORT_TIMEOUT, || {
+        !has_process(cluster, there, "cat /dev/stdin")
+    });
     // In a terminal, with a program that does not wait for input.
     let line = "exec MUSTER exec page sleep 7777";
     let terminal = Terminal::open(cluster, here, ("hung", line), folder);
-    wait_for("it runs there", SOON, || runs_there(cluster, there, "sleep 7777"));
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 7777"));
     cluster.exec(here, &["kill", "-KILL", &terminal.file("pid")]).success();
-    wait_for("it was hung up", SOON, || !runs_there(cluster, there, "sleep 7777"));
-    terminal.shows("code 137");
+    wait_for("it was hung up", SHORT_TIMEOUT, || !has_process(cluster, there, "sleep 7777"));
+    terminal.await_screen("code 137");
     // A program that reads nothing, with more input than the pipes can buffer.
     let line = format!("exec {MUSTER} exec -T page sleep 8888 </dev/zero");
     cluster.spawn_in(here, "flood", folder, &["sh", "-c", &line]);
-    wait_for("it runs there", SOON, || runs_there(cluster, there, "sleep 8888"));
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 8888"));
     cluster.control(&["stop", here, "flood", "KILL"]);
     let answers = cluster.muster_in(here, folder, &["exec", "page", "echo", "well"]);
     assert_eq!(answers.success(), "well");
 }
 
 /// Agents notice disconnects within seconds, even in sessions that neither read nor write.
-fn nobody_is_left(cluster: &Cluster) {
+fn await_no_sessions(cluster: &Cluster) {
     let consoles = |host: &str| {
         let line =
             "curl -sS --unix-socket /run/muster.sock http://agent/metrics | grep ^muster_consoles";
@@ -223,11 +225,11 @@ fn nobody_is_left(cluster: &Cluster) {
     };
     let none = "muster_consoles{programs=\"here\"} 0\nmuster_consoles{programs=\"away\"} 0";
     for host in HOSTS {
-        wait_for("nobody sits there any more", SOON, || consoles(host) == none);
+        wait_for("nobody sits there any more", SHORT_TIMEOUT, || consoles(host) == none);
     }
 }
 
-fn it_is_noted_without_arguments(cluster: &Cluster, here: &str, there: &str) {
+fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
     for host in [here, there] {
         let log = cluster.muster(host, &["audit"]).success();
         assert!(log.contains("exec front page/1 sh"), "{log}");
@@ -235,7 +237,7 @@ fn it_is_noted_without_arguments(cluster: &Cluster, here: &str, there: &str) {
     }
 }
 
-fn an_operator_elsewhere_can(cluster: &Cluster, folder: &Path) {
+fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     let asks = |line: &str| cluster.operator(folder, line);
     asks(&format!("MUSTER context add lab {token}")).success();
@@ -254,12 +256,12 @@ fn an_operator_elsewhere_can(cluster: &Cluster, folder: &Path) {
     assert!(refused.stderr.contains("which may not change anything"), "{refused:?}");
 }
 
-fn a_host_that_is_lost_is_told_of(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_lost_host(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
     let line = "exec MUSTER exec page sleep 9999";
     let terminal = Terminal::open(cluster, here, ("lost", line), folder);
-    wait_for("it runs there", SOON, || runs_there(cluster, there, "sleep 9999"));
+    wait_for("it runs there", SHORT_TIMEOUT, || has_process(cluster, there, "sleep 9999"));
     cluster.control(&["kill", there]);
-    terminal.shows("error: ");
-    terminal.shows("code 3");
-    terminal.shows(" icanon");
+    terminal.await_screen("error: ");
+    terminal.await_screen("code 3");
+    terminal.await_screen(" icanon");
 }

@@ -4,7 +4,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 
@@ -31,33 +31,33 @@ volumes:
 ";
 
 /// Size of the large file in bytes.
-const MUCH: usize = 64 << 20;
+const LARGE_FILE_SIZE: usize = 64 << 20;
 
 #[test]
-fn files_are_copied_wherever_containers_are() {
+fn cp_works_across_hosts() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["debian:bookworm-slim"]);
     let folder = cluster.compose("copies", FILE);
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     let runs = |host: &str, service: &str| !cluster.containers(host, service).is_empty();
-    wait_for("they run", LATER, || {
+    wait_for("they run", LONG_TIMEOUT, || {
         ["page", "closed"].iter().all(|one| HOSTS.iter().any(|host| runs(host, one)))
     });
-    let [there, here] = cluster.sides_of("page");
-    make(&folder);
+    let [there, here] = cluster.host_and_other("page");
+    create_fixtures(&folder);
     for (n, host) in [&here, &there].into_iter().enumerate() {
-        wait_for("it can be reached", SOON, || {
+        wait_for("it can be reached", SHORT_TIMEOUT, || {
             cluster.muster_in(host, &folder, &["exec", "page", "true"]).code == 0
         });
-        a_folder_goes_and_comes_back(&cluster, host, &folder, n);
-        much_goes_and_comes_back(&cluster, host, &folder, n);
-        streams_go_and_come(&cluster, host, &folder, n);
+        check_folder_round_trip(&cluster, host, &folder, n);
+        check_large_round_trip(&cluster, host, &folder, n);
+        check_tar_streams(&cluster, host, &folder, n);
     }
-    what_has_ended_has_files(&cluster, &here, &folder);
-    what_cannot_be_is_said(&cluster, &here, &folder);
-    it_is_noted(&cluster, &here, &there);
-    an_operator_elsewhere_can(&cluster, &folder);
-    a_copy_that_is_cut_off_is_said_to_be(&cluster, &here, &there, &folder);
+    check_exited_container(&cluster, &here, &folder);
+    check_errors(&cluster, &here, &folder);
+    check_audit_log(&cluster, &here, &there);
+    check_remote_operator(&cluster, &folder);
+    check_interrupted_copy(&cluster, &here, &there, &folder);
 }
 
 fn bytes(length: usize) -> Vec<u8> {
@@ -65,7 +65,7 @@ fn bytes(length: usize) -> Vec<u8> {
 }
 
 /// Creates `tree`, with files, links and permissions, and the large file `much`.
-fn make(folder: &Path) {
+fn create_fixtures(folder: &Path) {
     let tree = folder.join("tree");
     let mode = |path: &Path, mode| {
         let mode = std::fs::Permissions::from_mode(mode);
@@ -83,11 +83,11 @@ fn make(folder: &Path) {
     symlink("deep/two", tree.join("link")).expect("the folder is ours");
     symlink("/nowhere", tree.join("deep/lost")).expect("the folder is ours");
     std::fs::hard_link(tree.join("one"), tree.join("deep/same")).expect("the folder is ours");
-    std::fs::write(folder.join("much"), bytes(MUCH)).expect("the folder is ours");
+    std::fs::write(folder.join("much"), bytes(LARGE_FILE_SIZE)).expect("the folder is ours");
 }
 
 /// Lists a folder recursively: type, permissions, and link target or content summary.
-fn shown(folder: &Path) -> Vec<String> {
+fn list_tree(folder: &Path) -> Vec<String> {
     let (mut shown, mut waiting) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(path) = waiting.pop() {
         let found = std::fs::symlink_metadata(&path).expect("it is there");
@@ -109,7 +109,7 @@ fn shown(folder: &Path) -> Vec<String> {
     shown
 }
 
-fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
+fn check_folder_round_trip(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let copy = |from: &str, to: &str| cluster.muster_in(host, folder, &["cp", from, to]);
     let to = format!("page:/srv/new-{n}");
     let said = copy("tree", &to);
@@ -125,7 +125,7 @@ fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n:
     assert_eq!(seen, expected);
     let back = format!("back-{n}");
     copy(&to, &back).success();
-    assert_eq!(shown(&folder.join(&back)), shown(&folder.join("tree")));
+    assert_eq!(list_tree(&folder.join(&back)), list_tree(&folder.join("tree")));
     // Copy the folder into an existing one, then only its contents into a volume.
     copy("tree", &to).success();
     copy("tree/.", "page:/data").success();
@@ -133,7 +133,7 @@ fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n:
     let seen = cluster.muster_in(host, folder, &["exec", "page", "sh", "-c", &script]).success();
     assert!(seen.starts_with("empty\nlost\nsame\ntwo\ndeep\nlink\nn"), "{seen}");
     copy("page:/data/.", &back).success();
-    assert_eq!(shown(&folder.join(&back)).len(), shown(&folder.join("tree")).len());
+    assert_eq!(list_tree(&folder.join(&back)).len(), list_tree(&folder.join("tree")).len());
     // Ownership, in both directions.
     std::fs::write(folder.join("owned"), "x").expect("the folder is ours");
     std::os::unix::fs::chown(folder.join("owned"), Some(12), Some(34)).expect("this is root");
@@ -147,21 +147,25 @@ fn a_folder_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n:
     }
 }
 
-fn much_goes_and_comes_back(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
+fn check_large_round_trip(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let line = "MUSTER cp much page:/tmp && MUSTER cp page:/tmp/much came";
     cluster.shell(host, folder, line).success();
     let came = std::fs::read(folder.join("came")).expect("it came");
-    assert!(came == bytes(MUCH), "{n}: {} bytes of {MUCH} came back", came.len());
+    assert!(
+        came == bytes(LARGE_FILE_SIZE),
+        "{n}: {} bytes of {LARGE_FILE_SIZE} came back",
+        came.len()
+    );
 }
 
-fn streams_go_and_come(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
+fn check_tar_streams(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     let line = format!(
         "mkdir -p streamed-{n} && tar -c tree | MUSTER cp - page:/var/tmp \
          && MUSTER cp page:/var/tmp/tree - | tar -x -C streamed-{n}"
     );
     cluster.shell(host, folder, &line).success();
     let came = folder.join(format!("streamed-{n}/tree"));
-    assert_eq!(shown(&came), shown(&folder.join("tree")));
+    assert_eq!(list_tree(&came), list_tree(&folder.join("tree")));
     let json = cluster.muster_in(host, folder, &["cp", "--json", "page:/etc/hostname", "name"]);
     let said: serde_json::Value = serde_json::from_str(&json.success()).expect("it is JSON");
     assert_eq!((&said["replicas"][0]["index"], &said["files"]), (&1.into(), &1.into()));
@@ -169,8 +173,8 @@ fn streams_go_and_come(cluster: &Cluster, host: &str, folder: &Path, n: usize) {
     assert_eq!(name, "page-1\n");
 }
 
-fn what_has_ended_has_files(cluster: &Cluster, host: &str, folder: &Path) {
-    wait_for("it has ended", LATER, || {
+fn check_exited_container(cluster: &Cluster, host: &str, folder: &Path) {
+    wait_for("it has ended", LONG_TIMEOUT, || {
         cluster.muster_in(host, folder, &["cp", "ended:/tmp/behind", "behind"]).code == 0
     });
     assert_eq!(std::fs::read_to_string(folder.join("behind")).expect("it came"), "left\n");
@@ -179,7 +183,7 @@ fn what_has_ended_has_files(cluster: &Cluster, host: &str, folder: &Path) {
     assert_eq!(std::fs::read_to_string(folder.join("more")).expect("it came"), "left\n");
 }
 
-fn what_cannot_be_is_said(cluster: &Cluster, host: &str, folder: &Path) {
+fn check_errors(cluster: &Cluster, host: &str, folder: &Path) {
     for (from, to, said) in [
         ("nothing:/etc/hosts", ".", "no service `nothing`"),
         ("idle:/etc/hosts", ".", "no replica of `idle` has a container"),
@@ -195,7 +199,7 @@ fn what_cannot_be_is_said(cluster: &Cluster, host: &str, folder: &Path) {
     }
 }
 
-fn it_is_noted(cluster: &Cluster, here: &str, there: &str) {
+fn check_audit_log(cluster: &Cluster, here: &str, there: &str) {
     for host in [here, there] {
         let log = cluster.muster(host, &["audit"]).success();
         assert!(log.contains("copy from copies page/1:/tmp/much"), "{log}");
@@ -203,16 +207,16 @@ fn it_is_noted(cluster: &Cluster, here: &str, there: &str) {
     }
 }
 
-fn an_operator_elsewhere_can(cluster: &Cluster, folder: &Path) {
+fn check_remote_operator(cluster: &Cluster, folder: &Path) {
     let asks = |line: &str| cluster.operator(folder, line);
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     asks(&format!("MUSTER context add lab {token}")).success();
     asks("MUSTER --context lab cp tree page:/srv/elsewhere").success();
     asks("MUSTER --context lab cp page:/srv/elsewhere elsewhere").success();
-    assert_eq!(shown(&folder.join("elsewhere")), shown(&folder.join("tree")));
+    assert_eq!(list_tree(&folder.join("elsewhere")), list_tree(&folder.join("tree")));
     asks("MUSTER --context lab cp page:/tmp/much elsewhere/much").success();
     let came = std::fs::read(folder.join("elsewhere/much")).expect("it came");
-    assert!(came == bytes(MUCH), "{} bytes of {MUCH} came", came.len());
+    assert!(came == bytes(LARGE_FILE_SIZE), "{} bytes of {LARGE_FILE_SIZE} came", came.len());
     let token = cluster.muster("h1", &["operator", "create", "ben", "--role", "viewer"]).success();
     asks(&format!("MUSTER context add looks {token}")).success();
     let refused = asks("MUSTER --context looks cp page:/etc/hosts hosts");
@@ -220,18 +224,18 @@ fn an_operator_elsewhere_can(cluster: &Cluster, folder: &Path) {
     assert!(refused.stderr.contains("which may not change anything"), "{refused:?}");
 }
 
-fn a_copy_that_is_cut_off_is_said_to_be(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
+fn check_interrupted_copy(cluster: &Cluster, here: &str, there: &str, folder: &Path) {
     // An archive that stops in the middle, on a pipe that stays open.
     let line = format!(
         "tar -cf half.tar much; mkfifo half; exec 3<>half; head -c 1000000 half.tar >&3 & \
          exec {MUSTER} cp - page:/opt <&3"
     );
     cluster.spawn_in(here, "half", folder, &["sh", "-c", &line]);
-    wait_for("it is on its way", SOON, || {
+    wait_for("it is on its way", SHORT_TIMEOUT, || {
         cluster.muster(here, &["audit"]).success().contains("copy to copies page/1:/opt")
     });
     cluster.control(&["kill", there]);
-    wait_for("it is over", LATER, || !cluster.is_running(here, "half"));
+    wait_for("it is over", LONG_TIMEOUT, || !cluster.is_running(here, "half"));
     let said = cluster.output_of(here, "half");
     assert!(said.contains("error: the copy was interrupted and may be incomplete: "), "{said}");
 }

@@ -1,6 +1,6 @@
 //! Brief outages of hosts and engines. Containers that keep running are left alone.
 
-use crate::support::{Cluster, HOSTS, LATER, started, wait_for};
+use crate::support::{Cluster, HOSTS, LONG_TIMEOUT, start_times, wait_for};
 
 const SERVICES: [&str; 2] = ["everywhere", "spread"];
 
@@ -19,23 +19,23 @@ const SPREAD: &str = "services:
 ";
 
 #[test]
-fn row_08_a_host_that_is_cut_off_for_seconds_restarts_nothing() {
+fn row_08_brief_partition_restarts_nothing() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("spread", SPREAD);
     cluster.muster_in("h1", &folder, &["up"]).success();
-    let before = HOSTS.map(|host| started(&cluster, host, &SERVICES));
+    let before = HOSTS.map(|host| start_times(&cluster, host, &SERVICES));
     assert_eq!(before.iter().map(Vec::len).sum::<usize>(), 7, "{before:?}");
 
     let count = |hosts: &[&str]| cluster.spread(hosts, "spread").values().sum::<usize>();
     cluster.control(&["cut", "h3"]);
-    let took = wait_for("both sides replace what they cannot see", LATER, || {
+    let took = wait_for("both sides replace what they cannot see", LONG_TIMEOUT, || {
         count(&["h1", "h2"]) == 4 && count(&["h3"]) > 1
     });
     cluster.control(&["heal", "h3"]);
     cluster.await_alive("h1", 3);
-    wait_for("the replacements are gone", LATER, || count(&HOSTS) == 4);
+    wait_for("the replacements are gone", LONG_TIMEOUT, || count(&HOSTS) == 4);
     cluster.await_settled("h1", "spread");
     println!("both sides had replacements {took:?} after the cut");
-    assert_eq!(HOSTS.map(|host| started(&cluster, host, &SERVICES)), before);
+    assert_eq!(HOSTS.map(|host| start_times(&cluster, host, &SERVICES)), before);
 }

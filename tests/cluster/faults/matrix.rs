@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::support::{
-    Cluster, HOSTS, LATER, MUSTER, PAGE, PORT, SOON, Visitors, each_replica_runs_once, holds_for,
-    wait_for,
+    Cluster, HOSTS, LONG_TIMEOUT, LoadGenerator, MUSTER, PAGE, PORT, SHORT_TIMEOUT,
+    assert_no_duplicates, holds_for, wait_for,
 };
 
 /// Three hosts that run six replicas of a page.
@@ -41,15 +41,15 @@ fn ids(cluster: &Cluster) -> Vec<Vec<String>> {
 
 /// Asserts that nothing changes for `time`, which is the fault's duration and not a timeout.
 #[track_caller]
-fn nothing_changes_for(time: Duration, cluster: &Cluster, what: &str) {
+fn assert_stable_for(time: Duration, cluster: &Cluster, what: &str) {
     let before = ids(cluster);
     holds_for(time, || assert_eq!(ids(cluster), before, "during {what}"));
 }
 
 /// Waits until exactly the desired number of replicas run, on any hosts.
 #[track_caller]
-fn converges(cluster: &Cluster, replicas: usize) {
-    wait_for(&format!("{replicas} replicas run"), LATER, || {
+fn await_convergence(cluster: &Cluster, replicas: usize) {
+    wait_for(&format!("{replicas} replicas run"), LONG_TIMEOUT, || {
         cluster.spread(&HOSTS, "page").values().sum::<usize>() == replicas
     });
     for host in HOSTS {
@@ -66,7 +66,7 @@ fn pause(cluster: &Cluster, host: &str, seconds: u64) {
 }
 
 #[test]
-fn row_02_a_stopped_agent_keeps_its_replicas_for_a_while() {
+fn row_02_stopped_agent_keeps_its_replicas_for_a_while() {
     let cluster = page();
     // The simulator covers 8 s with exact timing. Here, a busy machine lengthens each pause.
     for seconds in [3, 6] {
@@ -74,68 +74,68 @@ fn row_02_a_stopped_agent_keeps_its_replicas_for_a_while() {
         pause(&cluster, "h2", seconds);
         cluster.await_alive("h1", 3);
         assert_eq!(ids(&cluster), before, "an agent was stopped for {seconds} s");
-        nothing_changes_for(Duration::from_secs(2), &cluster, "an agent that goes on");
+        assert_stable_for(Duration::from_secs(2), &cluster, "an agent that goes on");
     }
     cluster.control(&["stop", "h2", "agent", "STOP"]);
-    wait_for("the others run all six", LATER, || {
+    wait_for("the others run all six", LONG_TIMEOUT, || {
         cluster.spread(&["h1", "h3"], "page").values().sum::<usize>() == 6
     });
     cluster.control(&["stop", "h2", "agent", "CONT"]);
-    converges(&cluster, 6);
-    each_replica_runs_once(&cluster);
+    await_convergence(&cluster, 6);
+    assert_no_duplicates(&cluster);
 }
 
 #[test]
-fn row_03_a_killed_engine_comes_back_to_what_it_ran() {
+fn row_03_killed_engine_recovers_its_containers() {
     let cluster = page();
     cluster.control(&["stop", "h2", "dockerd", "KILL"]);
-    wait_for("`nodes` says that h2 has no Docker", SOON, || {
+    wait_for("`nodes` says that h2 has no Docker", SHORT_TIMEOUT, || {
         let nodes = cluster.nodes("h1");
         nodes.iter().any(|node| node.name == "h2" && node.engine_version.is_empty())
     });
     assert!(cluster.is_running("h2", "agent"), "the agent does without");
     up(&cluster, "h2", 4);
     cluster.control(&["boot", "h2"]);
-    converges(&cluster, 4);
+    await_convergence(&cluster, 4);
     each_replica_is_served(&cluster);
 }
 
 #[test]
-fn row_04_an_engine_that_hangs_holds_up_nobody() {
+fn row_04_hung_engine_blocks_nothing() {
     let cluster = page();
     cluster.control(&["stop", "h2", "dockerd", "STOP"]);
-    wait_for("`nodes` says that h2 has no Docker", LATER, || {
+    wait_for("`nodes` says that h2 has no Docker", LONG_TIMEOUT, || {
         let nodes = cluster.nodes("h2");
         nodes.iter().any(|node| node.name == "h2" && node.engine_version.is_empty())
     });
     // Its agent still responds, counts as alive, and accepts changes.
     cluster.await_alive("h1", 3);
     up(&cluster, "h2", 8);
-    wait_for("the others run what is new", LATER, || {
+    wait_for("the others run what is new", LONG_TIMEOUT, || {
         cluster.spread(&["h1", "h3"], "page").values().sum::<usize>() >= 6
     });
     cluster.control(&["stop", "h2", "dockerd", "CONT"]);
-    converges(&cluster, 8);
+    await_convergence(&cluster, 8);
 }
 
 #[test]
-fn row_05_a_killed_container_comes_back() {
+fn row_05_killed_container_restarts() {
     let cluster = page();
-    let visitors = Visitors::come(&cluster, &["h1"], PORT);
+    let visitors = LoadGenerator::start(&cluster, &["h1"], PORT);
     let victim = cluster.containers("h2", "page").remove(0);
     cluster.docker("h2", &["kill", &victim]);
-    wait_for("it runs again", SOON, || cluster.containers("h2", "page").contains(&victim));
+    wait_for("it runs again", SHORT_TIMEOUT, || cluster.containers("h2", "page").contains(&victim));
     cluster.await_settled("h1", "page");
     let restarts = cluster.ps("h3", "page").expect("it runs").replicas;
     assert_eq!(restarts.iter().map(|replica| replica.restarts).sum::<u32>(), 1, "{restarts:?}");
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     println!("a container was killed: {visits:?}");
     // Only the in-flight request may fail. Refused connections went to another replica.
     assert!(visits.failed() <= 1, "{visits:?}");
 }
 
 #[test]
-fn row_09_12_43_both_sides_of_a_partition_are_used_and_agree_after_it() {
+fn row_09_12_43_both_sides_of_a_partition_work_and_converge() {
     let cluster = page();
     let side = |verb: &str| {
         for host in ["h1", "h2"] {
@@ -147,7 +147,7 @@ fn row_09_12_43_both_sides_of_a_partition_are_used_and_agree_after_it() {
     cluster.await_alive("h3", 1);
     up(&cluster, "h1", 4);
     up(&cluster, "h3", 5);
-    wait_for("both sides run what they were asked for", LATER, || {
+    wait_for("both sides run what they were asked for", LONG_TIMEOUT, || {
         let here = cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
         (here, cluster.spread(&["h3"], "page").values().sum::<usize>()) == (4, 5)
     });
@@ -157,18 +157,18 @@ fn row_09_12_43_both_sides_of_a_partition_are_used_and_agree_after_it() {
         let detail = cluster.ps(host, "page").expect("it runs");
         (detail.summary.revision, detail.summary.conflicts)
     };
-    wait_for("all hosts show the same conflict", SOON, || {
+    wait_for("all hosts show the same conflict", SHORT_TIMEOUT, || {
         let all = HOSTS.map(conflicts);
         all[0].1.len() == 1 && all.iter().all(|one| *one == all[0])
     });
     up(&cluster, "h2", 3);
-    converges(&cluster, 3);
+    await_convergence(&cluster, 3);
     each_replica_is_served(&cluster);
     assert_eq!(conflicts("h3").1, [], "the next `up` ends the conflict");
 }
 
 #[test]
-fn row_09_either_half_of_two_hosts_goes_on() {
+fn row_09_both_hosts_of_a_split_pair_keep_working() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
@@ -177,24 +177,24 @@ fn row_09_either_half_of_two_hosts_goes_on() {
     cluster.await_alive("h1", 1);
     cluster.await_alive("h2", 1);
     for host in ["h1", "h2"] {
-        wait_for(&format!("all replicas run on {host}"), LATER, || {
+        wait_for(&format!("all replicas run on {host}"), LONG_TIMEOUT, || {
             cluster.containers(host, "page").len() == 6
         });
     }
     up(&cluster, "h2", 4);
     cluster.control(&["rejoin", "h1", "h2"]);
-    wait_for("four replicas run", LATER, || {
+    wait_for("four replicas run", LONG_TIMEOUT, || {
         cluster.spread(&["h1", "h2"], "page").values().sum::<usize>() == 4
     });
     cluster.await_settled("h1", "page");
 }
 
 #[test]
-fn row_10_11_a_cut_between_two_of_three_kills_nobody() {
+fn row_10_11_partial_partition_marks_no_host_dead() {
     let cluster = page();
     for verb in ["oneway", "partition"] {
         cluster.control(&[verb, "h1", "h2"]);
-        nothing_changes_for(Duration::from_secs(12), &cluster, verb);
+        assert_stable_for(Duration::from_secs(12), &cluster, verb);
         for host in HOSTS {
             cluster.await_alive(host, 3);
             // Packets to replicas on the other side would be lost.
@@ -203,11 +203,11 @@ fn row_10_11_a_cut_between_two_of_three_kills_nobody() {
         cluster.control(&["rejoin", "h1", "h2"]);
     }
     up(&cluster, "h2", 4);
-    converges(&cluster, 4);
+    await_convergence(&cluster, 4);
 }
 
 #[test]
-fn row_20_a_full_disk_refuses_changes_and_serves() {
+fn row_20_full_disk_rejects_changes_but_keeps_serving() {
     let cluster = Cluster::bare(1);
     cluster.load("h1", &["busybox:1"]);
     let disk = "/var/lib/muster";
@@ -224,9 +224,9 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     let mut n = 0;
     let refused = loop {
         n += 1;
-        let words = "x".repeat(100_000 + n);
+        let message = "x".repeat(100_000 + n);
         let text = format!(
-            "services:\n  large:\n    image: busybox:1\n    command: echo {words}\n    \
+            "services:\n  large:\n    image: busybox:1\n    command: echo {message}\n    \
              deploy: {{ replicas: 0 }}\n"
         );
         let large = cluster.compose("large", &text);
@@ -238,7 +238,7 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     };
     assert!(refused.stderr.contains("cannot store the change"), "{refused:?}");
     assert!(refused.stderr.contains("hint:"), "{refused:?}");
-    wait_for("`nodes` says so", SOON, || cluster.nodes("h1")[0].state_disk_failing);
+    wait_for("`nodes` says so", SHORT_TIMEOUT, || cluster.nodes("h1")[0].state_disk_failing);
     let doctor = cluster.muster("h1", &["doctor"]);
     let problem = "the agent on `h1` cannot write its state";
     assert!(doctor.stdout.contains(problem), "{}", doctor.stdout);
@@ -251,12 +251,14 @@ fn row_20_a_full_disk_refuses_changes_and_serves() {
     assert_eq!(cluster.containers("h1", "page"), before, "what runs goes on");
     cluster.exec("h1", &["rm", "/var/lib/muster/ballast"]).success();
     cluster.muster_in("h1", &folder, &["scale", "page=2", "--detach"]).success();
-    wait_for("two replicas run", LATER, || cluster.containers("h1", "page").len() == 2);
-    wait_for("`nodes` says that it can write", SOON, || !cluster.nodes("h1")[0].state_disk_failing);
+    wait_for("two replicas run", LONG_TIMEOUT, || cluster.containers("h1", "page").len() == 2);
+    wait_for("`nodes` says that it can write", SHORT_TIMEOUT, || {
+        !cluster.nodes("h1")[0].state_disk_failing
+    });
 }
 
 #[test]
-fn row_21_a_host_whose_docker_has_no_room_gets_nothing_new() {
+fn row_21_host_with_a_full_docker_disk_gets_no_new_replicas() {
     let cluster = Cluster::bare(3);
     cluster.control(&["stop", "h2", "dockerd", "TERM"]);
     let disk = "/var/lib/docker";
@@ -265,7 +267,7 @@ fn row_21_a_host_whose_docker_has_no_room_gets_nothing_new() {
     for host in HOSTS {
         cluster.start_agent(host);
     }
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
@@ -289,7 +291,7 @@ fn row_21_a_host_whose_docker_has_no_room_gets_nothing_new() {
 }
 
 #[test]
-fn row_27_hosts_that_start_cold_in_any_order_are_healthy_without_a_command() {
+fn row_27_cold_start_in_any_order_recovers_automatically() {
     let cluster = page();
     for host in HOSTS {
         cluster.control(&["kill", host]);
@@ -299,7 +301,7 @@ fn row_27_hosts_that_start_cold_in_any_order_are_healthy_without_a_command() {
         cluster.control(&["boot", host]);
         cluster.start_agent(host);
     }
-    let took = wait_for("six replicas run on two hosts", LATER, || {
+    let took = wait_for("six replicas run on two hosts", LONG_TIMEOUT, || {
         cluster.spread(&["h2", "h3"], "page").values().sum::<usize>() == 6
             && cluster.page("h2", PORT).is_some()
     });
@@ -309,7 +311,7 @@ fn row_27_hosts_that_start_cold_in_any_order_are_healthy_without_a_command() {
 #[test]
 fn row_44_agents_are_replaced_one_by_one_during_an_update() {
     let cluster = page();
-    let visitors = Visitors::come(&cluster, &HOSTS, PORT);
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, PORT);
     let text = PAGE.replace("httpd -f", "httpd -f -v");
     let folder = cluster.compose("page", &text);
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
@@ -318,35 +320,35 @@ fn row_44_agents_are_replaced_one_by_one_during_an_update() {
         cluster.start_agent(host);
         cluster.await_alive(host, 3);
     }
-    converges(&cluster, 6);
-    each_replica_runs_once(&cluster);
-    let visits = visitors.leave();
+    await_convergence(&cluster, 6);
+    assert_no_duplicates(&cluster);
+    let visits = visitors.finish();
     assert_eq!(visits.failures, [""; 0]);
 }
 
 #[test]
-fn row_46_a_command_that_is_killed_leaves_all_or_nothing() {
+fn row_46_killed_command_is_atomic() {
     let cluster = page();
     for seconds in ["0.02", "0.06", "0.12", "0.25"] {
         let kill = ["timeout", "--foreground", "--preserve-status", "--signal=KILL", seconds];
         let ended = cluster.exec("h2", &[&kill[..], &[MUSTER, "down", "-p", "page"]].concat());
         assert!(matches!(ended.code, 0 | 137), "it finishes or is killed: {ended:?}");
         // The change was either submitted and is fully applied, or never submitted.
-        wait_for("all six run, or none", LATER, || {
+        wait_for("all six run, or none", LONG_TIMEOUT, || {
             let detail = cluster.ps("h1", "page");
             let settled = detail.is_none_or(|detail| detail.settled || detail.replicas.is_empty());
             let running = cluster.spread(&HOSTS, "page").values().sum::<usize>();
             settled && (running == 6 || running == 0)
         });
         up(&cluster, "h3", 6);
-        converges(&cluster, 6);
+        await_convergence(&cluster, 6);
     }
 }
 
 #[track_caller]
 fn each_replica_is_served(cluster: &Cluster) {
     for host in HOSTS {
-        wait_for(&format!("the page answers through {host}"), SOON, || {
+        wait_for(&format!("the page answers through {host}"), SHORT_TIMEOUT, || {
             cluster.page(host, PORT).is_some()
         });
     }

@@ -8,7 +8,7 @@ use muster::swarm::state_encryption;
 use muster::swarm::store::fake::FakeFiles;
 use muster::swarm::store::journal::{Batch, Journal};
 
-use crate::support::{Cluster, PAGE, PORT, SOON, wait_for};
+use crate::support::{Cluster, PAGE, PORT, SHORT_TIMEOUT, wait_for};
 
 /// Tables of the store: Rows and revisions.
 const TABLES: [u8; 2] = [2, 3];
@@ -44,7 +44,7 @@ fn add_unreadable(cluster: &Cluster, host: &str) {
 }
 
 #[test]
-fn row_51_an_agent_serves_beside_state_that_it_cannot_read() {
+fn row_51_agent_serves_despite_unreadable_state() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("page", PAGE);
@@ -53,11 +53,11 @@ fn row_51_an_agent_serves_beside_state_that_it_cannot_read() {
     assert_eq!(before.len(), 3);
 
     cluster.control(&["stop", "h1", "agent", "KILL"]);
-    wait_for("the agent is gone", SOON, || !cluster.is_running("h1", "agent"));
+    wait_for("the agent is gone", SHORT_TIMEOUT, || !cluster.is_running("h1", "agent"));
     add_unreadable(&cluster, "h1");
     cluster.start_agent("h1");
     cluster.await_alive("h1", 2);
-    wait_for("`nodes` of another host says so", SOON, || {
+    wait_for("`nodes` of another host says so", SHORT_TIMEOUT, || {
         let nodes = cluster.nodes("h2");
         let problems = |name: &str| {
             nodes.iter().find(|node| node.name == name).map(|node| node.state_problems.len())

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use muster::api::Liveness;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const FILE: &str = r#"services:
   page:
@@ -39,19 +39,19 @@ fn served(cluster: &Cluster, host: &str) -> String {
     cluster.exec("outside", &["curl", "-fsS", "-m", "5", &url]).stdout
 }
 
-fn job_prints_the_secret(cluster: &Cluster) {
+fn check_job_secret(cluster: &Cluster) {
     let ran = cluster.muster("h1", &["job", "run", "hello", "--wait", "-p", "vault"]).success();
     assert!(ran.contains(SECRET), "{ran}");
 }
 
 #[test]
-fn new_machines_go_on_from_a_backup_after_all_hosts_are_lost() {
+fn backup_restores_a_lost_cluster_on_new_machines() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("vault", FILE);
     std::fs::write(folder.join("key"), SECRET).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up"]).success();
-    job_prints_the_secret(&cluster);
+    check_job_secret(&cluster);
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     let asks = |line: &str| cluster.operator(&folder, line);
     asks(&format!("MUSTER context add lab {token}")).success();
@@ -71,21 +71,21 @@ fn new_machines_go_on_from_a_backup_after_all_hosts_are_lost() {
     cluster.load_everywhere(&["python:3.11-slim"]);
     let restore = [&["cluster", "restore", "save.age", "--yes"][..], &passphrase].concat();
     cluster.muster_in("h1", &folder, &restore).success();
-    wait_for("the app serves its secret again", LATER, || served(&cluster, "h1") == SECRET);
+    wait_for("the app serves its secret again", LONG_TIMEOUT, || served(&cluster, "h1") == SECRET);
     cluster.muster("h2", &["join", &cluster.token()]).success();
-    wait_for("on both hosts", LATER, || served(&cluster, "h2") == SECRET);
-    job_prints_the_secret(&cluster);
-    an_operator_goes_on(&cluster, &folder);
-    data_is_not_replaced_by_an_empty_volume(&cluster);
+    wait_for("on both hosts", LONG_TIMEOUT, || served(&cluster, "h2") == SECRET);
+    check_job_secret(&cluster);
+    check_operator_access(&cluster, &folder);
+    check_no_empty_volume(&cluster);
 }
 
-fn an_operator_goes_on(cluster: &Cluster, folder: &Path) {
+fn check_operator_access(cluster: &Cluster, folder: &Path) {
     let apps = cluster.operator(folder, "MUSTER --context lab ls -q").success();
     assert_eq!(apps, "vault");
     cluster.operator(folder, "MUSTER --context lab token create").success();
 }
 
-fn data_is_not_replaced_by_an_empty_volume(cluster: &Cluster) {
+fn check_no_empty_volume(cluster: &Cluster) {
     let volumes = |host: &&str| cluster.docker(host, &["volume", "ls", "-q"]);
     let made: String = HOSTS.iter().map(volumes).collect();
     assert!(!made.contains("vault_data"), "{made}");
@@ -97,7 +97,7 @@ fn data_is_not_replaced_by_an_empty_volume(cluster: &Cluster) {
     for node in lost {
         cluster.muster("h1", &["node", "rm", node.id.as_str(), "--force"]).success();
     }
-    wait_for("it begins empty when told to", SOON, || {
+    wait_for("it begins empty when told to", SHORT_TIMEOUT, || {
         HOSTS.iter().any(|host| !cluster.containers(host, "store").is_empty())
     });
 }

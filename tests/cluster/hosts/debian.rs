@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::support::{MUSTER, repository_file, skip};
 
 #[test]
-fn the_main_features_work_behind_ufw_and_after_a_reboot() {
+fn main_features_work_behind_ufw_and_after_a_reboot() {
     let system = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     if !system.lines().any(|line| line == "ID=debian") {
         return skip("the machines are built from this system's Debian mirror");

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use futures_util::TryStreamExt;
 use muster::docker::api::DockerApi;
 use muster::docker::contract::{Base, Programs, run_all};
-use muster::docker::{Engine, Program, Said};
+use muster::docker::{Engine, ExecOutput, Program};
 use muster::model::Hook;
 
-use crate::support::{Cluster, LATER, Lab, SOON, Slot, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, Lab, SHORT_TIMEOUT, Slot, wait_for};
 
 /// `db` is on an internal network only. `web` is on an ordinary one as well, which comes second by name: up to
 /// Docker 27 its default route leads through the internal one. `first` connects as soon as it runs.
@@ -55,7 +55,7 @@ const REFUSED: &str = "111";
 const UNREACHABLE: &str = "101";
 
 #[test]
-fn a_real_docker_keeps_the_contract() {
+fn real_docker_keeps_the_contract() {
     let lab = Lab::start(1);
     lab.load("h1", &["busybox:1"]);
     let (root, socket) = lab.docker_socket("h1");
@@ -95,7 +95,7 @@ fn a_container_continues_after_a_pause_while_commands_start_in_it() {
     let runtime = tokio::runtime::Runtime::new().expect("there are threads");
     for _ in 0..20 {
         let before = n_started();
-        wait_for("a command runs in the container", SOON, || n_started() > before);
+        wait_for("a command runs in the container", SHORT_TIMEOUT, || n_started() > before);
         runtime.block_on(engine.pause("busy", true)).expect("it is paused");
         assert_eq!(lab.docker("h1", &["inspect", "-f", "{{.State.Status}}", "busy"]), "paused");
         runtime.block_on(engine.pause("busy", false)).expect("it continues");
@@ -117,14 +117,14 @@ fn a_container_can_be_paused_right_after_an_exec() {
             let console = engine.open("idle", &program).await.expect("it starts");
             engine.pause("idle", true).await.expect("it is paused");
             engine.pause("idle", false).await.expect("it continues");
-            let said: Vec<Said> = console.output.try_collect().await.expect("it ends");
-            assert_eq!(said, [Said::Ended(0)]);
+            let said: Vec<ExecOutput> = console.output.try_collect().await.expect("it ends");
+            assert_eq!(said, [ExecOutput::Ended(0)]);
         }
     });
 }
 
 #[test]
-fn the_lab_cuts_kills_and_leaves_nothing_behind() {
+fn lab_injects_faults_and_cleans_up() {
     let slot = Slot::take();
     let name = slot.name.clone();
     let before = machine(&name);
@@ -153,7 +153,7 @@ fn the_lab_cuts_kills_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn an_internal_network_works_between_hosts_and_has_no_way_out_also_after_an_upgrade() {
+fn an_internal_network_spans_hosts_and_stays_isolated_after_upgrade() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim", "busybox:1"]);
     let folder = cluster.compose("inner", INTERNAL);
@@ -173,7 +173,7 @@ fn an_internal_network_works_between_hosts_and_has_no_way_out_also_after_an_upgr
         return;
     }
     let page = || cluster.page("h1", 8080).is_some_and(|page| page == "kept\n");
-    wait_for("the other host reaches the replica on the new engine", LATER, page);
+    wait_for("the other host reaches the replica on the new engine", LONG_TIMEOUT, page);
     assert_eq!(cluster.containers("h2", "db"), [db.as_str()]);
     assert_eq!(cluster.docker("h2", &["exec", db, "cat", "/kept"]), "kept");
     cluster.await_settled("h1", "inner");
@@ -195,7 +195,9 @@ fn check_internal(cluster: &Cluster) {
         (("h2", "web"), "client"),
         (("h2", "web"), "db"),
     ] {
-        wait_for(&format!("{from:?} reaches {to}"), SOON, || connect(from, to, "80") == "0");
+        wait_for(&format!("{from:?} reaches {to}"), SHORT_TIMEOUT, || {
+            connect(from, to, "80") == "0"
+        });
     }
     let outside = cluster.address("outside");
     let beside = cluster.docker("h2", &["run", "-d", "busybox:1", "sleep", "1000"]);

@@ -7,7 +7,9 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::hosts::systemd;
-use crate::support::{Cluster, Ended, MUSTER, PAGE, PORT, SOON, Visitors, released, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, LoadGenerator, MUSTER, PAGE, PORT, SHORT_TIMEOUT, released, wait_for,
+};
 
 const STATEFUL_APP: &str = "services:
   db:
@@ -21,7 +23,7 @@ volumes:
 ";
 
 /// Removes Docker from a host.
-const UNDOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/undocker.sh");
+const REMOVE_DOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/undocker.sh");
 
 /// Machines with systemd and an SSH server, and a person outside who can log in.
 struct Machines {
@@ -62,7 +64,7 @@ impl Machines {
             );
             cluster.spawn_in(&host, "sshd", &home, &[systemd::SCRIPT, "run", "sh", "-c", &server]);
             let address = cluster.address(&host);
-            wait_for("the SSH server answers", SOON, || {
+            wait_for("the SSH server answers", SHORT_TIMEOUT, || {
                 !cluster.exec("outside", &["ssh-keyscan", "-T", "1", &address]).stdout.is_empty()
             });
         }
@@ -70,7 +72,7 @@ impl Machines {
     }
 
     /// Runs a command as the external user. `H1` stands for the first machine's `ssh` destination.
-    fn run(&self, line: &str) -> Ended {
+    fn run(&self, line: &str) -> CommandOutput {
         self.cluster.operator(&self.home, &self.with_ssh(line))
     }
 
@@ -91,9 +93,9 @@ fn bare_machines_become_a_cluster_with_one_command() {
     let cluster = &machines.cluster;
     let packages = cluster.folder("packages");
     let packages = packages.to_str().expect("the path is text");
-    let fetched = Command::new(UNDOCKER).args(["fetch", packages]).status();
+    let fetched = Command::new(REMOVE_DOCKER).args(["fetch", packages]).status();
     assert!(fetched.expect("it is there").success(), "the packages can be downloaded");
-    systemd::run(cluster, "h3", &[UNDOCKER, "remove", packages]).success();
+    systemd::run(cluster, "h3", &[REMOVE_DOCKER, "remove", packages]).success();
 
     let shown = machines.run("MUSTER host add --identity id --dry-run H1 H2");
     assert!(shown.stderr.contains("create a cluster"), "{}", shown.stderr);
@@ -131,10 +133,10 @@ fn bare_machines_become_a_cluster_with_one_command() {
     assert_eq!(machines.run("MUSTER nodes --quiet").success().lines().count(), 2);
     assert!(cluster.page("h2", PORT).is_some(), "the page answers from another host");
 
-    the_context_skips_a_removed_host(&machines);
+    check_context_skips_removed_host(&machines);
 }
 
-fn the_context_skips_a_removed_host(machines: &Machines) {
+fn check_context_skips_removed_host(machines: &Machines) {
     let cluster = &machines.cluster;
     let context = machines.run("MUSTER context show default").success();
     assert_eq!(context.matches(":7400").count(), 2, "{context}");
@@ -143,13 +145,13 @@ fn the_context_skips_a_removed_host(machines: &Machines) {
     let [first, other] = hosts;
     systemd::run(cluster, other, &["/usr/local/bin/muster", "node", "rm", "--force", first])
         .success();
-    wait_for("the other host answers", SOON, || {
+    wait_for("the other host answers", SHORT_TIMEOUT, || {
         machines.run("MUSTER nodes --quiet").stdout.trim() == other
     });
 }
 
 #[test]
-fn a_new_program_reaches_all_hosts_and_a_bad_one_is_taken_back() {
+fn new_binary_reaches_all_hosts_and_a_bad_one_is_rolled_back() {
     let machines = Machines::boot(2);
     let cluster = &machines.cluster;
     machines.run("MUSTER host add --identity id H1 H2").success();
@@ -211,7 +213,7 @@ fn measure_three_machines_to_a_running_app() {
 }
 
 #[test]
-fn upgrade_from_08e459d_takes_one_command_and_fails_no_request() {
+fn upgrade_from_08e459d_takes_one_command_and_drops_no_requests() {
     upgrade_from("08e459d", 0);
 }
 
@@ -237,10 +239,10 @@ fn upgrade_from(release: &str, n_resets_max: usize) {
     }
     let folder = cluster.compose("page", PAGE);
     run("h1", &format!("cd {} && muster up", folder.display()));
-    let visitors = Visitors::come(cluster, &hosts, PORT);
+    let visitors = LoadGenerator::start(cluster, &hosts, PORT);
     let upgrade = machines.with_ssh("MUSTER upgrade --identity id");
     cluster.shell("h1", &machines.home, &upgrade).success();
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert!(
         visits.has_only_resets(hosts.len() * n_resets_max) && visits.served > 100,
         "{visits:?}"

@@ -8,7 +8,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/package/package.
 const IMAGE: &str = "debian:bookworm-slim";
 
 #[test]
-fn the_package_leaves_nothing_behind() {
+fn package_leaves_nothing_behind() {
     let cluster = Cluster::bare(1);
     cluster.load("h1", &[IMAGE]);
     let folder = cluster.folder("packages");

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use muster::api::ProviderView;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, repository_file, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, repository_file, wait_for};
 
 /// The provider's stand-in for ssh. It delegates to the test, because only the test can enter a machine.
-const REMOTE: &str = r#"#!/bin/sh
+const FAKE_SSH: &str = r#"#!/bin/sh
 set -eu
 call=$(mktemp "${0%/*}/calls/XXXXXX")
 cat >"$call.input"
@@ -21,7 +21,7 @@ exit "$(cat "$call.code")"
 "#;
 
 /// One on each host.
-const WIDE: &str = "services:
+const ONE_PER_HOST: &str = "services:
   wide:
     image: busybox:1
     command: sleep 100000
@@ -32,14 +32,14 @@ const WIDE: &str = "services:
 ";
 
 /// Machines that stay off until they are first accessed.
-struct Shelf<'c> {
+struct MachinePool<'c> {
     cluster: &'c Cluster,
     folder: PathBuf,
     /// All tokens seen so far.
     tokens: Vec<String>,
 }
 
-impl<'c> Shelf<'c> {
+impl<'c> MachinePool<'c> {
     /// Installs the provider and an empty machine pool where every host sees them.
     fn new(cluster: &'c Cluster) -> Self {
         let folder = cluster.folder("provider");
@@ -48,7 +48,7 @@ impl<'c> Shelf<'c> {
         }
         let source = repository_file("docs/reference/provider.sh");
         fs::copy(source, folder.join("provider")).expect("the folder is ours");
-        write_program(&folder.join("remote"), REMOTE);
+        write_program(&folder.join("remote"), FAKE_SSH);
         let at = folder.display();
         let conf = format!("SHELF={at}/shelf\nREMOTE={at}/remote\n");
         fs::write(folder.join("provider.conf"), conf).expect("the folder is ours");
@@ -107,7 +107,7 @@ impl<'c> Shelf<'c> {
 
     #[track_caller]
     fn wait_for(&mut self, what: &str, mut condition: impl FnMut(&Cluster) -> bool) {
-        let took = wait_for(what, LATER, || {
+        let took = wait_for(what, LONG_TIMEOUT, || {
             self.serve();
             condition(self.cluster)
         });
@@ -127,10 +127,10 @@ fn provider(cluster: &Cluster, host: &str) -> ProviderView {
 }
 
 #[test]
-fn a_host_is_added_when_replicas_have_no_room_and_given_back_when_it_is_empty() {
+fn provider_adds_a_host_when_full_and_removes_it_when_empty() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
-    let mut shelf = Shelf::new(&cluster);
+    let mut shelf = MachinePool::new(&cluster);
     refused(&cluster);
     fs::write(shelf.place("h3"), "").expect("the folder is ours");
     let program = shelf.program();
@@ -139,7 +139,7 @@ fn a_host_is_added_when_replicas_have_no_room_and_given_back_when_it_is_empty() 
     let set = cluster.muster("h1", &set);
     assert!(set.code == 0 && !set.stderr.contains("warning"), "{set:?}");
 
-    let folder = cluster.compose("wide", WIDE);
+    let folder = cluster.compose("wide", ONE_PER_HOST);
     cluster.muster_in("h2", &folder, &["up"]).success();
     cluster.muster("h2", &["scale", "-p", "wide", "--detach", "wide=3"]).success();
     shelf.wait_for("a third host runs the third replica", |cluster| {
@@ -157,12 +157,12 @@ fn a_host_is_added_when_replicas_have_no_room_and_given_back_when_it_is_empty() 
     cluster.muster("h2", &["scale", "-p", "wide", "wide=2"]).success();
     shelf.wait_for("the third host is given back", |cluster| cluster.nodes("h1").len() == 2);
     assert_eq!(fs::read_to_string(shelf.place("h3")).expect("it is there"), "", "it is free");
-    wait_for("nothing of the cluster is left on it", SOON, || {
+    wait_for("nothing of the cluster is left on it", SHORT_TIMEOUT, || {
         cluster.docker("h3", &["ps", "--all", "--quiet"]).is_empty()
     });
     let events = cluster.muster("h2", &["events"]).success();
-    for words in ["requesting machine 1: ", "`h3` joined as", "`h3` was removed"] {
-        assert!(events.contains(words), "{words}: {events}");
+    for message in ["requesting machine 1: ", "`h3` joined as", "`h3` was removed"] {
+        assert!(events.contains(message), "{message}: {events}");
     }
 
     fs::remove_file(shelf.place("h3")).expect("it is there");
@@ -188,11 +188,11 @@ fn refused(cluster: &Cluster) {
         (["set", "/etc/hostname", "--max", "3"], "is not an executable file"),
         (["set", "/bin/sh", "--max", "0"], "the minimum of 1 hosts exceeds the maximum of 0"),
     ];
-    for (arguments, words) in cases {
+    for (arguments, message) in cases {
         let arguments = [&["node", "provider"], arguments.as_slice()].concat();
         let ended = cluster.muster("h1", &arguments);
         assert_eq!(ended.code, 1, "{arguments:?}: {ended:?}");
-        assert!(ended.stderr.contains(words) && ended.stderr.contains("hint: "), "{ended:?}");
+        assert!(ended.stderr.contains(message) && ended.stderr.contains("hint: "), "{ended:?}");
     }
     assert_eq!(provider(cluster, "h2").command, None);
 }

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, Ended, LATER, MUSTER, PAGE, PORT, SOON, started, wait_for};
+use crate::support::{
+    Cluster, CommandOutput, LONG_TIMEOUT, MUSTER, PAGE, PORT, SHORT_TIMEOUT, start_times, wait_for,
+};
 use crate::volumes::snapshots::RESTIC;
 
 pub(crate) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/systemd.sh");
@@ -11,13 +13,13 @@ pub(crate) const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/
 pub(crate) fn start(cluster: &Cluster, host: &str, units: &Path) {
     let units = units.to_str().expect("the path is text");
     cluster.spawn_in(host, "systemd", Path::new("/"), &[SCRIPT, "start", units]);
-    wait_for("systemd has started", SOON, || {
+    wait_for("systemd has started", SHORT_TIMEOUT, || {
         run(cluster, host, &["systemctl", "is-active", "basic.target"]).code == 0
     });
 }
 
 /// Runs a command in a host, in the namespaces of systemd.
-pub(crate) fn run(cluster: &Cluster, host: &str, command: &[&str]) -> Ended {
+pub(crate) fn run(cluster: &Cluster, host: &str, command: &[&str]) -> CommandOutput {
     cluster.exec(host, &[&[SCRIPT, "run"], command].concat())
 }
 
@@ -59,15 +61,15 @@ impl Host {
 
     /// Does something to the agent and waits until systemd has replaced it.
     #[track_caller]
-    fn replaces_agent(&self, what: &str, command: &[&str]) {
+    fn check_agent_restart(&self, what: &str, command: &[&str]) {
         let before = self.agent().expect("the agent runs");
         self.run(command);
-        wait_for(what, LATER, || self.agent().is_some_and(|now| now != before));
+        wait_for(what, LONG_TIMEOUT, || self.agent().is_some_and(|now| now != before));
     }
 }
 
 #[test]
-fn row_52_systemd_restarts_an_agent_that_ends_or_hangs() {
+fn row_52_systemd_restarts_an_agent_that_exits_or_hangs() {
     let host = Host::boot();
     let cluster = &host.cluster;
     cluster.load("h1", &["busybox:1"]);
@@ -77,21 +79,21 @@ fn row_52_systemd_restarts_an_agent_that_ends_or_hangs() {
     cluster.muster("h1", &["init"]).success();
     let folder = cluster.compose("page", PAGE);
     cluster.muster_in("h1", &folder, &["up"]).success();
-    let before = started(cluster, "h1", &["page"]);
+    let before = start_times(cluster, "h1", &["page"]);
 
     let kill = ["systemctl", "kill", "--kill-who=main", "--signal=KILL", "muster"];
-    host.replaces_agent("a killed agent is replaced", &kill);
+    host.check_agent_restart("a killed agent is replaced", &kill);
     // Only the watchdog notices this.
     let freeze = ["systemctl", "kill", "--kill-who=main", "--signal=STOP", "muster"];
-    host.replaces_agent("a frozen agent is replaced", &freeze);
-    host.replaces_agent("`restart` replaces the agent", &["systemctl", "restart", "muster"]);
+    host.check_agent_restart("a frozen agent is replaced", &freeze);
+    host.check_agent_restart("`restart` replaces the agent", &["systemctl", "restart", "muster"]);
     cluster.await_settled("h1", "page");
-    assert_eq!(started(cluster, "h1", &["page"]), before, "its containers run on");
+    assert_eq!(start_times(cluster, "h1", &["page"]), before, "its containers run on");
 
     cluster.control(&["kill", "h1"]);
     cluster.control(&["boot", "h1"]);
     host.start();
-    wait_for("the agent runs after a reboot", SOON, || host.agent().is_some());
+    wait_for("the agent runs after a reboot", SHORT_TIMEOUT, || host.agent().is_some());
     cluster.await_settled("h1", "page");
     assert!(cluster.page("h1", PORT).is_some(), "the page answers");
 
@@ -111,7 +113,7 @@ volumes:
 ";
 
 #[test]
-fn the_unit_lets_the_agent_copy_a_setgid_folder() {
+fn unit_lets_the_agent_copy_a_setgid_folder() {
     let host = Host::boot();
     let cluster = &host.cluster;
     cluster.load("h1", &["busybox:1", RESTIC]);

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use crate::apps::updates::pages;
 use crate::support::{
-    Cluster, Ended, LATER, MUSTER, SOON, Slot, Visitors, released, repository_file, wait_for,
+    Cluster, CommandOutput, LONG_TIMEOUT, LoadGenerator, MUSTER, SHORT_TIMEOUT, Slot, released,
+    repository_file, wait_for,
 };
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
@@ -25,16 +26,16 @@ volumes: { data: {} }
 
 /// The state on disk that a release can read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum StateFormat {
     Plaintext,
     Encrypted,
 }
 
 /// A cluster in which each host has its own version.
-struct Mixed<'lab> {
+struct MixedCluster<'lab> {
     cluster: &'lab Cluster,
     released: String,
-    state: State,
+    state: StateFormat,
     programs: [String; 3],
     /// Version of the app, which its page shows.
     version: u32,
@@ -42,12 +43,12 @@ struct Mixed<'lab> {
 
 #[test]
 fn upgrade_from_08e459d_and_back_keeps_serving() {
-    upgrade_and_back(released("08e459d"), State::Plaintext, 0);
+    upgrade_and_back(released("08e459d"), StateFormat::Plaintext, 0);
 }
 
 #[test]
 fn upgrade_from_1daf47a_and_back_keeps_serving() {
-    upgrade_and_back(released("1daf47a"), State::Encrypted, RESETS_OF_1DAF47A);
+    upgrade_and_back(released("1daf47a"), StateFormat::Encrypted, RESETS_OF_1DAF47A);
 }
 
 #[test]
@@ -66,7 +67,7 @@ fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
         let program = if host == "h1" { old.as_str() } else { MUSTER };
         cluster.exec_in(host, &folder, &[&[program], arguments].concat()).success()
     };
-    cluster.start_program("h1", &old, &[]);
+    cluster.start_binary("h1", &old, &[]);
     cluster.start_agent("h2");
     muster("h1", &["init"]);
     muster("h2", &["join", &muster("h1", &["token", "create"])]);
@@ -92,23 +93,23 @@ fn upgrade_from_1daf47a_moves_a_volume_between_versions() {
 
 /// Each upgrade of an agent may reset `n_resets_max` connections. The start of a released agent in place of this one may
 /// fail the request that is in flight.
-fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
+fn upgrade_and_back(released: String, state: StateFormat, n_resets_max: usize) {
     let cluster = Cluster::bare(HOSTS.len());
     let programs = HOSTS.map(|_| released.clone());
-    let mut mixed = Mixed { cluster: &cluster, released, state, programs, version: 0 };
+    let mut mixed = MixedCluster { cluster: &cluster, released, state, programs, version: 0 };
     mixed.form();
     let store = mixed.store();
-    let visitors = Visitors::come(&cluster, &HOSTS, PORT);
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, PORT);
     for program in [MUSTER.to_owned(), mixed.released.clone()] {
         for (index, host) in HOSTS.into_iter().enumerate() {
-            let n_before = visitors.visits().failed();
+            let n_before = visitors.stats().failed();
             mixed.replace(index, &program);
             // From the host that has changed, and from the next one, which still has the other version.
             mixed.update_from(index);
             mixed.update_from((index + 1) % HOSTS.len());
-            mixed.hosts_reach_each_other();
+            mixed.check_connectivity();
             assert_eq!(mixed.store(), store, "the service with data was restarted");
-            let visits = visitors.visits();
+            let visits = visitors.stats();
             let is_fine = match program == MUSTER {
                 true => visits.has_only_resets(n_before + n_resets_max),
                 false => visits.failed() <= n_before + 1,
@@ -116,28 +117,28 @@ fn upgrade_and_back(released: String, state: State, n_resets_max: usize) {
             assert!(is_fine, "{host} got {program}: {:#?}", visits.failures);
         }
     }
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert!(visits.failed() <= HOSTS.len() * (n_resets_max + 1), "{visits:?}");
     assert!(visits.served > 100, "{visits:?}");
     println!("upgraded and back under {} requests, {} failed", visits.served, visits.failed());
-    mixed.released_follows_a_crash();
+    mixed.downgrade_after_crash();
 }
 
-impl Mixed<'_> {
+impl MixedCluster<'_> {
     /// Runs `muster` on a host, in the version of that host.
-    fn muster(&self, index: usize, arguments: &[&str]) -> Ended {
+    fn muster(&self, index: usize, arguments: &[&str]) -> CommandOutput {
         let folder = self.cluster.folder("pages");
         let command = [&[self.programs[index].as_str()], arguments].concat();
         self.cluster.exec_in(HOSTS[index], &folder, &command)
     }
 
     fn start(&self, index: usize) {
-        self.cluster.start_program(HOSTS[index], &self.programs[index], &[]);
+        self.cluster.start_binary(HOSTS[index], &self.programs[index], &[]);
     }
 
     /// Makes this version write its state in plaintext, if the release needs that.
     fn prepare_downgrade(&self, index: usize) {
-        if self.state == State::Plaintext {
+        if self.state == StateFormat::Plaintext {
             self.cluster.start_agent_with(HOSTS[index], &["--state-key", "none"]);
             self.cluster.control(&["stop", HOSTS[index], "agent", "TERM"]);
         }
@@ -153,7 +154,7 @@ impl Mixed<'_> {
             let token = self.muster(0, &["token", "create"]).success();
             self.muster(index, &["join", &token]).success();
         }
-        self.all_see_all();
+        self.await_membership();
         self.cluster.load_everywhere(&["python:3.11-slim", "busybox:1"]);
         self.update_from(0);
     }
@@ -167,7 +168,7 @@ impl Mixed<'_> {
         }
         program.clone_into(&mut self.programs[index]);
         self.start(index);
-        self.all_see_all();
+        self.await_membership();
         // Before any other change.
         for host in HOSTS {
             self.cluster.await_settled(host, "pages");
@@ -177,20 +178,20 @@ impl Mixed<'_> {
 
     /// Replaces a crashed agent of this version by the released one. What the crashed one left in the kernel must
     /// do no harm.
-    fn released_follows_a_crash(&mut self) {
+    fn downgrade_after_crash(&mut self) {
         self.replace(0, MUSTER);
         self.cluster.control(&["stop", HOSTS[0], "agent", "KILL"]);
         self.prepare_downgrade(0);
         self.programs[0].clone_from(&self.released);
         self.start(0);
-        self.all_see_all();
+        self.await_membership();
         // Connections are spread over three replicas, two of them on other hosts.
-        wait_for("every replica answers through the host", SOON, || {
+        wait_for("every replica answers through the host", SHORT_TIMEOUT, || {
             (0..12).all(|_| self.cluster.page(HOSTS[0], PORT).is_some())
         });
     }
 
-    fn all_see_all(&self) {
+    fn await_membership(&self) {
         for host in HOSTS {
             self.cluster.await_alive(host, HOSTS.len());
         }
@@ -209,7 +210,7 @@ impl Mixed<'_> {
         // 08e459d has no `--wait`.
         self.cluster.await_settled(HOSTS[index], "pages");
         for host in HOSTS {
-            wait_for(&format!("{host} serves version {version}"), LATER, || {
+            wait_for(&format!("{host} serves version {version}"), LONG_TIMEOUT, || {
                 self.cluster.page(host, PORT).is_some_and(|page| page.trim() == version)
             });
         }
@@ -229,7 +230,7 @@ impl Mixed<'_> {
     }
 
     /// Runs commands that need the agents of all hosts.
-    fn hosts_reach_each_other(&self) {
+    fn check_connectivity(&self) {
         for (index, host) in HOSTS.into_iter().enumerate() {
             for replica in ["1", "2", "3"] {
                 let command = ["exec", "-T", "--index", replica, "page", "cat", "/etc/hostname"];

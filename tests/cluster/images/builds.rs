@@ -6,9 +6,9 @@ use futures_util::StreamExt;
 use muster::api::client::Client;
 use muster::docker::api::DockerApi;
 use muster::docker::contract::{Base, Programs, run_builds};
-use muster::docker::{Answer, BuildEvent, BuildImage, KitOptions, Wanted};
+use muster::docker::{Answer, BuildEvent, BuildImage, BuildInput, BuildKitOptions};
 
-use crate::support::{Cluster, LATER, Lab, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, Lab, SHORT_TIMEOUT, wait_for};
 
 const SHOP: &str = r#"
 services:
@@ -44,7 +44,7 @@ print(len(open("/run/secrets/token").read()), int.from_bytes(answer[5:9], "big")
 "#;
 
 /// A fake SSH agent that lists seven keys.
-const AGENT: &str = r#"
+const FAKE_SSH_AGENT: &str = r#"
 import socket
 listener = socket.socket(socket.AF_UNIX)
 listener.bind("agent.sock")
@@ -60,14 +60,17 @@ fn up_builds_with_secrets_and_an_ssh_agent() {
     let cluster = Cluster::form(1);
     cluster.load("h1", &["python:3.11-slim"]);
     let folder = cluster.compose("shop", SHOP);
-    for (name, text) in
-        [("Dockerfile", DOCKERFILE), ("ask.py", ASK), ("agent.py", AGENT), ("token", "open sesame")]
-    {
+    for (name, text) in [
+        ("Dockerfile", DOCKERFILE),
+        ("ask.py", ASK),
+        ("agent.py", FAKE_SSH_AGENT),
+        ("token", "open sesame"),
+    ] {
         std::fs::write(folder.join(name), text).expect("the folder is ours");
     }
     std::fs::write(folder.join(".dockerignore"), "*\n!ask.py\n").expect("the folder is ours");
     cluster.spawn_in("h1", "ssh-agent", &folder, &["python3", "agent.py"]);
-    wait_for("the SSH agent listens", SOON, || folder.join("agent.sock").exists());
+    wait_for("the SSH agent listens", SHORT_TIMEOUT, || folder.join("agent.sock").exists());
     // Context, secret and SSH agent are on the operator's machine, and the builder on a host.
     let token = cluster.muster("h1", &["operator", "create", "anna"]).success();
     cluster.operator(&folder, &format!("MUSTER context add lab {token}")).success();
@@ -81,10 +84,10 @@ fn up_builds_with_secrets_and_an_ssh_agent() {
         .expect("the folder is ours");
     let failed = cluster.muster_in("h1", &folder, &["up", "-q"]);
     assert_eq!(failed.code, 1);
-    for words in
+    for message in
         ["RUN --mount=type=secret", "no luck", "cannot build service `web`", "exit code: 7"]
     {
-        assert!(failed.stderr.contains(words), "{words}: {failed:?}");
+        assert!(failed.stderr.contains(message), "{message}: {failed:?}");
     }
 }
 
@@ -98,26 +101,28 @@ services:
 "#;
 
 #[test]
-fn a_built_image_survives_the_loss_of_its_host() {
+fn built_image_survives_the_loss_of_its_host() {
     let cluster = Cluster::bare(2);
     cluster.start_agent("h1");
     cluster.start_agent_with("h2", &["--keep-images", "1s"]);
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     cluster.load("h1", &["busybox:1"]);
     let folder = cluster.compose("shop", SITE);
     cluster.shell("h1", &folder, "MUSTER node label h1 web=yes && MUSTER up").success();
     let has_image = || !cluster.docker("h2", &["images", "-q", "shop-site"]).is_empty();
-    wait_for("the other host has the image", LATER, has_image);
+    wait_for("the other host has the image", LONG_TIMEOUT, has_image);
     cluster.control(&["kill", "h1"]);
     // Cleanup runs several times meanwhile.
     cluster.await_alive("h2", 1);
     cluster.muster("h2", &["node", "label", "h2", "web=yes"]).success();
-    wait_for("it runs on the other host", LATER, || cluster.containers("h2", "site").len() == 1);
+    wait_for("it runs on the other host", LONG_TIMEOUT, || {
+        cluster.containers("h2", "site").len() == 1
+    });
 }
 
 /// Hosts of different platforms need an image each.
 #[test]
-fn an_image_is_built_on_another_host() {
+fn image_is_built_on_another_host() {
     let cluster = Cluster::form(2);
     cluster.load("h2", &["busybox:1"]);
     let (root, _) = cluster.docker_socket("h1");
@@ -134,14 +139,14 @@ fn an_image_is_built_on_another_host() {
         let nodes = client.nodes().await.expect("the agent responds");
         let other = nodes.into_iter().find(|node| node.name == "h2").expect("it is a member");
         let secrets = BTreeSet::from(["token".to_owned()]);
-        let kit = KitOptions { secrets, ..KitOptions::default() };
+        let kit = BuildKitOptions { secrets, ..BuildKitOptions::default() };
         let build = BuildImage { reference: "far:1".to_owned(), kit, ..BuildImage::default() };
         let mut events = client.build(build, Some(other.id)).await.expect("the build starts");
         while let Some(event) = events.next().await {
             if let BuildEvent::Ask(ask) = event.expect("the build succeeds") {
                 let bytes = match ask.wanted {
-                    Wanted::BuildContext => tar.clone(),
-                    Wanted::Secret(_) => b"open sesame".to_vec(),
+                    BuildInput::BuildContext => tar.clone(),
+                    BuildInput::Secret(_) => b"open sesame".to_vec(),
                     other => panic!("the build needs no {other}"),
                 };
                 for answer in [Answer::Piece(bytes.into()), Answer::End] {
@@ -156,7 +161,7 @@ fn an_image_is_built_on_another_host() {
 }
 
 #[test]
-fn a_real_builder_keeps_the_contract() {
+fn real_builder_keeps_the_contract() {
     let lab = Lab::start(1);
     lab.load("h1", &["busybox:1"]);
     let (root, socket) = lab.docker_socket("h1");

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::support::{Cluster, SOON, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, wait_for};
 
 /// The address is the same on each host, where Docker needs no certificate for it.
 const REGISTRY: &str = "127.0.0.1:5000";
@@ -32,7 +32,7 @@ fn with_registry(cluster: &Cluster) -> PathBuf {
     std::fs::write(folder.join("registry.yml"), SETTINGS).expect("the folder is ours");
     for host in ["h1", "h2"] {
         cluster.spawn_in(host, "registry", &folder, &["docker-registry", "serve", "registry.yml"]);
-        wait_for("the registry answers", SOON, || {
+        wait_for("the registry answers", SHORT_TIMEOUT, || {
             let asked = format!("curl -s -o /dev/null http://{REGISTRY}/v2/");
             cluster.shell(host, &folder, &asked).code == 0
         });
@@ -41,7 +41,7 @@ fn with_registry(cluster: &Cluster) -> PathBuf {
 }
 
 #[test]
-fn one_login_counts_on_all_hosts() {
+fn one_login_works_on_all_hosts() {
     let cluster = Cluster::form(2);
     let folder = with_registry(&cluster);
     // The user's own login, which the agents do not see.
@@ -52,12 +52,12 @@ fn one_login_counts_on_all_hosts() {
     cluster.shell("h1", &folder, push).success();
 
     let refused = cluster.muster_in("h2", &folder, &["up"]);
-    let words = "registry `127.0.0.1:5000` denied access to image `127.0.0.1:5000/shop/web:1`\n  \
+    let message = "registry `127.0.0.1:5000` denied access to image `127.0.0.1:5000/shop/web:1`\n  \
                  hint: log in with `muster registry login 127.0.0.1:5000`";
-    assert!(refused.code == 1 && refused.stderr.contains(words), "{refused:?}");
+    assert!(refused.code == 1 && refused.stderr.contains(message), "{refused:?}");
     let wrong = cluster.shell("h2", &folder, &format!("echo guessed | MUSTER {LOGIN}"));
-    let words = "`127.0.0.1:5000` rejected the login";
-    assert!(wrong.code == 1 && wrong.stderr.contains(words), "{wrong:?}");
+    let message = "`127.0.0.1:5000` rejected the login";
+    assert!(wrong.code == 1 && wrong.stderr.contains(message), "{wrong:?}");
     assert_eq!(cluster.muster("h1", &["registry", "ls", "-q"]).stdout, "");
 
     let right = cluster.shell("h2", &folder, &format!("echo open sesame | MUSTER {LOGIN}"));
@@ -71,13 +71,13 @@ fn one_login_counts_on_all_hosts() {
 
     // `up` shares the login of whoever runs it.
     let up = cluster.shell("h1", &folder, "DOCKER_CONFIG=$PWD/docker MUSTER up");
-    let words = "stored your login for `127.0.0.1:5000` in the cluster";
-    assert!(up.code == 0 && up.stderr.contains(words), "{up:?}");
+    let message = "stored your login for `127.0.0.1:5000` in the cluster";
+    assert!(up.code == 0 && up.stderr.contains(message), "{up:?}");
     assert_eq!(cluster.spread(&["h1", "h2"], "web").len(), 2);
 }
 
 /// A tag moves to a newer version while an app uses it.
-const MOVING: &str = "services:
+const MOVING_TAG_APP: &str = "services:
   web:
     image: 127.0.0.1:5000/shop/web
     command: sleep 100000
@@ -86,7 +86,7 @@ const MOVING: &str = "services:
 ";
 
 #[test]
-fn a_newer_version_of_a_tag_is_pulled_once_and_rolled_out_to_all_hosts() {
+fn updated_tag_is_pulled_once_and_rolled_out_to_all_hosts() {
     let cluster = Cluster::form(2);
     let folder = with_registry(&cluster);
     cluster.load("h1", &["busybox:1"]);
@@ -105,7 +105,7 @@ fn a_newer_version_of_a_tag_is_pulled_once_and_rolled_out_to_all_hosts() {
         let [container] = &cluster.containers(host, "web")[..] else { panic!("there is one") };
         cluster.docker(host, &["inspect", "-f", "{{.Config.Labels.version}}", container])
     };
-    std::fs::write(folder.join("compose.yaml"), MOVING).expect("the folder is ours");
+    std::fs::write(folder.join("compose.yaml"), MOVING_TAG_APP).expect("the folder is ours");
     publish("one");
     cluster.muster_in("h2", &folder, &["up"]).success();
     publish("two");

@@ -4,25 +4,25 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, MUSTER, SHORT_TIMEOUT, wait_for};
 
 /// Size of the layer that differs between two versions of an image. Its content is incompressible.
-const CHANGED: u64 = 3_000_000;
+const CHANGED_LAYER_SIZE: u64 = 3_000_000;
 /// Size of the layer that all versions share.
-const BASE: u64 = 20_000_000;
+const BASE_LAYER_SIZE: u64 = 20_000_000;
 
 /// Builds an image on the first host: the base image and one more layer.
 fn build(cluster: &Cluster, folder: &Path, tag: &str) {
     let file = format!(
-        "FROM busybox:1\nRUN head -c {BASE} /dev/urandom > /base\n\
-         RUN head -c {CHANGED} /dev/urandom > /data && echo {tag}\n"
+        "FROM busybox:1\nRUN head -c {BASE_LAYER_SIZE} /dev/urandom > /base\n\
+         RUN head -c {CHANGED_LAYER_SIZE} /dev/urandom > /data && echo {tag}\n"
     );
     std::fs::write(folder.join("Dockerfile"), file).expect("the folder exists");
     cluster.exec_in("h1", folder, &["docker", "build", "-q", "-t", tag, "."]).success();
 }
 
 /// Returns a service that only runs on one host.
-fn on(host: &str, image: &str) -> String {
+fn service_on(host: &str, image: &str) -> String {
     format!(
         "services:
   idle:
@@ -41,7 +41,7 @@ fn received(cluster: &Cluster, host: &str) -> u64 {
 }
 
 #[test]
-fn only_the_layers_that_a_host_lacks_travel() {
+fn only_missing_layers_are_transferred() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     let images = cluster.folder("images");
@@ -50,18 +50,24 @@ fn only_the_layers_that_a_host_lacks_travel() {
 
     let moved = ["web:1", "web:2"].map(|image| {
         let before = received(&cluster, "h2");
-        let folder = cluster.compose("web", &on("h2", image));
+        let folder = cluster.compose("web", &service_on("h2", image));
         cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         assert_eq!(cluster.containers("h2", "idle").len(), 1);
         received(&cluster, "h2") - before
     });
     let [first, second] = moved;
-    assert!(first > CHANGED + BASE, "{first} bytes for the first version: not from the other host");
-    assert!(second > CHANGED && second < CHANGED * 2, "{second} bytes for the second version");
+    assert!(
+        first > CHANGED_LAYER_SIZE + BASE_LAYER_SIZE,
+        "{first} bytes for the first version: not from the other host"
+    );
+    assert!(
+        second > CHANGED_LAYER_SIZE && second < CHANGED_LAYER_SIZE * 2,
+        "{second} bytes for the second version"
+    );
 }
 
 #[test]
-fn an_image_arrives_by_whatever_name_a_file_has_for_it() {
+fn image_transfer_works_for_any_reference_form() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     cluster.docker("h1", &["tag", "busybox:1", "busybox:latest"]);
@@ -74,7 +80,7 @@ fn an_image_arrives_by_whatever_name_a_file_has_for_it() {
         names.push(format!("busybox:1@{id}"));
     }
     for name in names {
-        let folder = cluster.compose("named", &on("h2", &name));
+        let folder = cluster.compose("named", &service_on("h2", &name));
         cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         assert_eq!(cluster.containers("h2", "idle").len(), 1, "{name}");
     }
@@ -83,14 +89,14 @@ fn an_image_arrives_by_whatever_name_a_file_has_for_it() {
 }
 
 #[test]
-fn images_travel_between_the_image_stores_of_docker_and_containerd() {
+fn images_transfer_between_docker_and_containerd_stores() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["busybox:1"]);
     if !cluster.upgrade("h2", "28-containerd") {
         return;
     }
     let run = |host: &str, image: &str| {
-        let folder = cluster.compose(host, &on(host, image));
+        let folder = cluster.compose(host, &service_on(host, image));
         cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
         let [container] = &cluster.containers(host, "idle")[..] else { panic!("there is one") };
         container.clone()
@@ -111,7 +117,7 @@ fn images_travel_between_the_image_stores_of_docker_and_containerd() {
 }
 
 #[test]
-fn images_that_nothing_needs_are_removed() {
+fn unused_images_are_removed() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     cluster.docker("h1", &["tag", "busybox:1", "web:1"]);
@@ -120,7 +126,7 @@ fn images_that_nothing_needs_are_removed() {
     let options = [MUSTER, "agent", "--keep-images", "1s"];
     cluster.spawn_in("h2", "agent", Path::new("/"), &options);
     cluster.await_alive("h1", 2);
-    let folder = cluster.compose("web", &on("h2", "web:1"));
+    let folder = cluster.compose("web", &service_on("h2", "web:1"));
     let up = || cluster.muster_in("h1", &folder, &["up"]).success();
     let images = || cluster.docker("h2", &["images", "--format", "{{.Repository}}:{{.Tag}}"]);
     up();
@@ -128,7 +134,7 @@ fn images_that_nothing_needs_are_removed() {
     up();
     assert!(images().contains("web:1"), "the history of `web` still needs it");
     cluster.muster_in("h1", &folder, &["down", "-v"]).success();
-    wait_for("the image is removed", SOON, || !images().contains("web:1"));
+    wait_for("the image is removed", SHORT_TIMEOUT, || !images().contains("web:1"));
     let left = images();
     assert!(left.contains("busybox:1") && left.contains("mine:1"), "the user's own: {left}");
 }

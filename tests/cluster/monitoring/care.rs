@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use muster::api::{Finding, Verdict};
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 /// Lines per replica: many, so that saving them can outlast the container.
 const LINES: usize = 50_000;
@@ -41,7 +41,7 @@ fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
     cluster.compose("shop", &chatty(2));
     muster("up --wait");
 
-    wait_for("all old lines are saved", LATER, || {
+    wait_for("all old lines are saved", LONG_TIMEOUT, || {
         muster("logs --previous --no-log-prefix").lines().count() == 2 * LINES
     });
     let found = muster(&format!("logs --json --grep 'v1-{LINES}|v2'"));
@@ -52,22 +52,24 @@ fn logs_of_all_hosts_outlive_an_update_and_problems_are_reported() {
     assert_eq!(muster("logs --no-log-prefix"), "v2-1\nv2-1");
     let count =
         |file, text: &str| fs::read_to_string(file).unwrap_or_default().matches(text).count();
-    wait_for("the new lines are forwarded", LATER, || count(&sink, "\"line\":\"v2-1\"") == 2);
+    wait_for("the new lines are forwarded", LONG_TIMEOUT, || {
+        count(&sink, "\"line\":\"v2-1\"") == 2
+    });
 
     let alerts = tell.with_extension("json");
     let unhealthy =
         |status| count(&alerts, &format!("\"{status}\",\"kind\":\"service_unhealthy\""));
     assert_eq!(unhealthy("firing"), 0, "an update is no problem");
     muster("exec -T talk touch /tmp/ill");
-    wait_for("the alert", LATER, || unhealthy("firing") > 0);
+    wait_for("the alert", LONG_TIMEOUT, || unhealthy("firing") > 0);
     muster("down");
-    wait_for("its end", LATER, || unhealthy("resolved") > 0);
+    wait_for("its end", LONG_TIMEOUT, || unhealthy("resolved") > 0);
     assert_eq!((unhealthy("firing"), unhealthy("resolved")), (1, 1));
 
-    doctor_finds_and_fixes_limits_of_another_host(&cluster);
+    check_doctor_fixes_remote_limits(&cluster);
 }
 
-fn doctor_finds_and_fixes_limits_of_another_host(cluster: &Cluster) {
+fn check_doctor_fixes_remote_limits(cluster: &Cluster) {
     // These limits belong to the whole machine, so each host gets files in their place.
     let folder = cluster.folder("limits");
     for (host, instances) in [("h1", 100_000), ("h2", 1)] {
@@ -86,7 +88,9 @@ fn doctor_finds_and_fixes_limits_of_another_host(cluster: &Cluster) {
         let problems = all.into_iter().filter(|one| one.verdict == Verdict::Problem);
         problems.map(|one| (one.host.unwrap_or_default(), one.check)).collect::<Vec<_>>()
     };
-    wait_for("the limit is found", SOON, || problems(&[]) == [("h2".into(), "inotify".into())]);
+    wait_for("the limit is found", SHORT_TIMEOUT, || {
+        problems(&[]) == [("h2".into(), "inotify".into())]
+    });
     assert_eq!(problems(&["--fix"]), []);
     let stored = cluster.exec("h2", &["cat", "/etc/sysctl.d/90-muster.conf"]).success();
     let raised = cluster.exec("h2", &["cat", "/run/instances"]).success();
@@ -104,8 +108,8 @@ fn doctor_warns_when_containers_cannot_start() {
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     // In some Docker versions, the first failure leaks the container's name, which changes the error of the retries.
     let failures = || cluster.output_of("h1", "agent").matches("failed to create").count();
-    wait_for("the agent retries", SOON, || failures() > 2);
-    wait_for("doctor points to the disk", SOON, || {
+    wait_for("the agent retries", SHORT_TIMEOUT, || failures() > 2);
+    wait_for("doctor points to the disk", SHORT_TIMEOUT, || {
         let findings = cluster.muster("h1", &["doctor", "--json"]).stdout;
         let causes = ["read-only file system", "check Docker's disk and restart Docker"];
         findings.contains("no replica is ready") && causes.iter().any(|one| findings.contains(one))
@@ -114,5 +118,7 @@ fn doctor_warns_when_containers_cannot_start() {
     cluster.control(&["stop", "h1", "dockerd"]);
     cluster.exec("h1", &["umount", "/var/lib/docker/containers"]).success();
     cluster.control(&["boot", "h1"]);
-    wait_for("the remedy works", LATER, || !cluster.docker("h1", &["ps", "--quiet"]).is_empty());
+    wait_for("the remedy works", LONG_TIMEOUT, || {
+        !cluster.docker("h1", &["ps", "--quiet"]).is_empty()
+    });
 }

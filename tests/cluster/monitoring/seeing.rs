@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use muster::api::{AppStats, NetworkReport};
 
 use crate::support::prometheus::{self, Samples};
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 /// External requests through each host.
-const PAGES: u64 = 40;
+const N_REQUESTS: u64 = 40;
 /// Connections to the service's address from a container.
-const CALLS: u64 = 25;
+const N_CONNECTIONS: u64 = 25;
 /// DNS lookups from a container.
-const NAMES: u64 = 30;
+const N_LOOKUPS: u64 = 30;
 
 /// A page of a few kilobytes on every host, and a client.
 const FILE: &str = r#"services:
@@ -37,16 +37,16 @@ const FILE: &str = r#"services:
 "#;
 
 /// Requests `page` by name a given number of times, with one connection each.
-const CALL: &str = "import sys, urllib.request
+const REQUEST_SCRIPT: &str = "import sys, urllib.request
 for n in range(int(sys.argv[1])): urllib.request.urlopen('http://page/').read()";
 
 /// Burns CPU until the test stops it.
-const COMPUTE: &str = "import time
+const BUSY_LOOP: &str = "import time
 end = time.time() + 60
 while time.time() < end: pass";
 
 /// Resolves a name a given number of times.
-const ASK: &str = "import socket, sys
+const LOOKUP_SCRIPT: &str = "import socket, sys
 for n in range(int(sys.argv[1])): socket.gethostbyname('page.seeing.internal')";
 
 fn stats(cluster: &Cluster, host: &str) -> AppStats {
@@ -87,8 +87,8 @@ fn await_count(cluster: &Cluster) {
     for host in HOSTS {
         let marks = || select(&metrics(cluster, host), "muster_service_connections_total", &labels);
         let before = marks();
-        wait_for("the marker answers", SOON, || cluster.page(host, 8081).is_some());
-        wait_for("the marker is counted", SOON, || marks() > before);
+        wait_for("the marker answers", SHORT_TIMEOUT, || cluster.page(host, 8081).is_some());
+        wait_for("the marker is counted", SHORT_TIMEOUT, || marks() > before);
     }
 }
 
@@ -101,37 +101,37 @@ fn client(cluster: &Cluster, script: &str, argument: u64) {
 }
 
 #[test]
-fn what_is_done_is_what_is_counted() {
+fn metrics_match_the_generated_load() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("seeing", FILE);
     cluster.muster_in("h1", &folder, &["up"]).success();
     for host in HOSTS {
-        wait_for(&format!("the page answers through {host}"), SOON, || {
+        wait_for(&format!("the page answers through {host}"), SHORT_TIMEOUT, || {
             cluster.page(host, 8080).is_some()
         });
     }
-    connections_are_counted(&cluster);
-    rules_made_anew_forget_nothing(&cluster);
-    use_is_measured(&cluster);
-    names_are_counted(&cluster);
-    the_agents_tell_of_themselves(&cluster);
-    ways_are_tried(&cluster);
-    a_dead_host_is_shown_as_such(&cluster);
+    check_connection_counts(&cluster);
+    check_counts_survive_rule_changes(&cluster);
+    check_resource_usage(&cluster);
+    check_dns_counts(&cluster);
+    check_agent_metrics(&cluster);
+    check_network_doctor(&cluster);
+    check_dead_host(&cluster);
 }
 
 /// From outside through every host, and from a container by the service's name.
 fn load(cluster: &Cluster) {
     for host in HOSTS {
-        let url = format!("http://{}:8080/?[1-{PAGES}]", cluster.address(host));
+        let url = format!("http://{}:8080/?[1-{N_REQUESTS}]", cluster.address(host));
         // One connection per request, like a client without keep-alive.
         let command = ["curl", "-fsS", "-H", "connection: close", "-o", "/dev/null", &url];
         cluster.exec("outside", &command).success();
     }
-    client(cluster, CALL, CALLS);
+    client(cluster, REQUEST_SCRIPT, N_CONNECTIONS);
 }
 
-fn connections_are_counted(cluster: &Cluster) {
+fn check_connection_counts(cluster: &Cluster) {
     let ways = || (connections(cluster, "port"), connections(cluster, "address"));
     let total = |stats: &AppStats| {
         let page = stats.services.iter().find(|one| one.service.as_str() == "page");
@@ -144,20 +144,20 @@ fn connections_are_counted(cluster: &Cluster) {
     await_count(cluster);
     let (before, shown) = (ways(), stats(cluster, "h2"));
     load(cluster);
-    let expected = (before.0 + 3 * PAGES, before.1 + CALLS);
+    let expected = (before.0 + 3 * N_REQUESTS, before.1 + N_CONNECTIONS);
     await_count(cluster);
     assert_eq!(ways(), expected);
     let after = stats(cluster, "h3");
     assert_eq!(after.silent, []);
-    assert_eq!(total(&after) - total(&shown), 3 * PAGES + CALLS);
-    assert_eq!(each(&after) - each(&shown), 3 * PAGES + CALLS);
+    assert_eq!(total(&after) - total(&shown), 3 * N_REQUESTS + N_CONNECTIONS);
+    assert_eq!(each(&after) - each(&shown), 3 * N_REQUESTS + N_CONNECTIONS);
     let labels = [("app", "seeing"), ("service", "page")];
     let by_replica = sum(cluster, "muster_replica_connections_total", &labels);
     assert_eq!(by_replica, expected.0 + expected.1);
 }
 
 /// Changing the replica count replaces every rule on every host.
-fn rules_made_anew_forget_nothing(cluster: &Cluster) {
+fn check_counts_survive_rule_changes(cluster: &Cluster) {
     let ways = || (connections(cluster, "port"), connections(cluster, "address"));
     let before = ways();
     cluster.muster("h2", &["scale", "-p", "seeing", "page=4"]).success();
@@ -165,19 +165,19 @@ fn rules_made_anew_forget_nothing(cluster: &Cluster) {
     assert_eq!(ways(), before);
     for host in HOSTS {
         cluster.exec(host, &["nft", "delete", "table", "ip", "muster"]).success();
-        wait_for("the rules are back", SOON, || cluster.page(host, 8080).is_some());
+        wait_for("the rules are back", SHORT_TIMEOUT, || cluster.page(host, 8080).is_some());
     }
     // Attempts before the rules were restored may or may not have been routed. All later ones are.
     await_count(cluster);
     let again = ways();
     load(cluster);
-    let expected = (again.0 + 3 * PAGES, again.1 + CALLS);
+    let expected = (again.0 + 3 * N_REQUESTS, again.1 + N_CONNECTIONS);
     await_count(cluster);
     assert_eq!(ways(), expected);
     assert!(again >= (before.0 + 3, before.1), "{again:?} after {before:?}");
 }
 
-fn use_is_measured(cluster: &Cluster) {
+fn check_resource_usage(cluster: &Cluster) {
     let shown = stats(cluster, "h1");
     let running = cluster.spread(&HOSTS, "page").values().sum::<usize>() + 2;
     assert_eq!(shown.replicas.len(), running, "{shown:?}");
@@ -190,8 +190,8 @@ fn use_is_measured(cluster: &Cluster) {
     }
     // A busy loop shows up as one CPU, or as much of one as is available.
     let container = cluster.containers("h1", "client")[0].clone();
-    cluster.docker("h1", &["exec", "-d", &container, "python3", "-c", COMPUTE]);
-    wait_for("the client is seen to be busy", LATER, || {
+    cluster.docker("h1", &["exec", "-d", &container, "python3", "-c", BUSY_LOOP]);
+    wait_for("the client is seen to be busy", LONG_TIMEOUT, || {
         let shown = stats(cluster, "h2");
         let client = shown.services.iter().find(|one| one.service.as_str() == "client");
         client.is_some_and(|client| client.cpus > 0.2)
@@ -200,20 +200,20 @@ fn use_is_measured(cluster: &Cluster) {
     assert!(table.starts_with("REPLICA") && table.contains("client/1"), "{table}");
 }
 
-fn names_are_counted(cluster: &Cluster) {
+fn check_dns_counts(cluster: &Cluster) {
     let read = || {
         let samples = metrics(cluster, "h1");
         let records = select(&samples, "muster_dns_answers_total", &[("kind", "records")]);
         (select(&samples, "muster_dns_questions_total", &[]) as u64, records as u64)
     };
     let before = read();
-    client(cluster, ASK, NAMES);
+    client(cluster, LOOKUP_SCRIPT, N_LOOKUPS);
     let after = read();
     // The C library sends one query per lookup, for IPv4 only.
-    assert_eq!(after.1 - before.1, NAMES, "questions: {}", after.0 - before.0);
+    assert_eq!(after.1 - before.1, N_LOOKUPS, "questions: {}", after.0 - before.0);
 }
 
-fn the_agents_tell_of_themselves(cluster: &Cluster) {
+fn check_agent_metrics(cluster: &Cluster) {
     for host in HOSTS {
         let samples = metrics(cluster, host);
         let of = |name: &str, labels: &[(&str, &str)]| select(&samples, name, labels);
@@ -235,7 +235,7 @@ fn the_agents_tell_of_themselves(cluster: &Cluster) {
     let command = [MUSTER, "agent", "--metrics", "7402"];
     cluster.spawn_in("h1", "agent", std::path::Path::new("/"), &command);
     let url = "http://127.0.0.1:7402/metrics";
-    wait_for("the metrics are told on a port", SOON, || {
+    wait_for("the metrics are told on a port", SHORT_TIMEOUT, || {
         cluster.exec("h1", &["curl", "-fsS", url]).stdout.contains("muster_hosts{")
     });
     let text = cluster.exec("h1", &["curl", "-fsS", url]).stdout;
@@ -252,8 +252,8 @@ fn report(cluster: &Cluster, host: &str) -> NetworkReport {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-fn ways_are_tried(cluster: &Cluster) {
-    wait_for("tunnels are there, as wide as the way", SOON, || {
+fn check_network_doctor(cluster: &Cluster) {
+    wait_for("tunnels are there, as wide as the way", SHORT_TIMEOUT, || {
         let found = report(cluster, "h2");
         let paths = found.hosts.iter().filter_map(|host| host.found.as_ref());
         let paths: Vec<_> = paths.flat_map(|found| &found.paths).collect();
@@ -282,25 +282,25 @@ fn ways_are_tried(cluster: &Cluster) {
     let shown = cluster.muster("h2", &["doctor", "--network"]);
     assert_eq!(shown.code, 1, "{shown:?}");
     for way in ["from `h1` to `h3`", "from `h2` to `h3`", "from `h3` to `h1`"] {
-        let words = format!("the tunnel {way} is up but carries no packets");
-        assert!(shown.stdout.contains(&words), "{words}: {shown:?}");
+        let message = format!("the tunnel {way} is up but carries no packets");
+        assert!(shown.stdout.contains(&message), "{message}: {shown:?}");
     }
     assert!(!shown.stdout.contains("from `h1` to `h2`"), "{shown:?}");
     cluster.exec("h3", &["nft", "delete", "table", "ip", "broken"]).success();
 }
 
-fn a_dead_host_is_shown_as_such(cluster: &Cluster) {
+fn check_dead_host(cluster: &Cluster) {
     cluster.control(&["kill", "h3"]);
     cluster.await_alive("h1", 2);
-    wait_for("h3 is considered dead", SOON, || {
+    wait_for("h3 is considered dead", SHORT_TIMEOUT, || {
         select(&metrics(cluster, "h1"), "muster_hosts", &[("liveness", "dead")]) == 1.0
     });
     let begun = std::time::Instant::now();
     let shown = cluster.muster("h1", &["doctor", "--network"]);
     let took = begun.elapsed();
     assert_eq!(shown.code, 1, "{shown:?}");
-    let words = format!("`h3` at {}:7400 is dead", cluster.address("h3"));
-    assert!(shown.stdout.contains(&words), "{shown:?}");
+    let message = format!("`h3` at {}:7400 is dead", cluster.address("h3"));
+    assert!(shown.stdout.contains(&message), "{shown:?}");
     assert!(shown.stdout.contains("2 paths between hosts"), "{shown:?}");
     println!("doctor --network with a dead host took {took:?}:\n{}", shown.stdout);
     let stats = stats(cluster, "h1");

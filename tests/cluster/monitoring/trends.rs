@@ -2,7 +2,7 @@
 
 use muster::api::{Series, TrendsView};
 
-use crate::support::{Cluster, LATER, Visitors, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, LoadGenerator, wait_for};
 
 /// `idle` holds both ends of three connections on each host.
 const FILE: &str = r#"services:
@@ -37,12 +37,12 @@ fn is_positive(list: &[Option<f64>]) -> bool {
 }
 
 #[test]
-fn hosts_keep_their_history_and_any_of_them_adds_it_up() {
+fn usage_history_persists_and_any_host_aggregates_it() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     cluster.muster_in("h1", &cluster.compose("graphs", FILE), &["up"]).success();
-    let visitors = Visitors::come(&cluster, &["h2"], 80);
-    wait_for("both services have all their values", LATER, || {
+    let visitors = LoadGenerator::start(&cluster, &["h2"], 80);
+    wait_for("both services have all their values", LONG_TIMEOUT, || {
         let view = trends(&cluster, "apps/graphs/trends");
         let [idle, page] = &view.series[..] else { panic!("{view:?}") };
         assert_eq!((idle.memory[0], idle.memory.len()), (None, 240));
@@ -50,7 +50,7 @@ fn hosts_keep_their_history_and_any_of_them_adds_it_up() {
         idle.connections.contains(&Some(12.0))
             && [&idle.memory, &page.cpu, &page.requests].iter().all(|list| is_positive(list))
     });
-    visitors.leave();
+    visitors.finish();
     let hosts = trends(&cluster, "trends");
     let has_requests = |series: &Series| is_positive(&series.requests);
     assert_eq!(hosts.series.iter().map(has_requests).collect::<Vec<_>>(), [false, true]);
@@ -59,7 +59,7 @@ fn hosts_keep_their_history_and_any_of_them_adds_it_up() {
     let day = trends(&cluster, "trends?seconds=86400");
     assert_eq!((day.missing, day.series.len()), (vec!["h2".to_owned()], 1));
     cluster.start_agent("h2");
-    wait_for("h2 still has the requests from before its restart", LATER, || {
+    wait_for("h2 still has the requests from before its restart", LONG_TIMEOUT, || {
         trends(&cluster, "trends").series.get(1).is_some_and(has_requests)
     });
 }

@@ -1,6 +1,6 @@
 //! IPv6 for containers, in a cluster whose hosts have no IPv4 addresses.
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 /// Each server answers with its client's address. `both` has its default route on either of its networks.
 const FILE: &str = r#"
@@ -58,7 +58,7 @@ fn only_ipv6(cluster: &Cluster) {
 }
 
 /// Runs a shell command in the container of a service. Returns its output if it succeeds.
-fn inside(cluster: &Cluster, (host, service): (&str, &str), command: &str) -> Option<String> {
+fn exec_in(cluster: &Cluster, (host, service): (&str, &str), command: &str) -> Option<String> {
     let container = &cluster.containers(host, service)[0];
     let ended = cluster.exec(host, &["docker", "exec", container, "sh", "-c", command]);
     (ended.code == 0).then(|| ended.stdout.trim().to_owned())
@@ -66,12 +66,16 @@ fn inside(cluster: &Cluster, (host, service): (&str, &str), command: &str) -> Op
 
 /// Returns the IPv6 address of a name, as a container resolves it.
 fn resolve(cluster: &Cluster, client: (&str, &str), name: &str) -> Option<String> {
-    let found = inside(cluster, client, &format!("nslookup -type=AAAA {name}."))?;
+    let found = exec_in(cluster, client, &format!("nslookup -type=AAAA {name}."))?;
     found.split_whitespace().find(|word| word.starts_with(POOL)).map(str::to_owned)
 }
 
 /// Returns the address that a server sees, or `None` if the client cannot connect.
-fn seen(cluster: &Cluster, (host, service): (&str, &str), server: &str) -> Option<String> {
+fn source_address(
+    cluster: &Cluster,
+    (host, service): (&str, &str),
+    server: &str,
+) -> Option<String> {
     let container = &cluster.containers(host, service)[0];
     let pid = cluster.docker(host, &["inspect", "-f", "{{.State.Pid}}", container]);
     let url = format!("http://{server}/cgi-bin/who");
@@ -83,7 +87,7 @@ fn seen(cluster: &Cluster, (host, service): (&str, &str), server: &str) -> Optio
 fn containers_use_ipv6_across_hosts_that_have_no_ipv4() {
     let cluster = Cluster::agents(2);
     only_ipv6(&cluster);
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     let shown: Vec<_> =
         cluster.nodes("h1").iter().map(|node| node.address.ip().to_string()).collect();
     assert_eq!(shown, [address_of("h1"), address_of("h2")]);
@@ -95,23 +99,33 @@ fn containers_use_ipv6_across_hosts_that_have_no_ipv4() {
     let url = |name: &str| format!("[{}]", address(name));
 
     // Service addresses and replicas, from another host, the same bridge, and the replica itself.
-    wait_for("a connection over IPv6", SOON, || seen(&cluster, far, &url("server")).is_some());
+    wait_for("a connection over IPv6", SHORT_TIMEOUT, || {
+        source_address(&cluster, far, &url("server")).is_some()
+    });
     for name in ["server", "server-1"] {
-        assert_eq!(seen(&cluster, far, &url(name)), Some(address("far-1")), "{name}");
-        assert_eq!(seen(&cluster, ("h2", "near"), &url(name)), Some(address("near-1")), "{name}");
-        assert!(seen(&cluster, ("h2", "server"), &url(name)).is_some(), "{name}");
-        assert_eq!(seen(&cluster, inner, &url(name)), None, "{name} is on another network");
+        assert_eq!(source_address(&cluster, far, &url(name)), Some(address("far-1")), "{name}");
+        assert_eq!(
+            source_address(&cluster, ("h2", "near"), &url(name)),
+            Some(address("near-1")),
+            "{name}"
+        );
+        assert!(source_address(&cluster, ("h2", "server"), &url(name)).is_some(), "{name}");
+        assert_eq!(
+            source_address(&cluster, inner, &url(name)),
+            None,
+            "{name} is on another network"
+        );
     }
     for (server, peer) in [("server", far), ("store", inner)] {
         assert_eq!(
-            seen(&cluster, both, &url(server)),
+            source_address(&cluster, both, &url(server)),
             resolve(&cluster, peer, "both-1"),
             "{server}"
         );
     }
     assert_eq!(resolve(&cluster, both, "plain"), None, "its network has no IPv6");
     assert!(
-        inside(&cluster, both, "ping -c 1 -W 3 $(nslookup -type=A plain-1. | grep -o '10\\..*')")
+        exec_in(&cluster, both, "ping -c 1 -W 3 $(nslookup -type=A plain-1. | grep -o '10\\..*')")
             .is_some(),
         "IPv4 works too"
     );
@@ -129,11 +143,11 @@ fn containers_use_ipv6_across_hosts_that_have_no_ipv4() {
         };
         assert_eq!(ask("outside"), format!("[{OUTSIDE}]"), "through {host}");
         assert!(!ask("h1").is_empty() && !ask("h2").is_empty());
-        assert!(seen(&cluster, far, &at).is_some(), "through {host}");
+        assert!(source_address(&cluster, far, &at).is_some(), "through {host}");
     }
     let ping = format!("ping -c 1 -W 3 {OUTSIDE}");
-    assert!(inside(&cluster, far, &ping).is_some(), "containers reach the outside");
-    assert_eq!(inside(&cluster, inner, &ping), None, "except on an internal network");
+    assert!(exec_in(&cluster, far, &ping).is_some(), "containers reach the outside");
+    assert_eq!(exec_in(&cluster, inner, &ping), None, "except on an internal network");
     let route = ["ip", "route", "add", "fd6d:7573::/32", "via", &address_of("h2")];
     cluster.exec("outside", &route).success();
     let direct =
@@ -141,7 +155,7 @@ fn containers_use_ipv6_across_hosts_that_have_no_ipv4() {
     assert_ne!(direct.code, 0, "only published ports are open");
 
     cluster.muster("h1", &["down", "-p", "six"]).success();
-    wait_for("the rules and routes are removed", LATER, || {
+    wait_for("the rules and routes are removed", LONG_TIMEOUT, || {
         let left = "nft list tables ip6 | grep muster; ip -6 route show table all proto 77";
         cluster.hosts().iter().all(|host| cluster.exec(host, &["sh", "-c", left]).stdout.is_empty())
     });

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, SOON, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, wait_for};
 
 /// A database on the second host, and two clients of it on the first.
 const FILE: &str = r#"services:
@@ -40,12 +40,14 @@ fn name_server(cluster: &Cluster, host: &str, answer: &str) -> String {
     let address = cluster.address(host);
     let command = ["python3", "-c", SERVER, &address, answer];
     cluster.spawn_in(host, "name-server", Path::new("/"), &command);
-    wait_for("it listens", SOON, || cluster.output_of(host, "name-server").contains("listens"));
+    wait_for("it listens", SHORT_TIMEOUT, || {
+        cluster.output_of(host, "name-server").contains("listens")
+    });
     address
 }
 
 #[test]
-fn names_of_the_file_and_of_the_world_are_found() {
+fn compose_and_external_names_resolve() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("names", FILE);
@@ -87,12 +89,16 @@ fn names_of_the_file_and_of_the_world_are_found() {
         cluster.exec("h1", &["sh", "-c", &line]).success();
         for client in ["plain", "dotted"] {
             let mut n = 0;
-            wait_for(&format!("{client} asks the new resolver after `{change}`"), SOON, || {
-                // Use each name only once, because answers are cached.
-                n += 1;
-                let name = format!("{change}-{n}.example.org");
-                in_client(client, look_up, &name).stdout.trim() == expected
-            });
+            wait_for(
+                &format!("{client} asks the new resolver after `{change}`"),
+                SHORT_TIMEOUT,
+                || {
+                    // Use each name only once, because answers are cached.
+                    n += 1;
+                    let name = format!("{change}-{n}.example.org");
+                    in_client(client, look_up, &name).stdout.trim() == expected
+                },
+            );
         }
     }
 }

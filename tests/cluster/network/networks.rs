@@ -4,7 +4,7 @@ use muster::api::AppDetail;
 use muster::model::Phase;
 
 use crate::network::overlay::python;
-use crate::support::{Cluster, LATER, PAGE, PORT, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, PAGE, PORT, wait_for};
 
 /// `app` is on the first host, and on three networks. Each network has a server on each host; so has one that
 /// `app` is not on. `eager` connects as soon as it runs, and does not try twice.
@@ -48,7 +48,7 @@ networks:
 "#;
 
 /// Replies with its own name and the client's address as it sees it.
-const SERVE: &str = "import socket
+const SERVER_SCRIPT: &str = "import socket
 l = socket.create_server(('', 80), backlog=100)
 while True:
     c, who = l.accept()
@@ -56,13 +56,13 @@ while True:
     c.close()";
 
 /// Asks each of the servers named once; prints who answered and which address it saw.
-const ASK: &str = "import socket, sys
+const QUERY_SCRIPT: &str = "import socket, sys
 for to in sys.argv[1:]:
     with socket.create_connection((to, 80), timeout=20) as c:
         print(to, c.recv(100).decode(), flush=True)";
 
 /// Connects to each given server and prints the result.
-const TRY: &str = "import socket, sys
+const PROBE_SCRIPT: &str = "import socket, sys
 for to in sys.argv[1:]:
     try: print(to, socket.create_connection((to, 80), timeout=5).recv(100) and 'answers')
     except OSError as error: print(to, type(error).__name__)";
@@ -75,12 +75,12 @@ fn addresses(detail: &AppDetail, service: &str, network: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else() {
+fn multi_network_service_reaches_only_its_networks() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     // A JSON string is valid YAML.
     let text = |program: &str| serde_json::to_string(program).expect("it is text");
-    let file = FILE.replace("SERVE", &text(SERVE)).replace("ASK", &text(ASK));
+    let file = FILE.replace("SERVE", &text(SERVER_SCRIPT)).replace("ASK", &text(QUERY_SCRIPT));
     let folder = cluster.compose("several", &file);
     cluster.muster_in("h1", &folder, &["up"]).success();
     let detail = cluster.ps("h1", "several").expect("it is up");
@@ -92,7 +92,8 @@ fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else
     for (service, network) in [("db", "backend"), ("vault", "secret")] {
         let own = addresses(&detail, "app", network);
         let names = [service.to_owned(), format!("1.{service}"), format!("2.{service}")];
-        let asked: Vec<&str> = [ASK].into_iter().chain(names.iter().map(String::as_str)).collect();
+        let asked: Vec<&str> =
+            [QUERY_SCRIPT].into_iter().chain(names.iter().map(String::as_str)).collect();
         let answers = python(&cluster, "h1", "app", &asked);
         for (name, answer) in names.iter().zip(answers.lines()) {
             let words: Vec<&str> = answer.split(' ').collect();
@@ -100,7 +101,7 @@ fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else
         }
         assert_eq!(answers.lines().count(), names.len(), "{answers}");
         for host in ["h1", "h2"] {
-            assert!(python(&cluster, host, service, &[ASK, "app"]).starts_with("app "));
+            assert!(python(&cluster, host, service, &[QUERY_SCRIPT, "app"]).starts_with("app "));
         }
     }
 
@@ -108,7 +109,8 @@ fn a_service_on_several_networks_reaches_all_it_shares_one_with_and_nothing_else
         let to = to.iter().flat_map(|(service, network)| addresses(&detail, service, network));
         let to: Vec<String> = to.collect();
         assert!(!to.is_empty());
-        let tried: Vec<&str> = [TRY].into_iter().chain(to.iter().map(String::as_str)).collect();
+        let tried: Vec<&str> =
+            [PROBE_SCRIPT].into_iter().chain(to.iter().map(String::as_str)).collect();
         let expected = to.iter().map(|to| format!("{to} ConnectionRefusedError"));
         let found = python(&cluster, host, from, &tried);
         assert_eq!(found, expected.collect::<Vec<_>>().join("\n"), "{from} on {host}");
@@ -135,7 +137,9 @@ fn down_warns_about_a_network_that_docker_refuses_to_remove() {
     assert!(down.code == 0 && down.stderr.contains(warning), "{down:?}");
 
     shell("MUSTER up --no-monitor").success();
-    wait_for("the app uses it again", LATER, || cluster.page("h1", PORT).is_some());
+    wait_for("the app uses it again", LONG_TIMEOUT, || cluster.page("h1", PORT).is_some());
     shell("MUSTER down && docker rm -f guest").success();
-    wait_for("it is removed", LATER, || shell("docker network inspect page_default").code == 1);
+    wait_for("it is removed", LONG_TIMEOUT, || {
+        shell("docker network inspect page_default").code == 1
+    });
 }

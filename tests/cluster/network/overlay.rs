@@ -3,7 +3,7 @@
 
 use muster::api::Liveness;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 /// A server on the second host, and clients on both, on its network and on another.
 const FILE: &str = r#"
@@ -56,7 +56,7 @@ networks:
 
 /// A TCP and UDP echo server. Over TCP, `large` returns 4 MB, `some` 600 kB, and `slow` one line per second for ten
 /// seconds. It is also a DNS server that resolves every name to one address.
-const SERVE: &str = "import socket, threading, time
+const SERVER_SCRIPT: &str = "import socket, threading, time
 def serve(c):
     asked = c.recv(100)
     if asked == b'large': c.sendall(bytes(4000000))
@@ -89,7 +89,7 @@ while True:
     threading.Thread(target=serve, args=(l.accept()[0],)).start()";
 
 /// Probes targets, each given as `tcp` or `udp`, host and port, and prints whether they replied.
-const TRY: &str = "import socket, sys
+const PROBE_SCRIPT: &str = "import socket, sys
 def tcp(to):
     with socket.create_connection(to, timeout=4) as c:
         c.sendall(b'hello')
@@ -109,7 +109,7 @@ for way in sys.argv[1:]:
     except OSError: print(False)";
 
 /// Downloads the given response from the server.
-const READ: &str = "import socket, sys
+const READER_SCRIPT: &str = "import socket, sys
 c = socket.create_connection(('server', 80))
 c.sendall(sys.argv[1].encode())
 while part := c.recv(65536): sys.stdout.buffer.write(part), sys.stdout.flush()
@@ -126,19 +126,19 @@ const CLIENTS: [(&str, &str, bool); 6] = [
 ];
 
 /// The server's address in the file.
-const FIXED: &str = "172.28.5.5";
+const STATIC_IP: &str = "172.28.5.5";
 
-fn formed(overlay: &str) -> Cluster {
+fn form_cluster(overlay: &str) -> Cluster {
     let cluster = Cluster::agents(2);
     join_and_serve(&cluster, overlay);
     cluster
 }
 
 fn join_and_serve(cluster: &Cluster, overlay: &str) {
-    cluster.gather(&["--overlay", overlay]);
+    cluster.init_and_join(&["--overlay", overlay]);
     cluster.load_everywhere(&["python:3.11-slim"]);
     // A JSON string is valid YAML.
-    let serve = serde_json::to_string(SERVE).expect("it is text");
+    let serve = serde_json::to_string(SERVER_SCRIPT).expect("it is text");
     let file = FILE.replace("SERVE", &serve);
     let folder = cluster.compose("reach", &file);
     cluster.muster_in("h1", &folder, &["up"]).success();
@@ -167,11 +167,11 @@ fn addresses(cluster: &Cluster) -> (String, String) {
 }
 
 /// Probes every route to the server from every client, and returns the unexpected results.
-fn wrong(cluster: &Cluster) -> Vec<String> {
+fn reachability_errors(cluster: &Cluster) -> Vec<String> {
     let (service, replica) = addresses(cluster);
     let (h1, h2) = (cluster.address("h1"), cluster.address("h2"));
     let inside =
-        ["server", "tasks.server", &service, &replica, FIXED].map(|to| (to.to_owned(), 80, 9));
+        ["server", "tasks.server", &service, &replica, STATIC_IP].map(|to| (to.to_owned(), 80, 9));
     let published = [&h1, &h2].map(|to| (to.clone(), 8080, 9090));
     let mut wrong = Vec::new();
     for (client, host, friend) in CLIENTS {
@@ -183,7 +183,7 @@ fn wrong(cluster: &Cluster) -> Vec<String> {
             })
             .collect();
         let arguments: Vec<&str> =
-            std::iter::once(TRY).chain(ways.iter().map(|(way, _)| way.as_str())).collect();
+            std::iter::once(PROBE_SCRIPT).chain(ways.iter().map(|(way, _)| way.as_str())).collect();
         let found = python(cluster, host, client, &arguments);
         let found: Vec<bool> = found.lines().map(|line| line == "True").collect();
         assert_eq!(found.len(), ways.len(), "{client} tried every way");
@@ -194,17 +194,17 @@ fn wrong(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn row_54_with_tunnels_everyone_reaches_what_it_may_and_nothing_goes_in_clear() {
-    let cluster = formed("quic");
-    assert_eq!(wrong(&cluster), [""; 0]);
-    a_name_server_of_the_file_is_asked(&cluster);
-    nothing_goes_in_clear(&cluster);
-    a_killed_agent_breaks_no_connection(&cluster);
+fn row_54_tunnels_enforce_isolation_and_encrypt_all_traffic() {
+    let cluster = form_cluster("quic");
+    assert_eq!(reachability_errors(&cluster), [""; 0]);
+    check_custom_dns_server(&cluster);
+    check_no_plaintext(&cluster);
+    check_connection_survives_agent_kill(&cluster);
 }
 
 /// For a service that configures it, the resolver queries the DNS server at its static address.
 #[track_caller]
-fn a_name_server_of_the_file_is_asked(cluster: &Cluster) {
+fn check_custom_dns_server(cluster: &Cluster) {
     let look_up = "import socket, sys
 try: print(socket.gethostbyname(sys.argv[1]))
 except OSError as error: print(error)";
@@ -235,17 +235,17 @@ print(c.recv(100).decode())";
         ended.code == 0 && ended.stdout.trim() == "hello"
     };
     for (from, to) in [("outside", "fd77::1"), ("outside", "fd77::2"), ("h1", "::1")] {
-        wait_for("an answer over IPv6", SOON, || asked(from, to));
+        wait_for("an answer over IPv6", SHORT_TIMEOUT, || asked(from, to));
     }
     // It is removed along with the published port.
     cluster.muster("h1", &["down", "-p", "reach"]).success();
-    wait_for("silence", SOON, || !asked("outside", "fd77::1"));
+    wait_for("silence", SHORT_TIMEOUT, || !asked("outside", "fd77::1"));
 }
 
 #[test]
-fn with_routes_everyone_reaches_what_it_may_and_nothing_else() {
-    let cluster = formed("direct");
-    assert_eq!(wrong(&cluster), [""; 0]);
+fn direct_overlay_enforces_isolation() {
+    let cluster = form_cluster("direct");
+    assert_eq!(reachability_errors(&cluster), [""; 0]);
 }
 
 /// Silently drops packets that exceed a small path MTU (RFC 2923).
@@ -257,12 +257,12 @@ const BLACK_HOLE: &str = "table netdev narrow {
 }";
 
 #[test]
-fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
+fn row_18_packets_cross_an_mtu_black_hole() {
     let cluster = Cluster::agents(2);
-    send_singly(&cluster);
+    disable_offload(&cluster);
     load_rules(&cluster, BLACK_HOLE);
     join_and_serve(&cluster, "quic");
-    reads_all(&cluster);
+    check_download(&cluster);
     // A larger path MTU is detected within about a minute, a smaller one immediately.
     for host in ["h1", "h2"] {
         cluster.exec(host, &["nft", "delete", "table", "netdev", "narrow"]).success();
@@ -274,20 +274,20 @@ fn row_18_packets_get_through_a_path_that_swallows_large_ones() {
         let mtu = cluster.exec("h2", &["cat", "/sys/class/net/muster1/mtu"]).success();
         mtu.parse().is_ok_and(|mtu: u32| mtu > 1400)
     };
-    wait_for("a wide tunnel", LATER, wide);
+    wait_for("a wide tunnel", LONG_TIMEOUT, wide);
     // The server's kernel may remember the narrow path for ten minutes. It would send no large packets, so none would be
     // lost, and the tunnel would have no reason to shrink.
     let server = &cluster.containers("h2", "server")[0];
     let pid = cluster.docker("h2", &["inspect", "-f", "{{.State.Pid}}", server]);
     cluster.exec("h2", &["nsenter", "-t", &pid, "-n", "ip", "route", "flush", "cache"]).success();
-    reads_all(&cluster);
+    check_download(&cluster);
     load_rules(&cluster, BLACK_HOLE);
-    reads_all(&cluster);
-    wait_for("a narrow tunnel", LATER, || !wide());
+    check_download(&cluster);
+    wait_for("a narrow tunnel", LONG_TIMEOUT, || !wide());
 }
 
 /// Sets the MTU at both ends of both hosts' links.
-fn frames_of(cluster: &Cluster, bytes: &str) {
+fn set_mtu(cluster: &Cluster, bytes: &str) {
     for host in ["h1", "h2"] {
         cluster.exec("outside", &["ip", "link", "set", host, "mtu", bytes]).success();
         cluster.exec(host, &["ip", "link", "set", "eth0", "mtu", bytes]).success();
@@ -295,31 +295,31 @@ fn frames_of(cluster: &Cluster, bytes: &str) {
 }
 
 #[test]
-fn a_way_of_jumbo_frames_is_used_and_may_shrink_to_the_smallest() {
+fn path_uses_jumbo_frames_and_shrinks_to_the_minimum_mtu() {
     let cluster = Cluster::agents(2);
-    frames_of(&cluster, "9000");
-    send_singly(&cluster);
+    set_mtu(&cluster, "9000");
+    disable_offload(&cluster);
     join_and_serve(&cluster, "quic");
     let mtu = || -> u32 {
         let mtu = cluster.exec("h2", &["cat", "/sys/class/net/muster1/mtu"]).success();
         mtu.parse().expect("it is a number")
     };
-    wait_for("large packets", LATER, || mtu() > 6000);
+    wait_for("large packets", LONG_TIMEOUT, || mtu() > 6000);
     load_rules(&cluster, COUNT_LARGE);
-    reads_all(&cluster);
+    check_download(&cluster);
     let list = ["nft", "list", "counter", "netdev", "sizes", "large"];
     let counted = cluster.exec("h1", &list).success();
     assert!(!counted.contains("packets 0 "), "several packets share one: {counted}");
     // An open connection survives a drop in the path MTU.
     std::thread::scope(|scope| {
-        let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READ, "slow"]));
+        let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READER_SCRIPT, "slow"]));
         await_connection(&cluster);
-        frames_of(&cluster, "1280");
+        set_mtu(&cluster, "1280");
         let read = reading.join().expect("it reads to the end");
         assert_eq!(read, "0\n1\n2\n3\n4\n5\n6\n7\n8\n9\nended");
     });
-    reads_all(&cluster);
-    wait_for("small packets", LATER, || mtu() < 1280);
+    check_download(&cluster);
+    wait_for("small packets", LONG_TIMEOUT, || mtu() < 1280);
 }
 
 /// Counts packets that exceed a standard Ethernet frame.
@@ -332,7 +332,7 @@ const COUNT_LARGE: &str = "table netdev sizes {
 }";
 
 /// Limits incoming traffic to 256 kbit/s.
-const SLOW_LINE: &str = "table netdev slow {
+const SLOW_LINK: &str = "table netdev slow {
   chain arriving {
     type filter hook ingress device eth0 priority 0;
     limit rate over 32 kbytes/second burst 16 kbytes drop
@@ -340,10 +340,10 @@ const SLOW_LINE: &str = "table netdev slow {
 }";
 
 #[test]
-fn row_17_a_line_that_is_slow_and_full_kills_nobody_and_holds_up_no_command() {
-    let cluster = formed("quic");
-    send_singly(&cluster);
-    load_rules(&cluster, SLOW_LINE);
+fn row_17_saturated_link_kills_no_host_and_blocks_no_command() {
+    let cluster = form_cluster("quic");
+    disable_offload(&cluster);
+    load_rules(&cluster, SLOW_LINK);
     let called_dead = |host: &str| {
         let nodes = cluster.nodes(host);
         nodes.iter().filter(|node| node.liveness == Liveness::Dead).count()
@@ -351,7 +351,7 @@ fn row_17_a_line_that_is_slow_and_full_kills_nobody_and_holds_up_no_command() {
     let small = cluster
         .compose("small", "services: { idle: { image: 'python:3.11-slim', command: sleep 9999 } }");
     std::thread::scope(|scope| {
-        let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READ, "some"]));
+        let reading = scope.spawn(|| python(&cluster, "h1", "far", &[READER_SCRIPT, "some"]));
         // A change acknowledged on one host is known on the other, even on a saturated link.
         cluster.muster_in("h2", &small, &["up"]).success();
         while !reading.is_finished() {
@@ -366,7 +366,7 @@ fn row_17_a_line_that_is_slow_and_full_kills_nobody_and_holds_up_no_command() {
 }
 
 /// Disables offloading, which would otherwise merge many packets into a large one.
-fn send_singly(cluster: &Cluster) {
+fn disable_offload(cluster: &Cluster) {
     for host in ["h1", "h2"] {
         cluster.exec(host, &["ip", "link", "set", "eth0", "gso_max_segs", "1"]).success();
     }
@@ -384,14 +384,14 @@ fn load_rules(cluster: &Cluster, rules: &str) {
 
 /// The client on the other host reads 4 MB from the server.
 #[track_caller]
-fn reads_all(cluster: &Cluster) {
-    let read = python(cluster, "h1", "far", &[READ, "large"]);
+fn check_download(cluster: &Cluster) {
+    let read = python(cluster, "h1", "far", &[READER_SCRIPT, "large"]);
     assert_eq!(read.len(), 4_000_000 + "ended".len());
 }
 
 /// Counts a host's outgoing packets: those with pool addresses, and all of muster's UDP. The underscores avoid keywords
 /// in any nft version.
-const WATCH: &str = "table netdev watch {
+const EGRESS_COUNTERS: &str = "table netdev watch {
   counter in_clear {}
   counter in_tunnels {}
   chain out {
@@ -403,7 +403,7 @@ const WATCH: &str = "table netdev watch {
 }";
 
 /// Returns a counter's packets and bytes.
-fn counted(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
+fn read_counter(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
     let list = ["nft", "list", "counter", "netdev", "watch", counter];
     let text = cluster.exec(host, &list).success();
     let number = |word: &str| {
@@ -413,30 +413,34 @@ fn counted(cluster: &Cluster, host: &str, counter: &str) -> (u64, u64) {
     (number("packets"), number("bytes"))
 }
 
-fn nothing_goes_in_clear(cluster: &Cluster) {
-    load_rules(cluster, WATCH);
-    reads_all(cluster);
+fn check_no_plaintext(cluster: &Cluster) {
+    load_rules(cluster, EGRESS_COUNTERS);
+    check_download(cluster);
     // If another program deletes our rules, nothing leaks, and they are restored.
     for host in ["h1", "h2"] {
         cluster.exec(host, &["nft", "delete", "table", "ip", "muster"]).success();
     }
-    wait_for("the rules", SOON, || {
+    wait_for("the rules", SHORT_TIMEOUT, || {
         ["h1", "h2"]
             .iter()
             .all(|host| cluster.exec(host, &["nft", "list", "table", "ip", "muster"]).code == 0)
     });
-    reads_all(cluster);
+    check_download(cluster);
     for host in ["h1", "h2"] {
-        assert_eq!(counted(cluster, host, "in_clear"), (0, 0), "{host} sends packets in clear");
+        assert_eq!(
+            read_counter(cluster, host, "in_clear"),
+            (0, 0),
+            "{host} sends packets in clear"
+        );
     }
-    let (_, bytes) = counted(cluster, "h2", "in_tunnels");
+    let (_, bytes) = read_counter(cluster, "h2", "in_tunnels");
     assert!(bytes > 4_000_000, "the tunnel carried {bytes} bytes");
 }
 
 /// Waits until the client on the other host is connected.
 fn await_connection(cluster: &Cluster) {
     let connected = ["ss", "-Htn", "state", "established", "dport", "= :80"];
-    wait_for("a connection", SOON, || {
+    wait_for("a connection", SHORT_TIMEOUT, || {
         let far = cluster.containers("h1", "far");
         let pid = cluster.docker("h1", &["inspect", "-f", "{{.State.Pid}}", &far[0]]);
         let inside = [&["nsenter", "-t", pid.as_str(), "-n"], &connected[..]].concat();
@@ -445,9 +449,9 @@ fn await_connection(cluster: &Cluster) {
 }
 
 /// A tunnelled connection stalls while the agent is replaced, and then resumes.
-fn a_killed_agent_breaks_no_connection(cluster: &Cluster) {
+fn check_connection_survives_agent_kill(cluster: &Cluster) {
     std::thread::scope(|scope| {
-        let reading = scope.spawn(|| python(cluster, "h1", "far", &[READ, "slow"]));
+        let reading = scope.spawn(|| python(cluster, "h1", "far", &[READER_SCRIPT, "slow"]));
         await_connection(cluster);
         cluster.control(&["stop", "h2", "agent", "KILL"]);
         cluster.start_agent("h2");

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Instant;
 
-use crate::support::{Cluster, HOSTS, LATER, SOON, wait_for};
+use crate::support::{Cluster, HOSTS, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const PORT: &str = "8033";
 
 /// Each replica listens on its own host alone.
-const HERE: &str = "services:
+const HOST_PORT_APP: &str = "services:
   here:
     image: busybox:1
     command: sh -c \"hostname > index.html && exec httpd -f -p 80\"
@@ -27,24 +27,24 @@ time.sleep(100000)
 
 fn squat(cluster: &Cluster, host: &str, name: &str) {
     cluster.spawn_in(host, name, Path::new("/"), &["python3", "-c", SQUATTER]);
-    wait_for("it listens", SOON, || cluster.output_of(host, name).contains("listens"));
+    wait_for("it listens", SHORT_TIMEOUT, || cluster.output_of(host, name).contains("listens"));
 }
 
 #[test]
-fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
+fn row_33_port_conflict_places_replicas_on_other_hosts() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     squat(&cluster, "h1", "squatter");
-    let folder = cluster.compose("here", HERE);
+    let folder = cluster.compose("here", HOST_PORT_APP);
     cluster.muster_in("h2", &folder, &["up"]).success();
     let began = Instant::now();
-    wait_for("both are where the port is free", LATER, || {
+    wait_for("both are where the port is free", LONG_TIMEOUT, || {
         let spread: Vec<_> = cluster.spread(&HOSTS, "here").into_iter().collect();
         spread == [("h2".to_owned(), 1), ("h3".to_owned(), 1)]
     });
     println!("both were where the port is free {:?} after `up`", began.elapsed());
     for host in ["h2", "h3"] {
-        wait_for("it answers", SOON, || cluster.page(host, 8033).is_some());
+        wait_for("it answers", SHORT_TIMEOUT, || cluster.page(host, 8033).is_some());
     }
 
     // No host can run a third replica, and the reason is reported.
@@ -57,7 +57,7 @@ fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
     // If it was placed before its host checked its ports, it runs but is unreachable.
     let said =
         ["port taken (`h1`, `h2`, `h3`)", "port 8033/tcp on `h1` is in use by another program"];
-    wait_for("it is said why", LATER, || {
+    wait_for("it is said why", LONG_TIMEOUT, || {
         reasons().iter().any(|reason| said.iter().any(|said| reason.contains(said)))
     });
     println!("that a third replica has no port was said after {:?}", began.elapsed());
@@ -65,12 +65,12 @@ fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
 
     // The program ends, and the port is free.
     cluster.control(&["stop", "h1", "squatter", "TERM"]);
-    let took = wait_for("it runs where the port is free", LATER, || {
+    let took = wait_for("it runs where the port is free", LONG_TIMEOUT, || {
         cluster.spread(&HOSTS, "here").get("h1") == Some(&1)
     });
     println!("a third replica ran {took:?} after port {PORT} was free");
     cluster.await_settled("h1", "here");
-    wait_for("it answers", SOON, || cluster.page("h1", 8033).is_some());
+    wait_for("it answers", SHORT_TIMEOUT, || cluster.page("h1", 8033).is_some());
     row_33_everywhere(&cluster);
 }
 
@@ -78,12 +78,12 @@ fn row_33_a_port_that_another_program_has_leaves_replicas_to_other_hosts() {
 fn row_33_everywhere(cluster: &Cluster) {
     cluster.muster("h1", &["down", "-p", "here"]).success();
     HOSTS.iter().for_each(|host| squat(cluster, host, "another"));
-    let folder = cluster.compose("here", HERE);
+    let folder = cluster.compose("here", HOST_PORT_APP);
     let refused = cluster.muster_in("h1", &folder, &["up"]);
     assert_eq!(refused.code, 1, "{refused:?}");
     for host in HOSTS {
-        let words = format!("port {PORT}/tcp is already in use on host `{host}`");
-        assert!(refused.stderr.contains(&words), "{refused:?}");
+        let message = format!("port {PORT}/tcp is already in use on host `{host}`");
+        assert!(refused.stderr.contains(&message), "{refused:?}");
     }
     assert_eq!(cluster.spread(&HOSTS, "here").len(), 0);
 }

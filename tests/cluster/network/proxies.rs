@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::support::{Cluster, SOON, holds_for, wait_for};
+use crate::support::{Cluster, SHORT_TIMEOUT, holds_for, wait_for};
 
 /// Stands in for Traefik with a login on its entry point.
 const PROXY: &str = r#"
@@ -54,7 +54,7 @@ fn status(cluster: &Cluster, host: &str, site: &str) -> String {
 #[track_caller]
 fn await_status(cluster: &Cluster, hosts: &[&str], site: &str, expected: &str) {
     for host in hosts {
-        wait_for(&format!("{host} answers {expected} for {site}"), SOON, || {
+        wait_for(&format!("{host} answers {expected} for {site}"), SHORT_TIMEOUT, || {
             status(cluster, host, site) == expected
         });
     }
@@ -147,7 +147,7 @@ fn sites_can_be_handed_over_as_soon_as_their_proxy_has_stopped() {
 }
 
 #[test]
-fn a_proxy_that_has_just_started_keeps_labels_off_all_hosts() {
+fn new_proxy_disables_label_routes_on_all_hosts() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let app = cluster.compose("app", APP);
@@ -158,7 +158,7 @@ fn a_proxy_that_has_just_started_keeps_labels_off_all_hosts() {
         check_withheld(&cluster, &[other]);
         cluster.muster_in(other, &app, &["down", "-v"]).success();
         cluster.docker(proxy_host, &["rm", "-f", "own"]);
-        wait_for("the ports are free again", SOON, || {
+        wait_for("the ports are free again", SHORT_TIMEOUT, || {
             let listed = cluster.muster(other, &["ingress", "ls"]);
             !listed.stderr.contains("port 80") && status(&cluster, other, STATUS) == "000"
         });
@@ -166,7 +166,7 @@ fn a_proxy_that_has_just_started_keeps_labels_off_all_hosts() {
 }
 
 #[test]
-fn no_other_way_to_lose_a_proxy_publishes_its_sites() {
+fn losing_a_proxy_never_publishes_its_sites() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
     let on =

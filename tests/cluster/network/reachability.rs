@@ -151,7 +151,10 @@ impl<'c> Matrix<'c> {
             matrix.add_ipv6(host, "eth0");
             cluster.load(host, &["busybox:1"]);
         }
-        cluster.gather(&["--overlay", if overlay == Overlay::Quic { "quic" } else { "direct" }]);
+        cluster.init_and_join(&[
+            "--overlay",
+            if overlay == Overlay::Quic { "quic" } else { "direct" },
+        ]);
         for (host, other) in [("h1", "h2"), ("h2", "h1")] {
             let (subnet, gateway) = (|host: &str| format!("fd00:{}::/64", &host[1..]), lan(other));
             let script = format!(
@@ -271,7 +274,13 @@ impl<'c> Matrix<'c> {
                 for cell in self.cells.iter().filter(|c| (c.source, c.host) == (source, host)) {
                     let Some(is_open) = expected(cell) else { continue };
                     let name = format!("{source:?} ({host}) to {:?}", cell.target);
-                    probes.extend(Probe::both(&name, namespace, None, cell.address, is_open));
+                    probes.extend(Probe::tcp_and_udp(
+                        &name,
+                        namespace,
+                        None,
+                        cell.address,
+                        is_open,
+                    ));
                     counts[usize::from(is_open)] += 2;
                 }
             }
@@ -310,7 +319,13 @@ impl<'c> Matrix<'c> {
                 self.sh(machine, &format!("nsenter -t {process} -n {add}"));
                 for cell in cells {
                     let name = format!("{source:?} as {from} to {:?}", cell.target);
-                    probes.extend(Probe::both(&name, namespace, Some(*from), cell.address, false));
+                    probes.extend(Probe::tcp_and_udp(
+                        &name,
+                        namespace,
+                        Some(*from),
+                        cell.address,
+                        false,
+                    ));
                 }
             }
         }

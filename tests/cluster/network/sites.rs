@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::apps::updates::pages;
-use crate::support::{Cluster, LATER, SOON, Visitors, example, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, LoadGenerator, SHORT_TIMEOUT, example, wait_for};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const SITE: &str = "photos.example";
@@ -20,7 +20,7 @@ fn site(version: u32) -> String {
 }
 
 /// Asks for a page of a site through a host.
-fn asked(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String {
+fn fetch_page(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String {
     let (name, _) = url.split_once("://").expect("a URL").1.split_once('/').expect("with a path");
     let name = name.rsplit('@').next().expect("there is a part");
     let ports = [80, 443].map(|port| format!("{name}:{port}:{}", cluster.address(host)));
@@ -45,31 +45,31 @@ fn asked(cluster: &Cluster, host: &str, folder: &Path, url: &str) -> String {
 }
 
 #[test]
-fn sites_are_served_through_every_host_while_everything_changes() {
+fn sites_stay_available_on_every_host_during_changes() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.compose("pages", &site(1));
     cluster.muster_in("h1", &folder, &["up"]).success();
     let ca = || cluster.muster("h2", &["ingress", "ca"]);
-    wait_for("the cluster has created its CA", SOON, || ca().code == 0);
+    wait_for("the cluster has created its CA", SHORT_TIMEOUT, || ca().code == 0);
     let ca = ca().success();
     std::fs::write(folder.join("ca.pem"), ca + "\n").expect("the folder is ours");
     for host in HOSTS {
-        let ask = |url: &str| asked(&cluster, host, &folder, url);
-        wait_for("the site is served with a trusted certificate", SOON, || {
+        let ask = |url: &str| fetch_page(&cluster, host, &folder, url);
+        wait_for("the site is served with a trusted certificate", SHORT_TIMEOUT, || {
             ask("https://photos.example/").starts_with("1\n 200")
         });
         assert!(ask("http://photos.example/x").ends_with("308 https://photos.example/x"));
         assert!(ask("https://other.example/").contains("SSL"), "there is no certificate");
         assert!(ask("http://other.example/").starts_with("1\n 200"));
     }
-    let socket = Socket::open(&cluster, &folder, "h2");
-    let visitors = Visitors::come(&cluster, &HOSTS, 80);
+    let socket = WebSocket::open(&cluster, &folder, "h2");
+    let visitors = LoadGenerator::start(&cluster, &HOSTS, 80);
     std::fs::write(folder.join("compose.yaml"), site(2)).expect("the folder is ours");
     cluster.muster_in("h1", &folder, &["up", "--wait"]).success();
-    wait_for("version 2 is served", SOON, || {
+    wait_for("version 2 is served", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| {
-            asked(&cluster, host, &folder, "https://photos.example/").starts_with("2\n 200")
+            fetch_page(&cluster, host, &folder, "https://photos.example/").starts_with("2\n 200")
         })
     });
     cluster.control(&["stop", "h2", "agent", "KILL"]);
@@ -77,28 +77,28 @@ fn sites_are_served_through_every_host_while_everything_changes() {
     cluster.await_alive("h2", 3);
     cluster.muster_in("h3", &folder, &["scale", "page=5"]).success();
     cluster.await_settled("h3", "pages");
-    let failures = visitors.visits().failures;
+    let failures = visitors.stats().failures;
     assert!(failures.is_empty(), "{failures:?}");
-    let visits = visitors.leave();
+    let visits = visitors.finish();
     assert!(visits.served > 50, "{visits:?}");
-    socket.still_works(&cluster);
+    socket.check_alive(&cluster);
     let seen = cluster.muster("h3", &["ingress", "ls"]).success();
     assert!(seen.contains(SITE), "{seen}");
     let log = cluster.muster_in("h1", &folder, &["logs", "--access"]).success();
     assert!(log.contains("\"GET /x HTTP/") || log.contains("\"GET / HTTP/"), "{log:.500}");
     let kill = "kill -9 $(ss -Hltnp sport = :80 | grep -o 'pid=[0-9]*' | cut -d = -f 2 | sort -u)";
     cluster.shell("h1", &folder, kill).success();
-    wait_for("a new process serves the site", SOON, || {
-        asked(&cluster, "h1", &folder, "https://photos.example/").starts_with("2\n 200")
+    wait_for("a new process serves the site", SHORT_TIMEOUT, || {
+        fetch_page(&cluster, "h1", &folder, "https://photos.example/").starts_with("2\n 200")
     });
     cluster.muster_in("h1", &folder, &["down"]).success();
-    wait_for("the ports are free", SOON, || {
+    wait_for("the ports are free", SHORT_TIMEOUT, || {
         HOSTS.iter().all(|host| cluster.page(host, 80).is_none())
     });
 }
 
 /// A WebSocket to a site of its own, which nothing may disturb.
-struct Socket {
+struct WebSocket {
     folder: PathBuf,
 }
 
@@ -112,7 +112,7 @@ class Echo(socketserver.StreamRequestHandler):
 socketserver.ThreadingTCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer(("", 80), Echo).serve_forever()"#;
 /// Prints the answers to its lines, one for each time that the file `next` appears.
-const TALK: &str = r#"import os, socket, sys, time
+const CLIENT_SCRIPT: &str = r#"import os, socket, sys, time
 ASK = b"GET / HTTP/1.1\r\nHost: echo.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 while True:
     s = socket.create_connection((sys.argv[1], 80))
@@ -130,7 +130,7 @@ while True:
     while not os.path.exists("next"): time.sleep(0.05)
     os.remove("next")"#;
 
-impl Socket {
+impl WebSocket {
     fn open(cluster: &Cluster, folder: &Path, host: &str) -> Self {
         let echo = ECHO.lines().map(|line| format!("        {line}\n")).collect::<String>();
         let file = format!(
@@ -141,25 +141,30 @@ impl Socket {
         let own = cluster.compose("echo", &file);
         cluster.muster_in("h3", &own, &["up"]).success();
         let address = cluster.address(host);
-        cluster.spawn_in("outside", "socket", folder, &["python3", "-u", "-c", TALK, &address]);
-        Self::await_words(cluster, "said 1");
+        cluster.spawn_in(
+            "outside",
+            "socket",
+            folder,
+            &["python3", "-u", "-c", CLIENT_SCRIPT, &address],
+        );
+        Self::await_reply(cluster, "said 1");
         Self { folder: folder.to_owned() }
     }
 
-    fn await_words(cluster: &Cluster, words: &str) {
-        wait_for("the WebSocket answers", SOON, || {
-            cluster.output_of("outside", "socket").lines().last() == Some(words)
+    fn await_reply(cluster: &Cluster, message: &str) {
+        wait_for("the WebSocket answers", SHORT_TIMEOUT, || {
+            cluster.output_of("outside", "socket").lines().last() == Some(message)
         });
     }
 
-    fn still_works(&self, cluster: &Cluster) {
+    fn check_alive(&self, cluster: &Cluster) {
         std::fs::write(self.folder.join("next"), "").expect("the folder is ours");
-        Self::await_words(cluster, "said 2");
+        Self::await_reply(cluster, "said 2");
     }
 }
 
 #[test]
-fn a_service_sleeps_until_somebody_asks_for_it() {
+fn idle_service_sleeps_until_the_next_request() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let file = r#"services:
@@ -178,7 +183,7 @@ fn a_service_sleeps_until_somebody_asks_for_it() {
     let folder = cluster.compose("idle", file);
     cluster.muster_in("h1", &folder, &["up"]).success();
     let replicas = || cluster.spread(&["h1", "h2"], "page").values().sum::<usize>();
-    wait_for("nobody needs it", LATER, || replicas() == 0);
+    wait_for("nobody needs it", LONG_TIMEOUT, || replicas() == 0);
     let url = format!("http://{}/", cluster.address("h2"));
     let ended = cluster.exec("outside", &["curl", "-sS", "-m", "60", "-w", "%{http_code}", &url]);
     assert!(ended.stdout.ends_with("200"), "{ended:?}");
@@ -188,12 +193,12 @@ fn a_service_sleeps_until_somebody_asks_for_it() {
 }
 
 /// Port of the CA.
-const AUTHORITY: u16 = 14_000;
+const CA_PORT: u16 = 14_000;
 /// Port on which it publishes its root certificate.
-const ROOT: u16 = 15_000;
+const ROOT_CERT_PORT: u16 = 15_000;
 
 /// Starts a CA outside the cluster, which resolves every name to `site`.
-fn start_authority(cluster: &Cluster, folder: &Path, site: &str) -> String {
+fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
     let address = cluster.address("outside");
     let made = rcgen::generate_simple_self_signed([address.clone()]).expect("it is an address");
     let write = |name: &str, text: String| {
@@ -202,8 +207,8 @@ fn start_authority(cluster: &Cluster, folder: &Path, site: &str) -> String {
     write("cert.pem", made.cert.pem());
     write("key.pem", made.signing_key.serialize_pem());
     let config = serde_json::json!({"pebble": {
-        "listenAddress": format!("0.0.0.0:{AUTHORITY}"),
-        "managementListenAddress": format!("0.0.0.0:{ROOT}"),
+        "listenAddress": format!("0.0.0.0:{CA_PORT}"),
+        "managementListenAddress": format!("0.0.0.0:{ROOT_CERT_PORT}"),
         "certificate": "cert.pem",
         "privateKey": "key.pem",
         "httpPort": 80,
@@ -238,21 +243,21 @@ fn start_authority(cluster: &Cluster, folder: &Path, site: &str) -> String {
         "127.0.0.1:8053",
     ];
     cluster.spawn_in("outside", "pebble", folder, &pebble);
-    let root = format!("https://{address}:{ROOT}/roots/0");
-    wait_for("the authority is ready", SOON, || {
+    let root = format!("https://{address}:{ROOT_CERT_PORT}/roots/0");
+    wait_for("the authority is ready", SHORT_TIMEOUT, || {
         let ended = cluster.exec("outside", &["curl", "-sk", "-m", "5", &root]);
         write("ca.pem", ended.stdout.clone() + "\n");
         ended.stdout.contains("BEGIN CERTIFICATE")
     });
-    format!("https://{address}:{AUTHORITY}/dir")
+    format!("https://{address}:{CA_PORT}/dir")
 }
 
 #[test]
-fn an_authority_certifies_the_example_whichever_host_it_asks() {
+fn acme_challenge_succeeds_through_any_host() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["python:3.11-slim"]);
     let folder = cluster.folder("authority");
-    let directory = start_authority(&cluster, &folder, &cluster.address("h3"));
+    let directory = start_ca(&cluster, &folder, &cluster.address("h3"));
     let sites = example("web-addresses");
     cluster.shell("h1", &sites, "DOMAIN=public.org MUSTER up").success();
     let set = [
@@ -267,8 +272,8 @@ fn an_authority_certifies_the_example_whichever_host_it_asks() {
     ];
     cluster.muster_in("h1", &folder, &set).success();
     for host in HOSTS {
-        let ask = |url: &str| asked(&cluster, host, &folder, url);
-        wait_for("the host has both certificates", LATER, || {
+        let ask = |url: &str| fetch_page(&cluster, host, &folder, url);
+        wait_for("the host has both certificates", LONG_TIMEOUT, || {
             ask("https://hello.public.org/").contains("<h1>Hello from your cluster</h1>")
                 && ask("https://notes.public.org/").ends_with(" 401")
         });
@@ -279,7 +284,7 @@ fn an_authority_certifies_the_example_whichever_host_it_asks() {
     assert!(seen.contains("notes.public.org"), "{seen}");
 
     cluster.shell("h1", &sites, "DOMAIN=home.lan MUSTER up").success();
-    wait_for("a private server also certifies local names", LATER, || {
-        asked(&cluster, "h1", &folder, "https://notes.home.lan/").ends_with(" 401")
+    wait_for("a private server also certifies local names", LONG_TIMEOUT, || {
+        fetch_page(&cluster, "h1", &folder, "https://notes.home.lan/").ends_with(" 401")
     });
 }

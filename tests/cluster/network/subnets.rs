@@ -5,7 +5,7 @@ use std::thread;
 
 use ipnet::Ipv4Net;
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 /// One replica on each host.
 const PAGE: &str = r#"services:
@@ -37,7 +37,7 @@ fn differ(subnets: &[(String, Ipv4Net)]) -> bool {
 }
 
 #[test]
-fn hosts_that_join_at_the_same_moment_have_addresses_of_their_own() {
+fn concurrent_joins_get_distinct_subnets() {
     let cluster = Cluster::agents(4);
     cluster.muster("h1", &["init"]).success();
     join(&cluster, "h2", "h2", "h1");
@@ -53,7 +53,7 @@ fn hosts_that_join_at_the_same_moment_have_addresses_of_their_own() {
 }
 
 #[test]
-fn of_two_hosts_with_the_same_addresses_one_moves_with_its_containers() {
+fn subnet_conflict_renumbers_one_host_and_its_containers() {
     let cluster = Cluster::agents(4);
     cluster.muster("h1", &["init", "--pool", POOL]).success();
     join(&cluster, "h2", "h2", "h1");
@@ -78,7 +78,7 @@ fn of_two_hosts_with_the_same_addresses_one_moves_with_its_containers() {
         join(&cluster, host, host, issuer);
     }
     for host in ["h3", "h4"] {
-        wait_for(&format!("a replica runs on {host}"), LATER, || {
+        wait_for(&format!("a replica runs on {host}"), LONG_TIMEOUT, || {
             cluster.containers(host, "page").len() == 1
         });
     }
@@ -94,7 +94,7 @@ fn of_two_hosts_with_the_same_addresses_one_moves_with_its_containers() {
     let before = ["h3", "h4"].map(|host| cluster.containers(host, "page"));
     // Now a subnet is free.
     cluster.muster("h1", &["node", "rm", "lost", "--force"]).success();
-    wait_for("each host has its own subnet", LATER, || {
+    wait_for("each host has its own subnet", LONG_TIMEOUT, || {
         ["h1", "h2", "h3", "h4"].iter().all(|host| {
             cluster.await_alive(host, 4);
             let subnets = subnets(&cluster, host);
@@ -115,7 +115,7 @@ fn of_two_hosts_with_the_same_addresses_one_moves_with_its_containers() {
         // A container finds names, and reaches all replicas.
         let all =
             "for n in $(seq 40); do wget -qO- http://page:8000/ || exit 1; done | sort -u | wc -l";
-        wait_for(&format!("the container on {name} reaches all four"), SOON, || {
+        wait_for(&format!("the container on {name} reaches all four"), SHORT_TIMEOUT, || {
             let found = cluster.exec(&name, &["docker", "exec", &id, "sh", "-c", all]);
             found.code == 0 && found.stdout.trim() == "4"
         });

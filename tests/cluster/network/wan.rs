@@ -4,7 +4,7 @@ use std::path::Path;
 
 use muster::api::{Liveness, Node};
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const IMAGE: &str = "busybox:1";
 
@@ -42,22 +42,24 @@ impl<'c> Stream<'c> {
             cluster.spawn_in(host, "echo", Path::new("/"), &command);
         };
         spawn(to, &["serve"]);
-        wait_for("the server", SOON, || cluster.output_of(to, "echo").contains("listening"));
+        wait_for("the server", SHORT_TIMEOUT, || {
+            cluster.output_of(to, "echo").contains("listening")
+        });
         spawn(
             from,
             &["talk", &inspect(to, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")],
         );
         let stream = Self { cluster, from };
-        stream.continues();
+        stream.await_progress();
         stream
     }
 
     /// Waits until more data has made the round trip on the same connection.
     #[track_caller]
-    fn continues(&self) {
+    fn await_progress(&self) {
         let output = || self.cluster.output_of(self.from, "echo");
         let before = output().lines().count();
-        wait_for("the connection carries data", LATER, || {
+        wait_for("the connection carries data", LONG_TIMEOUT, || {
             assert!(self.cluster.is_running(self.from, "echo"), "it broke: {}", output());
             output().lines().count() > before + 1
         });
@@ -76,7 +78,7 @@ fn await_path(cluster: &Cluster, (a, b): (&str, &str), expected: &str) {
         let route = node(cluster, from, to).route?;
         Some(route.via.map_or("direct".to_owned(), |via| format!("via {via}")))
     };
-    wait_for(&format!("the path between {a} and {b} is {expected}"), LATER, || {
+    wait_for(&format!("the path between {a} and {b} is {expected}"), LONG_TIMEOUT, || {
         [path(a, b), path(b, a)].iter().all(|path| path.as_deref() == Some(expected))
     });
 }
@@ -84,7 +86,7 @@ fn await_path(cluster: &Cluster, (a, b): (&str, &str), expected: &str) {
 /// Waits until `from` sends its packets for `to` directly to an IP address.
 #[track_caller]
 fn await_hop(cluster: &Cluster, (from, to): (&str, &str), ip: &str) {
-    wait_for(&format!("{from} sends to {to} at {ip}"), LATER, || {
+    wait_for(&format!("{from} sends to {to} at {ip}"), LONG_TIMEOUT, || {
         let address = node(cluster, from, to).route.and_then(|route| route.address);
         address.is_some_and(|address| address.ip().to_string() == ip)
     });
@@ -93,7 +95,7 @@ fn await_hop(cluster: &Cluster, (from, to): (&str, &str), ip: &str) {
 /// Waits until `from` shows an IP address for `of`.
 #[track_caller]
 fn await_address(cluster: &Cluster, (from, of): (&str, &str), ip: &str) {
-    wait_for(&format!("{from} shows {of} at {ip}"), LATER, || {
+    wait_for(&format!("{from} shows {of} at {ip}"), LONG_TIMEOUT, || {
         let node = node(cluster, from, of);
         node.address.ip().to_string() == ip && node.liveness == Liveness::Alive
     });
@@ -118,7 +120,7 @@ fn renumber(cluster: &Cluster, host: &str, last: u8) -> String {
 }
 
 #[test]
-fn two_homes_and_a_cloud_server_stay_connected_through_every_kind_of_router() {
+fn hosts_stay_connected_through_every_nat_type() {
     let cluster = Cluster::agents(4);
     cluster.routers(&["connect", "r1", "port-restricted"]);
     cluster.routers(&["connect", "r2", "symmetric"]);
@@ -127,7 +129,7 @@ fn two_homes_and_a_cloud_server_stay_connected_through_every_kind_of_router() {
     }
     cluster.routers(&["exec", "r2", "ip", "link", "set", "wan", "mtu", "1280"]);
     cluster.exec("outside", &["ip", "link", "set", "r2", "mtu", "1280"]).success();
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     let homes = ("h2", "h4");
     await_hop(&cluster, ("h2", "h3"), "192.168.1.13");
     await_path(&cluster, homes, "via h1");
@@ -138,30 +140,31 @@ fn two_homes_and_a_cloud_server_stay_connected_through_every_kind_of_router() {
     let shown = cluster.muster("h2", &["nodes"]);
     assert!(shown.stdout.contains("via h1") && shown.stderr.contains("doctor"), "{shown:?}");
     let report = doctor(&cluster, "h1");
-    for words in ["between `h2` and `h4` is relayed by `h1`", "forward UDP port 7400", "direct, "] {
-        assert!(report.contains(words), "{report}");
+    for message in ["between `h2` and `h4` is relayed by `h1`", "forward UDP port 7400", "direct, "]
+    {
+        assert!(report.contains(message), "{report}");
     }
 
     // Each reconnect also changes the router's address and clears its mappings.
     let address = cluster.routers(&["connect", "r2", "port-restricted"]);
     await_hop(&cluster, homes, &address);
     await_address(&cluster, homes, &address);
-    stream.continues();
+    stream.await_progress();
     for (command, path) in [("block", "via h1"), ("unblock", "direct")] {
         cluster.routers(&[command, "r1", "r2"]);
         await_path(&cluster, homes, path);
-        stream.continues();
+        stream.await_progress();
     }
     for kind in ["restricted", "full-cone"] {
         cluster.routers(&["connect", "r1", "symmetric"]);
         let address = cluster.routers(&["connect", "r2", kind]);
         await_hop(&cluster, homes, &address);
-        stream.continues();
+        stream.await_progress();
     }
 }
 
 #[test]
-fn a_router_that_forwards_a_port_on_request_makes_the_path_direct() {
+fn port_mapping_makes_the_path_direct() {
     let cluster = Cluster::bare(4);
     for (router, host) in [("r1", "h2"), ("r2", "h3"), ("r3", "h4")] {
         cluster.routers(&["connect", router, "symmetric"]);
@@ -172,7 +175,7 @@ fn a_router_that_forwards_a_port_on_request_makes_the_path_direct() {
     }
     ["h1", "h2", "h3"].iter().for_each(|host| cluster.start_agent(host));
     cluster.start_agent_with("h4", &["--no-port-mapping"]);
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     for pair in [("h2", "h4"), ("h3", "h4"), ("h2", "h3")] {
         await_path(&cluster, pair, "direct");
     }
@@ -184,12 +187,12 @@ fn a_router_that_forwards_a_port_on_request_makes_the_path_direct() {
 }
 
 #[test]
-fn hosts_whose_addresses_change_stay_members_and_keep_their_connections() {
+fn address_change_keeps_membership_and_connections() {
     let cluster = Cluster::form(3);
     let stream = Stream::start(&cluster, "h2", "h3");
     for (host, last) in [("h2", 72), ("h3", 73)] {
         let address = renumber(&cluster, host, last);
-        stream.continues();
+        stream.await_progress();
         await_address(&cluster, ("h1", host), &address);
     }
 
@@ -199,11 +202,11 @@ fn hosts_whose_addresses_change_stay_members_and_keep_their_connections() {
     cluster.start_agent("h2");
     await_hop(&cluster, ("h2", "h3"), &other);
     await_address(&cluster, ("h3", "h2"), &own);
-    stream.continues();
+    stream.await_progress();
 }
 
 #[test]
-fn a_dns_name_leads_to_a_host_when_no_known_address_is_left() {
+fn host_is_found_by_dns_when_all_addresses_are_stale() {
     let cluster = Cluster::agents(2);
     let publish = |address: &str| {
         let script =
@@ -218,7 +221,7 @@ fn a_dns_name_leads_to_a_host_when_no_known_address_is_left() {
         "{refused:?}"
     );
     publish(&cluster.address("h1"));
-    cluster.gather(&["--advertise", "home.test"]);
+    cluster.init_and_join(&["--advertise", "home.test"]);
     await_path(&cluster, ("h1", "h2"), "direct");
     cluster.control(&["stop", "h2", "agent", "KILL"]);
     let address = renumber(&cluster, "h1", 71);
@@ -230,20 +233,20 @@ fn a_dns_name_leads_to_a_host_when_no_known_address_is_left() {
 }
 
 #[test]
-fn with_routes_a_new_address_is_followed_and_up_warns_of_hosts_that_are_cut_off() {
+fn direct_overlay_tracks_addresses_and_up_warns_of_unreachable_hosts() {
     let cluster = Cluster::agents(3);
-    cluster.gather(&["--overlay", "direct"]);
+    cluster.init_and_join(&["--overlay", "direct"]);
     let stream = Stream::start(&cluster, "h2", "h3");
     let address = renumber(&cluster, "h3", 73);
     await_address(&cluster, ("h2", "h3"), &address);
-    stream.continues();
+    stream.await_progress();
 
     let up = || cluster.muster_in("h1", &cluster.folder("pair"), &["up"]).stderr;
     let warning = "`on-h2` on `h2` and `on-h3` on `h3` cannot reach each other";
     cluster.control(&["partition", "h2", "h3"]);
-    wait_for("`up` warns", LATER, || up().contains(warning));
+    wait_for("`up` warns", LONG_TIMEOUT, || up().contains(warning));
     cluster.control(&["rejoin", "h2", "h3"]);
-    wait_for("`up` no longer warns", LATER, || !up().contains(warning));
+    wait_for("`up` no longer warns", LONG_TIMEOUT, || !up().contains(warning));
 }
 
 const NAMED_PAGES: &str = r#"
@@ -258,14 +261,14 @@ services:
 "#;
 
 #[test]
-fn a_host_on_a_slow_line_gets_its_own_zone_until_a_faster_network_appears() {
+fn host_on_a_slow_link_gets_its_own_zone_until_a_faster_one_appears() {
     let cluster = Cluster::agents(3);
     cluster.routers(&["line", "h3", "150", "3"]);
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     let zones = || cluster.nodes("h1").into_iter().map(|node| node.zone).collect::<Vec<_>>();
     wait_for(
         "two zones",
-        LATER,
+        LONG_TIMEOUT,
         || matches!(&zones()[..], [Some(a), Some(b), Some(far)] if a == b && a != far),
     );
     cluster.load_everywhere(&[IMAGE]);
@@ -275,9 +278,9 @@ fn a_host_on_a_slow_line_gets_its_own_zone_until_a_faster_network_appears() {
     let only = |host: &str| {
         (0..12).all(|_| cluster.page("h1", 8080).is_some_and(|page| page.trim() == host))
     };
-    wait_for("only the nearby replica answers", LATER, || only(&near));
+    wait_for("only the nearby replica answers", LONG_TIMEOUT, || only(&near));
     cluster.docker(&near, &["stop", &cluster.containers(&near, "web")[0]]);
-    wait_for("the distant replica takes over", LATER, || {
+    wait_for("the distant replica takes over", LONG_TIMEOUT, || {
         cluster.page("h1", 8080).is_some_and(|page| page.trim() == "h3")
     });
     let report = doctor(&cluster, "h1");
@@ -290,5 +293,5 @@ fn a_host_on_a_slow_line_gets_its_own_zone_until_a_faster_network_appears() {
         cluster.routers(&["vlan", &host]);
     }
     await_hop(&cluster, ("h1", "h3"), "10.78.0.13");
-    wait_for("one zone", LATER, || zones().windows(2).all(|pair| pair[0] == pair[1]));
+    wait_for("one zone", LONG_TIMEOUT, || zones().windows(2).all(|pair| pair[0] == pair[1]));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use muster::api::{AppDetail, Liveness, Node};
 
-use super::{Ended, LATER, Lab, SOON, repository_file, wait_for};
+use super::{CommandOutput, LONG_TIMEOUT, Lab, SHORT_TIMEOUT, repository_file, wait_for};
 
 /// The binary under test. It lies in the repository, which every host sees.
 pub(crate) const MUSTER: &str = env!("CARGO_BIN_EXE_muster");
@@ -30,13 +30,13 @@ impl Cluster {
     /// Returns one cluster of `n_hosts` hosts.
     pub(crate) fn form(n_hosts: usize) -> Self {
         let cluster = Self::agents(n_hosts);
-        cluster.gather(&[]);
+        cluster.init_and_join(&[]);
         cluster
     }
 
     /// Joins all hosts into one cluster. `options` are passed to `init`.
     #[track_caller]
-    pub(crate) fn gather(&self, options: &[&str]) {
+    pub(crate) fn init_and_join(&self, options: &[&str]) {
         let hosts = self.hosts();
         self.muster("h1", &[&["init"], options].concat()).success();
         for host in &hosts[1..] {
@@ -67,17 +67,17 @@ impl Cluster {
 
     /// Starts an agent with extra options, and waits until it answers.
     pub(crate) fn start_agent_with(&self, host: &str, options: &[&str]) {
-        self.start_program(host, MUSTER, options);
+        self.start_binary(host, MUSTER, options);
     }
 
     /// Starts an agent from any muster binary, and waits until it answers.
-    pub(crate) fn start_program(&self, host: &str, program: &str, options: &[&str]) {
+    pub(crate) fn start_binary(&self, host: &str, program: &str, options: &[&str]) {
         // Many labs share few cores. Without priority, agents would miss each other's probes.
         let nice = repository_file("tests/lab/nice.sh");
         let agent = [nice.to_str().expect("the path is text"), "-10", program, "agent"];
         self.spawn_in(host, "agent", Path::new("/"), &[&agent, options].concat());
         let socket = self.docker_socket(host).0.join("run/muster.sock");
-        wait_for(&format!("the agent of {host} answers"), SOON, || {
+        wait_for(&format!("the agent of {host} answers"), SHORT_TIMEOUT, || {
             socket.exists()
                 && !self.exec(host, &[program, "nodes"]).stderr.contains("/run/muster.sock")
         });
@@ -90,22 +90,22 @@ impl Cluster {
     }
 
     /// Runs `muster` on a host.
-    pub(crate) fn muster(&self, host: &str, arguments: &[&str]) -> Ended {
+    pub(crate) fn muster(&self, host: &str, arguments: &[&str]) -> CommandOutput {
         self.exec(host, &[&[MUSTER], arguments].concat())
     }
 
     /// Runs `muster` in a folder on a host.
-    pub(crate) fn muster_in(&self, host: &str, folder: &Path, arguments: &[&str]) -> Ended {
+    pub(crate) fn muster_in(&self, host: &str, folder: &Path, arguments: &[&str]) -> CommandOutput {
         self.exec_in(host, folder, &[&[MUSTER], arguments].concat())
     }
 
     /// Runs a shell command in a folder on a host. `MUSTER` stands for the binary.
-    pub(crate) fn shell(&self, host: &str, folder: &Path, line: &str) -> Ended {
+    pub(crate) fn shell(&self, host: &str, folder: &Path, line: &str) -> CommandOutput {
         self.exec_in(host, folder, &["sh", "-c", &line.replace("MUSTER", MUSTER)])
     }
 
     /// Runs a shell command as an operator outside the hosts, with a home directory in `folder`.
-    pub(crate) fn operator(&self, folder: &Path, line: &str) -> Ended {
+    pub(crate) fn operator(&self, folder: &Path, line: &str) -> CommandOutput {
         let home = folder.join("home");
         let home = home.display();
         self.shell("outside", folder, &format!("mkdir -p {home}; export HOME={home}; {line}"))
@@ -127,7 +127,7 @@ impl Cluster {
     /// Waits until a host sees `n_hosts` live hosts.
     #[track_caller]
     pub(crate) fn await_alive(&self, host: &str, n_hosts: usize) -> Duration {
-        wait_for(&format!("{host} sees {n_hosts} live hosts"), SOON, || {
+        wait_for(&format!("{host} sees {n_hosts} live hosts"), SHORT_TIMEOUT, || {
             let text = self.muster(host, &["nodes", "--json"]).stdout;
             serde_json::from_str::<Vec<Node>>(&text).is_ok_and(|nodes| {
                 nodes.iter().filter(|node| node.liveness == Liveness::Alive).count() == n_hosts
@@ -138,7 +138,7 @@ impl Cluster {
     /// Waits until a host reports that an app has settled.
     #[track_caller]
     pub(crate) fn await_settled(&self, host: &str, app: &str) -> Duration {
-        wait_for(&format!("`{app}` is settled"), LATER, || {
+        wait_for(&format!("`{app}` is settled"), LONG_TIMEOUT, || {
             self.ps(host, app).is_some_and(|detail| detail.settled)
         })
     }
@@ -154,7 +154,7 @@ impl Cluster {
     pub(crate) fn docker_exec(&self, host: &str, service: &str, script: &str) -> String {
         let id = self.containers(host, service).remove(0);
         let mut last = None;
-        wait_for("the container is not paused", SOON, || {
+        wait_for("the container is not paused", SHORT_TIMEOUT, || {
             let ended = last.insert(self.exec(host, &["docker", "exec", &id, "sh", "-c", script]));
             ended.code == 0 || !format!("{}{}", ended.stdout, ended.stderr).contains("paused")
         });
@@ -181,7 +181,7 @@ impl Cluster {
 
     /// The one host where a Service runs, and one where it does not.
     #[track_caller]
-    pub(crate) fn sides_of(&self, service: &str) -> [String; 2] {
+    pub(crate) fn host_and_other(&self, service: &str) -> [String; 2] {
         let there = self.host_of(service);
         let elsewhere = self.hosts().into_iter().find(|host| *host != there);
         [there, elsewhere.expect("there are two")]

@@ -14,8 +14,8 @@ use std::{fs, thread};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tempfile::TempDir;
 
-use super::process::{Ended, in_lab, repository_file, run, with_timeout};
-use super::{LATER, Slot, skip};
+use super::process::{CommandOutput, in_lab, repository_file, run, with_timeout};
+use super::{LONG_TIMEOUT, Slot, skip};
 
 /// The unit of CPU times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -48,7 +48,7 @@ impl Lab {
         let store = run(in_lab(&slot.name, script("images.sh")).arg("store")).success().into();
         let lab = Self {
             folder: TempDir::new().expect("there is room for temporary files"),
-            warden: Some(warden(&slot.name)),
+            warden: Some(spawn_reaper(&slot.name)),
             n_hosts,
             store,
             inits: Mutex::default(),
@@ -127,13 +127,13 @@ impl Lab {
 
     /// Runs a program in a host.
     #[track_caller]
-    pub(crate) fn exec(&self, host: &str, command: &[&str]) -> Ended {
+    pub(crate) fn exec(&self, host: &str, command: &[&str]) -> CommandOutput {
         self.exec_in(host, self.folder.path(), command)
     }
 
     /// Runs a program in a host, in a folder of the machine. This is `lab.sh exec` without the cost of a shell.
     #[track_caller]
-    pub(crate) fn exec_in(&self, host: &str, folder: &Path, command: &[&str]) -> Ended {
+    pub(crate) fn exec_in(&self, host: &str, folder: &Path, command: &[&str]) -> CommandOutput {
         let init = self.init(host).unwrap_or_else(|| panic!("`{host}` is switched off"));
         let mut enter = with_timeout(self.name(), "nsenter");
         enter.args(["--target", &init, "--net", "--mount", "--uts", "--ipc", "--pid"]);
@@ -177,7 +177,7 @@ impl Lab {
         let filters = utf8_percent_encode(&filters, NON_ALPHANUMERIC);
         let socket = format!("{}/run/docker.sock", self.root(host));
         let mut stream = UnixStream::connect(socket).expect("Docker runs");
-        stream.set_read_timeout(Some(LATER)).expect("the timeout is valid");
+        stream.set_read_timeout(Some(LONG_TIMEOUT)).expect("the timeout is valid");
         let request = format!("GET /containers/json?filters={filters} HTTP/1.0\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("Docker reads requests");
         let mut response = String::new();
@@ -281,7 +281,7 @@ fn script(name: &str) -> PathBuf {
 }
 
 /// Starts a process that removes the lab when we close its input, or when we die.
-fn warden(lab: &str) -> Child {
+fn spawn_reaper(lab: &str) -> Child {
     let mut command = in_lab(lab, "sh");
     command.args(["-c", "cat >/dev/null; exec \"$0\" down"]).arg(script("lab.sh"));
     // In a group of its own, so that it survives a Ctrl-C that is meant for the tests.

@@ -13,9 +13,9 @@ mod wait;
 
 pub(crate) use cluster::{Cluster, MUSTER, example};
 pub(crate) use lab::Lab;
-pub(crate) use page::{HOSTS, PAGE, PORT, each_replica_runs_once, started};
-pub(crate) use process::{Ended, fetch, released, repository_file};
+pub(crate) use page::{HOSTS, PAGE, PORT, assert_no_duplicates, start_times};
+pub(crate) use process::{CommandOutput, fetch, released, repository_file};
 pub(crate) use skip::skip;
 pub(crate) use slot::Slot;
-pub(crate) use visitors::Visitors;
-pub(crate) use wait::{LATER, SOON, holds_for, wait_for};
+pub(crate) use visitors::LoadGenerator;
+pub(crate) use wait::{LONG_TIMEOUT, SHORT_TIMEOUT, holds_for, wait_for};

@@ -20,7 +20,7 @@ pub(crate) const PAGE: &str = "services:
 ";
 
 /// Asserts that each replica runs once, based on the labels of the running containers.
-pub(crate) fn each_replica_runs_once(cluster: &Cluster) {
+pub(crate) fn assert_no_duplicates(cluster: &Cluster) {
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
     for host in HOSTS {
         let format = "{{.Label \"muster.replica\"}}";
@@ -35,7 +35,7 @@ pub(crate) fn each_replica_runs_once(cluster: &Cluster) {
 }
 
 /// The running containers of Services on a host, with the moment each was started.
-pub(crate) fn started(cluster: &Cluster, host: &str, services: &[&str]) -> Vec<String> {
+pub(crate) fn start_times(cluster: &Cluster, host: &str, services: &[&str]) -> Vec<String> {
     let ids = services.iter().flat_map(|service| cluster.containers(host, service));
     let ids: Vec<String> = ids.collect();
     let mut command = vec!["inspect", "-f", "{{.Name}} {{.Id}} {{.State.StartedAt}}"];

@@ -14,18 +14,18 @@ const TIMEOUT_SECONDS: &str = "240";
 const TIMED_OUT: i32 = 124;
 
 /// The variables that commands inherit. A proxy or a `COMPOSE_FILE` of whoever runs the tests must not apply.
-const INHERITED: [&str; 6] =
+const INHERITED_ENV: [&str; 6] =
     ["PATH", "HOME", "TMPDIR", "MUSTER_LAB_DIR", "MUSTER_IMAGE_CACHE", "MUSTER_ENGINE_CACHE"];
 
 /// How a command ended and what it wrote.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Ended {
+impl CommandOutput {
     /// Returns the trimmed standard output of a command that must succeed.
     #[track_caller]
     pub(crate) fn success(self) -> String {
@@ -41,7 +41,8 @@ pub(crate) fn repository_file(path: &str) -> PathBuf {
 /// Returns a command without a timeout for the lab with this name.
 pub(super) fn in_lab(lab: &str, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    let inherited = std::env::vars_os().filter(|(name, _)| INHERITED.iter().any(|it| name == it));
+    let inherited =
+        std::env::vars_os().filter(|(name, _)| INHERITED_ENV.iter().any(|it| name == it));
     command.env_clear().envs(inherited).env("MUSTER_LAB_NAME", lab).env("NO_COLOR", "1");
     command.stdin(Stdio::null());
     command
@@ -55,12 +56,12 @@ pub(super) fn with_timeout(lab: &str, program: impl AsRef<OsStr>) -> Command {
 }
 
 #[track_caller]
-pub(super) fn run(command: &mut Command) -> Ended {
+pub(super) fn run(command: &mut Command) -> CommandOutput {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let by_signal = || 128 + output.status.signal().expect("it has no exit code");
     let code = output.status.code().unwrap_or_else(by_signal);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let ended = Ended { code, stdout: text(&output.stdout), stderr: text(&output.stderr) };
+    let ended = CommandOutput { code, stdout: text(&output.stdout), stderr: text(&output.stderr) };
     assert!(code != TIMED_OUT, "timed out: {command:?}\n{ended:?}");
     ended
 }

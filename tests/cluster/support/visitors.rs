@@ -11,42 +11,42 @@ use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::{Lab, SOON, wait_for};
+use super::{Lab, SHORT_TIMEOUT, wait_for};
 
 /// Between two rounds, each with one request per host.
-const PAUSE: Duration = Duration::from_millis(80);
+const ROUND_INTERVAL: Duration = Duration::from_millis(80);
 
 /// TCP retransmits after 1, 3 and 7 s, so a lost packet is not a failure.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Background clients, which stop when dropped.
-pub(crate) struct Visitors {
-    visits: Arc<Mutex<Visits>>,
+pub(crate) struct LoadGenerator {
+    visits: Arc<Mutex<RequestStats>>,
     stop: Sender<()>,
     thread: JoinHandle<()>,
 }
 
 /// The results so far.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Visits {
+pub(crate) struct RequestStats {
     pub(crate) served: usize,
     /// One line for each failed request.
     pub(crate) failures: Vec<String>,
 }
 
-impl Visitors {
+impl LoadGenerator {
     /// Requests `http://HOST:PORT/` from these hosts in turn. Returns after the first response.
-    pub(crate) fn come(lab: &Lab, hosts: &[&str], port: u16) -> Self {
+    pub(crate) fn start(lab: &Lab, hosts: &[&str], port: u16) -> Self {
         let address = |host: &&str| SocketAddr::new(lab.address(host).parse().expect("IP"), port);
         let addresses: Vec<SocketAddr> = hosts.iter().map(address).collect();
         let outside = File::open(lab.network_namespace("outside", "1")).expect("the lab runs");
-        let visits = Arc::<Mutex<Visits>>::default();
+        let visits = Arc::<Mutex<RequestStats>>::default();
         let (results, (stop, stopped)) = (Arc::clone(&visits), mpsc::channel());
         let thread = thread::spawn(move || {
             let entered =
                 move_into_link_name_space(outside.as_fd(), Some(LinkNameSpaceType::Network));
             entered.expect("root can enter it");
-            while stopped.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(ROUND_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 for address in &addresses {
                     let result = get(*address);
                     results.lock().expect("nobody panics with it").record(*address, result);
@@ -58,18 +58,20 @@ impl Visitors {
         visitors
     }
 
-    pub(crate) fn visits(&self) -> Visits {
+    pub(crate) fn stats(&self) -> RequestStats {
         self.visits.lock().expect("nobody panics with it").clone()
     }
 
     /// Waits until `count` requests have succeeded in total.
     #[track_caller]
     pub(crate) fn await_served(&self, count: usize) {
-        wait_for(&format!("{count} pages are served"), SOON, || self.visits().served >= count);
+        wait_for(&format!("{count} pages are served"), SHORT_TIMEOUT, || {
+            self.stats().served >= count
+        });
     }
 
     /// Stops them after the current round.
-    pub(crate) fn leave(self) -> Visits {
+    pub(crate) fn finish(self) -> RequestStats {
         let Self { visits, stop, thread } = self;
         drop(stop);
         thread.join().expect("the visitors do not panic");
@@ -77,7 +79,7 @@ impl Visitors {
     }
 }
 
-impl Visits {
+impl RequestStats {
     pub(crate) fn failed(&self) -> usize {
         self.failures.len()
     }
@@ -98,8 +100,8 @@ impl Visits {
 }
 
 fn get(address: SocketAddr) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    let mut stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let request = format!("GET / HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();

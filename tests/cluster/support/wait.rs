@@ -4,12 +4,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Timeout for operations that take a second on an idle machine.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for operations that start containers sequentially on a busy machine.
-pub(crate) const LATER: Duration = Duration::from_secs(180);
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(180);
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Polls until the condition holds, and returns how long that took.
 ///
@@ -28,7 +28,7 @@ pub(crate) fn wait_for(
             return began.elapsed();
         }
         assert!(began.elapsed() < timeout, "not within {timeout:?}: {what}");
-        pause(began, polled);
+        back_off(began, polled);
     }
 }
 
@@ -38,13 +38,13 @@ pub(crate) fn holds_for(time: Duration, mut assert: impl FnMut()) {
     while began.elapsed() < time {
         let polled = Instant::now();
         assert();
-        pause(began, polled);
+        back_off(began, polled);
     }
     assert();
 }
 
 /// Backs off for long waits and expensive polls, which would otherwise take the CPU from what they wait for.
-fn pause(began: Instant, polled: Instant) {
+fn back_off(began: Instant, polled: Instant) {
     let pause = (began.elapsed() / 8).max(polled.elapsed() * 2);
-    thread::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+    thread::sleep(pause.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
 }

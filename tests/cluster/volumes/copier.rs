@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 
 use rustix::fs::{XattrFlags, setxattr};
 
-use crate::support::{Cluster, LATER, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, wait_for};
 
 const FILES: &str = "services:
   files:
@@ -29,18 +29,18 @@ const CREATE: &str = "mkdir -p a/$p b/$p; echo deep >b/$p/file; mv b a/$p
     touch -d '1985-10-26 08:15:00' */version; mv new current";
 
 #[test]
-fn long_paths_holes_and_replaced_files_reach_a_standby_copy_and_move() {
+fn standby_and_move_copy_long_paths_sparse_and_replaced_files() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("shop", FILES);
     cluster.muster_in("h1", &folder, &["up"]).success();
-    let [first, second] = cluster.sides_of("files");
+    let [first, second] = cluster.host_and_other("files");
     let run =
         |host: &str, line: &str| cluster.docker_exec(host, "files", &format!("{PRELUDE}; {line}"));
     let await_version = |version: &str| {
         let path = "/var/lib/docker/volumes/shop_data.standby/_data/shop_data/current/version";
         let found = || cluster.exec(&second, &["cat", path]).stdout;
-        wait_for("the version in the standby copy", LATER, || found().trim() == version);
+        wait_for("the version in the standby copy", LONG_TIMEOUT, || found().trim() == version);
     };
     run(&first, CREATE);
     await_version("1.2.3");
@@ -48,14 +48,16 @@ fn long_paths_holes_and_replaced_files_reach_a_standby_copy_and_move() {
     await_version("1.2.4");
 
     cluster.muster("h1", &["volume", "mv", "shop_data", &second]).success();
-    wait_for("the service has moved", LATER, || cluster.spread(&[&second], "files").len() == 1);
+    wait_for("the service has moved", LONG_TIMEOUT, || {
+        cluster.spread(&[&second], "files").len() == 1
+    });
     let check = "mv a/$p/b .; cat b/$p/file current/version; tail -c 4 disk; stat -c %s disk
         [ $(stat -c %b disk) -lt 1000 ]";
     assert_eq!(run(&second, check).trim(), "deep\n1.2.4\nend\n214748364804");
 }
 
 #[test]
-fn a_folder_of_a_laptop_keeps_its_holes_and_warns_about_attributes() {
+fn upload_keeps_files_sparse_and_warns_about_attributes() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1"]);
     let service = FILES.split("\nvolumes:").next().expect("there is a first part");

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use muster::api::PlanPreview;
 
-use crate::support::{Cluster, HOSTS, LATER, SOON, wait_for};
+use crate::support::{Cluster, HOSTS, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 /// Its volumes have no names; the image declares `/own`.
 const DIARY: &str = "services:
@@ -97,25 +97,25 @@ volumes:
 }
 
 #[test]
-fn services_run_where_their_data_is_whichever_host_is_asked() {
+fn services_are_placed_with_their_data_from_any_host() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["busybox:1"]);
-    an_external_volume_is_found(&cluster);
-    a_changed_service_stays_with_its_folder(&cluster);
-    a_renamed_volume_is_named(&cluster);
-    services_that_share_files_run_on_one_host(&cluster);
-    a_volume_on_a_file_server_ties_nobody_to_a_host(&cluster);
-    a_service_moves_if_several_hosts_mount_its_path(&cluster);
-    nothing_starts_without_the_data_of_a_dead_host(&cluster);
+    check_external_volume(&cluster);
+    check_update_stays_with_folder(&cluster);
+    check_renamed_volume(&cluster);
+    check_shared_files_colocate(&cluster);
+    check_network_volume_is_unpinned(&cluster);
+    check_shared_mount_failover(&cluster);
+    check_data_on_dead_host(&cluster);
 }
 
-fn an_external_volume_is_found(cluster: &Cluster) {
+fn check_external_volume(cluster: &Cluster) {
     let folder = cluster.compose("photos", PHOTOS);
     let missing = cluster.muster_in("h1", &folder, &["up"]);
     assert_eq!(missing.code, 1, "{missing:?}");
-    let words = "the external volume `family-photos`, which does not exist on any host\n  hint: \
+    let message = "the external volume `family-photos`, which does not exist on any host\n  hint: \
                  create it";
-    assert!(missing.stderr.contains(words), "{missing:?}");
+    assert!(missing.stderr.contains(message), "{missing:?}");
     cluster.docker("h3", &["volume", "create", "family-photos"]);
     fill(cluster, "h3", "family-photos");
     let plan = cluster.muster_in("h1", &folder, &["plan"]);
@@ -135,11 +135,11 @@ fn an_external_volume_is_found(cluster: &Cluster) {
     let album = cluster.compose("album", &PHOTOS.replace("family-photos", "wedding"));
     let unclear = cluster.muster_in("h1", &album, &["up"]);
     assert_eq!(unclear.code, 1, "{unclear:?}");
-    let words = [
+    let message = [
         "mounts `wedding`, whose content differs between `h2` (last change ",
         "node.hostname == h3",
     ];
-    assert!(words.iter().all(|words| unclear.stderr.contains(words)), "{unclear:?}");
+    assert!(message.iter().all(|message| unclear.stderr.contains(message)), "{unclear:?}");
     assert!(cluster.ps("h1", "album").is_none(), "nothing was changed");
     let chosen = PHOTOS.replace("family-photos", "wedding").replace(
         "    stop_signal",
@@ -157,7 +157,7 @@ fn fill(cluster: &Cluster, host: &str, volume: &str) {
     cluster.docker(host, &["run", "--rm", "-v", &mount, "busybox:1", "sh", "-c", &write]);
 }
 
-fn a_changed_service_stays_with_its_folder(cluster: &Cluster) {
+fn check_update_stays_with_folder(cluster: &Cluster) {
     let folder = cluster.compose("notes", &notes("blue"));
     cluster.muster_in("h3", &folder, &["up"]).success();
     cluster.compose("notes", &notes("green"));
@@ -184,23 +184,23 @@ fn starts(cluster: &Cluster) -> String {
     cluster.exec("h3", &["cat", &format!("{FOLDER}/starts")]).stdout
 }
 
-fn a_renamed_volume_is_named(cluster: &Cluster) {
+fn check_renamed_volume(cluster: &Cluster) {
     let folder = cluster.compose("diary", &diary("db"));
     cluster.muster_in("h1", &folder, &["up"]).success();
     let host = cluster.host_of("diary");
     cluster.compose("diary", &diary("data"));
-    let words = format!(
+    let message = format!(
         "note: `diary_data` replaces `diary_db` and starts empty; the data of `diary_db` stays on \
          `{host}`\n  hint: to keep using its data, set `name: diary_db` for the volume `data`\n"
     );
     for command in ["plan", "up"] {
         let ended = cluster.muster_in("h2", &folder, &[command]);
-        assert!(ended.stderr.contains(&words), "{ended:?}");
+        assert!(ended.stderr.contains(&message), "{ended:?}");
     }
     cluster.muster("h1", &["down", "-p", "diary"]).success();
 }
 
-fn services_that_share_files_run_on_one_host(cluster: &Cluster) {
+fn check_shared_files_colocate(cluster: &Cluster) {
     let folder = cluster.compose("shop", SHOP);
     std::fs::write(folder.join("httpd.conf"), "H:/static\n").expect("the folder is ours");
     // In the lab's folder, every host would have the project.
@@ -211,7 +211,7 @@ fn services_that_share_files_run_on_one_host(cluster: &Cluster) {
     on("h2", "MUSTER up").success();
     let hosts = ["app", "worker", "proxy"].map(|service| cluster.host_of(service));
     assert!(hosts.iter().all(|host| *host == hosts[0]), "{hosts:?}");
-    wait_for("the proxy serves the file of the app", SOON, || {
+    wait_for("the proxy serves the file of the app", SHORT_TIMEOUT, || {
         cluster.page("h1", 8080).is_some_and(|page| page == "hello\n")
     });
     // A copy of the project on another host is the same project.
@@ -220,7 +220,7 @@ fn services_that_share_files_run_on_one_host(cluster: &Cluster) {
     cluster.muster("h1", &["down", "-p", "shop"]).success();
 }
 
-fn a_volume_on_a_file_server_ties_nobody_to_a_host(cluster: &Cluster) {
+fn check_network_volume_is_unpinned(cluster: &Cluster) {
     let nfs = "driver: local, driver_opts: { type: nfs, o: 'addr=10.0.0.5,rw', device: ':/media' }";
     let folder = cluster.compose("media", &media(nfs));
     let plan = cluster.muster_in("h1", &folder, &["plan", "--json"]);
@@ -236,7 +236,7 @@ fn a_volume_on_a_file_server_ties_nobody_to_a_host(cluster: &Cluster) {
     for host in HOSTS {
         let [script, server] = [&script, &server].map(|path| path.to_str().expect("it is plain"));
         cluster.spawn_in(host, "nas", &folder, &["python3", script, socket, server]);
-        wait_for("the plugin answers", SOON, || {
+        wait_for("the plugin answers", SHORT_TIMEOUT, || {
             cluster.exec(host, &["test", "-S", socket]).code == 0
         });
     }
@@ -255,7 +255,7 @@ fn a_volume_on_a_file_server_ties_nobody_to_a_host(cluster: &Cluster) {
     cluster.muster("h1", &["down", "-p", "media"]).success();
 }
 
-fn a_service_moves_if_several_hosts_mount_its_path(cluster: &Cluster) {
+fn check_shared_mount_failover(cluster: &Cluster) {
     const SHARE: &str = "/var/lib/muster/share";
     let server = cluster.folder("files");
     let mount = |host: &str| {
@@ -274,7 +274,7 @@ fn a_service_moves_if_several_hosts_mount_its_path(cluster: &Cluster) {
     let first = cluster.host_of("files");
     let other = if first == "h1" { "h2" } else { "h1" };
     cluster.control(&["kill", &first]);
-    wait_for("it runs on the other host that mounts the path", LATER, || {
+    wait_for("it runs on the other host that mounts the path", LONG_TIMEOUT, || {
         cluster.spread(&[other], "files").len() == 1
     });
     let starts = std::fs::read_to_string(server.join("starts")).expect("it has written it");
@@ -285,14 +285,14 @@ fn a_service_moves_if_several_hosts_mount_its_path(cluster: &Cluster) {
     cluster.await_alive(other, 3);
 }
 
-/// Goes on with what [`a_changed_service_stays_with_its_folder`] left.
-fn nothing_starts_without_the_data_of_a_dead_host(cluster: &Cluster) {
+/// Goes on with what [`check_update_stays_with_folder`] left.
+fn check_data_on_dead_host(cluster: &Cluster) {
     cluster.control(&["kill", "h3"]);
     let folder = cluster.compose("notes", &notes("red"));
     cluster.muster_in("h1", &folder, &["up", "--detach"]).success();
     cluster.await_alive("h1", 2);
     let expected = format!("`{FOLDER}` is on `h3`, which does not respond");
-    wait_for("it is said where the data is", LATER, || {
+    wait_for("it is said where the data is", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", "notes").map(|app| app.replicas).unwrap_or_default();
         replicas.into_iter().any(|replica| replica.reason.as_ref() == Some(&expected))
     });
@@ -303,23 +303,23 @@ fn nothing_starts_without_the_data_of_a_dead_host(cluster: &Cluster) {
     // Services that can start do so, and the output says what is unknown.
     let diary = cluster.compose("journal", &diary("db"));
     let ended = cluster.muster_in("h1", &diary, &["up"]);
-    let words =
+    let message =
         "`journal_db` is not on any host that responded, and starts empty; `h3` did not respond";
-    assert!(ended.code == 0 && ended.stderr.contains(words), "{ended:?}");
+    assert!(ended.code == 0 && ended.stderr.contains(message), "{ended:?}");
     assert_eq!(cluster.spread(&["h1", "h2"], "notes").len(), 0);
 
     // It is back with its data.
     cluster.control(&["boot", "h3"]);
     cluster.start_agent("h3");
-    wait_for("the new version runs with the data", LATER, || {
+    wait_for("the new version runs with the data", LONG_TIMEOUT, || {
         let starts = starts(cluster);
         starts.starts_with("blue\ngreen\nblue\n") && starts.ends_with("red\n")
     });
-    wait_for("it runs there alone", SOON, || cluster.spread(&HOSTS, "notes").len() == 1);
+    wait_for("it runs there alone", SHORT_TIMEOUT, || cluster.spread(&HOSTS, "notes").len() == 1);
 }
 
 #[test]
-fn data_in_volumes_without_a_name_outlives_its_container() {
+fn anonymous_volumes_outlive_their_container() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.folder("diary");
@@ -329,7 +329,7 @@ fn data_in_volumes_without_a_name_outlives_its_container() {
     write("Dockerfile", "FROM busybox:1\nVOLUME /own\n");
     cluster.exec_in("h1", &folder, &["docker", "build", "-q", "-t", "diary:1", "."]).success();
     let pages = |expected: &str| {
-        let [there, other] = cluster.sides_of("diary");
+        let [there, other] = cluster.host_and_other("diary");
         let container = &cluster.containers(&there, "diary")[0];
         for path in ["/own/pages", "/data/pages"] {
             let text = cluster.docker(&there, &["exec", container, "cat", path]);
@@ -352,7 +352,7 @@ fn data_in_volumes_without_a_name_outlives_its_container() {
     muster(&["up"]);
     pages("two");
     muster(&["down"]);
-    wait_for("the volumes are gone", SOON, || {
+    wait_for("the volumes are gone", SHORT_TIMEOUT, || {
         HOSTS[..2].iter().all(|host| cluster.docker(host, &["volume", "ls", "-q"]).is_empty())
     });
 }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::support::{Cluster, LATER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, wait_for};
 
 const DOCKER_ROOT: &str = "/var/lib/docker";
 const VOLUMES_DIR: &str = "/var/lib/docker/volumes";
@@ -46,12 +46,14 @@ fn only_a_full_volume_disk_deletes_old_data_early() {
     // h1 starts first, so any deletion there is due before the one on h2.
     cluster.start_agent("h1");
     cluster.start_agent("h2");
-    cluster.gather(&[]);
-    wait_for("both disks are full", SOON, || cluster.nodes("h1").iter().all(|node| node.disk_full));
+    cluster.init_and_join(&[]);
+    wait_for("both disks are full", SHORT_TIMEOUT, || {
+        cluster.nodes("h1").iter().all(|node| node.disk_full)
+    });
 
-    wait_for("expired data is deleted", SOON, || !exists("h1", &expired));
-    wait_for("the oldest data on h2 is deleted", LATER, || !exists("h2", &older));
-    wait_for("both deletions are reported", SOON, || {
+    wait_for("expired data is deleted", SHORT_TIMEOUT, || !exists("h1", &expired));
+    wait_for("the oldest data on h2 is deleted", LONG_TIMEOUT, || !exists("h2", &older));
+    wait_for("both deletions are reported", SHORT_TIMEOUT, || {
         let events = cluster.muster("h1", &["events", "--since", "1h"]).success();
         events.contains(&expired) && events.contains(&older)
     });

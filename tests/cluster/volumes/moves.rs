@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 
 pub(crate) const DATABASE: &str = "services:
   db:
@@ -28,7 +28,7 @@ pub(crate) fn sql(cluster: &Cluster, folder: &Path, text: &str) -> String {
 #[track_caller]
 pub(crate) fn exec_in_db(cluster: &Cluster, folder: &Path, command: &[&str]) -> String {
     let mut last = None;
-    wait_for("the service has started", SOON, || {
+    wait_for("the service has started", SHORT_TIMEOUT, || {
         let ended = cluster.muster_in("h1", folder, &[&["exec", "-T", "db"], command].concat());
         !last.insert(ended).stderr.contains("is starting")
     });
@@ -44,7 +44,7 @@ pub(crate) fn confirmed(folder: &Path) -> Vec<u32> {
 }
 
 #[test]
-fn a_database_moves_with_everything_it_has_confirmed() {
+fn database_move_keeps_all_acknowledged_writes() {
     let cluster = Cluster::form(2);
     cluster.load("h1", &["postgres:15"]);
     let folder = cluster.compose("shop", DATABASE);
@@ -53,9 +53,9 @@ fn a_database_moves_with_everything_it_has_confirmed() {
     sql(&cluster, &folder, "CREATE TABLE ballast AS SELECT generate_series(1, 200000) AS n");
     let writer = WRITER.replace("MUSTER", MUSTER);
     cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
-    wait_for("the first write", SOON, || folder.join("confirmed").exists());
+    wait_for("the first write", SHORT_TIMEOUT, || folder.join("confirmed").exists());
 
-    let [from, to] = cluster.sides_of("db");
+    let [from, to] = cluster.host_and_other("db");
     cluster.muster("h1", &["node", "drain", &to]).success();
     let refused = cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &to]);
     assert!(refused.stderr.contains("`db` cannot run on host"), "{refused:?}");
@@ -67,7 +67,7 @@ fn a_database_moves_with_everything_it_has_confirmed() {
     assert!(list.contains(&format!("old copy; `{to}` has the current one")), "{list}");
 
     let before = confirmed(&folder).len();
-    wait_for("more writes", LATER, || confirmed(&folder).len() > before + 5);
+    wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > before + 5);
     let refused = cluster.muster_in("h1", &folder, &["volume", "mv", "shop_data", &from]);
     assert!(refused.stderr.contains("already has a volume"), "{refused:?}");
     let back = ["volume", "mv", "--replace", "shop_data", &from];
@@ -75,7 +75,7 @@ fn a_database_moves_with_everything_it_has_confirmed() {
     assert_eq!(cluster.host_of("db"), from);
 
     std::fs::write(folder.join("stop"), "").expect("the folder is ours");
-    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    wait_for("the writer ends", SHORT_TIMEOUT, || !cluster.is_running("h1", "writer"));
     let confirmed = confirmed(&folder);
     assert!(confirmed.len() > 10, "{confirmed:?}");
     let there = sql(&cluster, &folder, "SELECT n FROM log");

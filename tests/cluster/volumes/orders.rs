@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::support::{Cluster, Ended, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, CommandOutput, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 use crate::volumes::moves::exec_in_db;
 
 /// A service that takes a while to stop if it finds the file `slow`.
@@ -27,12 +27,12 @@ impl<'a> App<'a> {
         Self { cluster, folder: cluster.compose(name, text) }
     }
 
-    fn run(&self, line: &str) -> Ended {
+    fn run(&self, line: &str) -> CommandOutput {
         self.cluster.muster_in("h1", &self.folder, &line.split(' ').collect::<Vec<_>>())
     }
 
     #[track_caller]
-    fn refuses(&self, line: &str, why: &str) {
+    fn assert_refused(&self, line: &str, why: &str) {
         let ended = self.run(line);
         assert!(ended.code != 0 && ended.stderr.contains(why), "{line}: {ended:?}");
     }
@@ -62,7 +62,7 @@ impl<'a> App<'a> {
     #[track_caller]
     fn await_volume(&self, host: &str, state: &str) -> String {
         let mut name = None;
-        wait_for(&format!("{host} has a volume with `{state}`"), LATER, || {
+        wait_for(&format!("{host} has a volume with `{state}`"), LONG_TIMEOUT, || {
             let list = self.run("volume ls").stdout;
             let found = list
                 .lines()
@@ -77,7 +77,7 @@ impl<'a> App<'a> {
     #[track_caller]
     fn await_copy(&self, word: &str) {
         let log = "/var/lib/docker/volumes/shop_data.standby/_data/shop_data/log";
-        wait_for("the copy is up to date", LATER, || {
+        wait_for("the copy is up to date", LONG_TIMEOUT, || {
             self.cluster.exec("h1", &["grep", word, log]).code == 0
         });
         self.await_volume("h1", "standby copy from `h2`");
@@ -85,7 +85,9 @@ impl<'a> App<'a> {
 
     fn switch_off_h2(&self) {
         self.cluster.control(&["kill", "h2"]);
-        wait_for("h2 is dead", LATER, || self.run("volume promote --dry-run shop_data").code == 0);
+        wait_for("h2 is dead", LONG_TIMEOUT, || {
+            self.run("volume promote --dry-run shop_data").code == 0
+        });
     }
 }
 
@@ -95,13 +97,13 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     cluster.load_everywhere(&["busybox:1"]);
     let shop = App::new(&cluster, "shop", SHOP);
     shop.run("up --no-monitor").success();
-    let [first, second] = cluster.sides_of("db");
+    let [first, second] = cluster.host_and_other("db");
     let volumes = |host: &str| cluster.docker(host, &["volume", "ls", "-q"]);
     shop.append("one");
 
     // The temporary name of a move may be taken.
     cluster.docker(&second, &["volume", "create", "shop_data.incoming"]);
-    shop.refuses(&format!("volume mv shop_data {second}"), "another volume has it");
+    shop.assert_refused(&format!("volume mv shop_data {second}"), "another volume has it");
     cluster.docker(&second, &["volume", "rm", "shop_data.incoming"]);
 
     shop.run("stop").success();
@@ -114,13 +116,15 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     shop.exec("touch /data/slow");
     let back = [MUSTER, "volume", "mv", "--replace", "shop_data", &first];
     cluster.spawn_in("h1", "mover", &shop.folder, &back);
-    wait_for("the replica is stopping", SOON, || shop.run("ps").stdout.contains("stopping"));
+    wait_for("the replica is stopping", SHORT_TIMEOUT, || {
+        shop.run("ps").stdout.contains("stopping")
+    });
     cluster.control(&["stop", "h1", "mover", "KILL"]);
     for line in ["up", "restart", "scale db=2"] {
-        shop.refuses(line, "`shop_data` is moving");
+        shop.assert_refused(line, "`shop_data` is moving");
     }
     cluster.exec(&second, &["rm", "/var/lib/docker/volumes/shop_data/_data/slow"]).success();
-    wait_for("the move is complete", SOON, || cluster.spread(&[&first], "db").len() == 1);
+    wait_for("the move is complete", SHORT_TIMEOUT, || cluster.spread(&[&first], "db").len() == 1);
     cluster.await_settled("h1", "shop");
     assert_eq!(shop.log(), "one two");
 
@@ -147,9 +151,9 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     blog.run("down").success();
     wiki.run("up --no-monitor").success();
     App::new(&cluster, "wiki", &SHOP.replace("'trap", "'exit 1; trap"))
-        .refuses("up", "rolled back");
+        .assert_refused("up", "rolled back");
     cluster.await_settled("h1", "wiki");
-    let [_, host] = cluster.sides_of("db");
+    let [_, host] = cluster.host_and_other("db");
     wiki.run(&format!("volume mv wiki_data {host}")).success();
     assert_eq!(cluster.host_of("db"), host);
     wiki.run("restart").success();
@@ -158,7 +162,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
     cluster.docker(&host, &["create", "--name", "mine", "-v", "wiki_data:/data", "busybox:1"]);
     let removed = wiki.run("down -v");
     assert!(removed.code == 0 && removed.stderr.contains("`mine` uses it"), "{removed:?}");
-    wait_for("the host has tried", SOON, || {
+    wait_for("the host has tried", SHORT_TIMEOUT, || {
         cluster.output_of(&host, "agent").contains("is in use")
     });
     cluster.docker(&host, &["rm", "mine"]);
@@ -176,7 +180,7 @@ fn moves_and_removals_keep_the_data_of_stopped_and_other_apps() {
 }
 
 #[test]
-fn a_standby_copy_outlives_restarts_and_the_removal_of_its_source() {
+fn standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let text = SHOP.replace("  data:\n", "  data:\n    x-standby: {every: 10s}\n");
@@ -188,10 +192,10 @@ fn a_standby_copy_outlives_restarts_and_the_removal_of_its_source() {
     shop.append("one");
     shop.await_copy("one");
     shop.switch_off_h2();
-    shop.refuses("node rm h2", "muster volume promote shop_data");
+    shop.assert_refused("node rm h2", "muster volume promote shop_data");
     shop.run("scale --detach db=0").success();
     shop.run("volume promote -y shop_data").success();
-    wait_for("the takeover needs no container", SOON, || {
+    wait_for("the takeover needs no container", SHORT_TIMEOUT, || {
         cluster.exec("h1", &["grep", "one", "/var/lib/docker/volumes/shop_data/_data/log"]).code
             == 0
     });

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, LATER, SOON, fetch, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, SHORT_TIMEOUT, fetch, wait_for};
 use crate::volumes::snapshots::{RESTIC, run, weaken_key};
 
 /// Provides `rclone serve s3`, which the distribution's version lacks.
@@ -18,10 +18,10 @@ volumes:
   data:
 ";
 /// Options of each new repository.
-const NEW: &str = "--password-file pass --no-schedule --keep-last 1";
+const INIT_OPTIONS: &str = "--password-file pass --no-schedule --keep-last 1";
 
 /// Starts the app on a cluster of two hosts.
-fn begin() -> (Cluster, PathBuf) {
+fn setup() -> (Cluster, PathBuf) {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
     let folder = cluster.compose("shop", FILE);
@@ -31,14 +31,14 @@ fn begin() -> (Cluster, PathBuf) {
 
 /// Runs a command that must fail with this message.
 #[track_caller]
-fn fails(cluster: &Cluster, folder: &Path, line: &str, words: &str) {
+fn assert_fails(cluster: &Cluster, folder: &Path, line: &str, message: &str) {
     let ended = cluster.shell("h1", folder, line);
-    assert!(ended.code != 0 && ended.stderr.contains(words), "{line}: {ended:?}");
+    assert!(ended.code != 0 && ended.stderr.contains(message), "{line}: {ended:?}");
 }
 
 /// Backs up a volume, changes it, and restores it on another host after it was deleted.
 #[track_caller]
-fn keeps_a_volume(cluster: &Cluster, folder: &Path) {
+fn check_backup_and_restore(cluster: &Cluster, folder: &Path) {
     let muster = |line: &str| run(cluster, folder, &format!("MUSTER {line}"));
     let in_volume = |line: &str| muster(&format!("exec -T store sh -c 'cd /data; {line}'"));
     in_volume("head -c 3000000 /dev/urandom >bytes; echo one >file; chown 12:34 file");
@@ -66,7 +66,7 @@ fn keeps_a_volume(cluster: &Cluster, folder: &Path) {
 /// Waits until a server outside the cluster listens on a port.
 fn await_port(cluster: &Cluster, port: u16) {
     let look = format!("ss -Hltn 'sport = :{port}' | grep -q .");
-    wait_for("the server listens", SOON, || {
+    wait_for("the server listens", SHORT_TIMEOUT, || {
         cluster.exec("outside", &["sh", "-c", &look]).code == 0
     });
 }
@@ -84,20 +84,23 @@ const SSHD: &str = "set -e
       -o 'Subsystem=sftp internal-sftp'";
 
 #[test]
-fn an_sftp_server_keeps_backups() {
-    let (cluster, folder) = begin();
+fn backups_work_over_sftp() {
+    let (cluster, folder) = setup();
     let keys = "for key in server key other; do ssh-keygen -q -t ed25519 -N '' -f $key; done";
     run(&cluster, &folder, keys);
     cluster.spawn_in("outside", "sshd", &folder, &["unshare", "--mount", "sh", "-c", SSHD]);
     await_port(&cluster, 2222);
     let address = cluster.address("outside");
     let set = format!("MUSTER backup set sftp://root@{address}:2222/$PWD/disk/repository");
-    let fails = |line: &str, words: &str| fails(&cluster, &folder, line, words);
-    fails(&format!("{set} {NEW}"), "the server of the repository denied access");
-    fails(&format!("{set} {NEW} --ssh-key other"), "the server of the repository denied access");
-    run(&cluster, &folder, &format!("{set} {NEW} --ssh-key key"));
+    let fails = |line: &str, message: &str| assert_fails(&cluster, &folder, line, message);
+    fails(&format!("{set} {INIT_OPTIONS}"), "the server of the repository denied access");
+    fails(
+        &format!("{set} {INIT_OPTIONS} --ssh-key other"),
+        "the server of the repository denied access",
+    );
+    run(&cluster, &folder, &format!("{set} {INIT_OPTIONS} --ssh-key key"));
     weaken_key(&cluster, &folder, "$(cat server.root)$PWD/disk/repository");
-    keeps_a_volume(&cluster, &folder);
+    check_backup_and_restore(&cluster, &folder);
 
     fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
     run(&cluster, &folder, &format!("echo \"[{address}]:2222 $(cat other.pub)\" >known"));
@@ -112,15 +115,15 @@ fn an_sftp_server_keeps_backups() {
     cluster.control(&["stop", "outside", "sshd"]);
     fails("MUSTER backup run", "cannot reach the server of the repository");
     fails("MUSTER restore -y", "cannot reach the server of the repository");
-    wait_for("the service still runs", LATER, || {
+    wait_for("the service still runs", LONG_TIMEOUT, || {
         !cluster.containers(&cluster.host_of("store"), "store").is_empty()
     });
 }
 
 #[test]
-fn s3_and_rest_servers_keep_backups() {
+fn backups_work_over_s3_and_rest() {
     let Some(rclone) = fetch(RCLONE) else { return };
-    let (cluster, folder) = begin();
+    let (cluster, folder) = setup();
     let address = cluster.address("outside");
     // Certificates for the server and the client.
     let make = |name: &str| {
@@ -141,7 +144,7 @@ fn s3_and_rest_servers_keep_backups() {
         cluster.spawn_in("outside", name, &folder, &["sh", "-c", &line]);
         await_port(&cluster, port);
     };
-    let fails = |line: &str, words: &str| fails(&cluster, &folder, line, words);
+    let fails = |line: &str, message: &str| assert_fails(&cluster, &folder, line, message);
     let denied = "the server of the repository denied access";
 
     let keys_of_server = "--auth-key the-access-key,the-secret-key-of-it --dir-cache-time 0";
@@ -155,10 +158,10 @@ fn s3_and_rest_servers_keep_backups() {
     };
     keys("the-secret-key-of-it", "keys");
     keys("another-secret-key", "guessed");
-    fails(&format!("{set} {NEW} --env-file guessed"), denied);
-    run(&cluster, &folder, &format!("{set} {NEW} --env-file keys"));
+    fails(&format!("{set} {INIT_OPTIONS} --env-file guessed"), denied);
+    run(&cluster, &folder, &format!("{set} {INIT_OPTIONS} --env-file keys"));
     weaken_key(&cluster, &folder, "s3/bucket");
-    keeps_a_volume(&cluster, &folder);
+    check_backup_and_restore(&cluster, &folder);
     fails(&format!("{set} --password-file wrong"), "wrong password for the repository");
     cluster.control(&["stop", "outside", "s3"]);
     run(&cluster, &folder, "rm -r s3/bucket");
@@ -168,7 +171,8 @@ fn s3_and_rest_servers_keep_backups() {
     fails("MUSTER backup ls", "cannot reach the server of the repository");
 
     serve("restic", 8000, "--user me --pass word --client-ca client.pem --cache-objects=false");
-    let set = format!("MUSTER backup set rest:https://{address}:8000/ {NEW} --env-file user");
+    let set =
+        format!("MUSTER backup set rest:https://{address}:8000/ {INIT_OPTIONS} --env-file user");
     run(&cluster, &folder, "printf 'RESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=no\n' >user");
     fails(&set, "the certificate of the repository's server is not trusted");
     let set = format!("{set} --cacert server.pem");
@@ -178,5 +182,5 @@ fn s3_and_rest_servers_keep_backups() {
     run(&cluster, &folder, "sed -i s/=no/=word/ user");
     run(&cluster, &folder, &set);
     weaken_key(&cluster, &folder, "restic");
-    keeps_a_volume(&cluster, &folder);
+    check_backup_and_restore(&cluster, &folder);
 }

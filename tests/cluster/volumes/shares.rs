@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::{Cluster, LATER, holds_for, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, holds_for, wait_for};
 
 const SHARE: &str = "/var/lib/muster/nas";
 
@@ -32,22 +32,24 @@ fn mount(cluster: &Cluster, host: &str, server: &Path) {
     cluster.exec(host, &["sh", "-c", &line]).success();
 }
 
-fn await_reason(cluster: &Cluster, host: &str, app: &str, words: &str) {
-    wait_for(&format!("`ps` says: {words}"), LATER, || {
+fn await_reason(cluster: &Cluster, host: &str, app: &str, message: &str) {
+    wait_for(&format!("`ps` says: {message}"), LONG_TIMEOUT, || {
         let replicas = cluster.ps(host, app).map(|app| app.replicas).unwrap_or_default();
-        replicas.iter().any(|one| one.reason.as_ref().is_some_and(|reason| reason.contains(words)))
+        replicas
+            .iter()
+            .any(|one| one.reason.as_ref().is_some_and(|reason| reason.contains(message)))
     });
 }
 
 #[track_caller]
 fn await_text(file: &Path, expected: &str) {
     let read = || std::fs::read_to_string(file).unwrap_or_default();
-    wait_for(expected, LATER, || read().lines().count() >= expected.lines().count());
+    wait_for(expected, LONG_TIMEOUT, || read().lines().count() >= expected.lines().count());
     assert_eq!(read(), expected);
 }
 
 #[test]
-fn a_single_writer_never_runs_on_two_hosts() {
+fn single_writer_never_runs_on_two_hosts() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let server = cluster.folder("server");
@@ -55,7 +57,7 @@ fn a_single_writer_never_runs_on_two_hosts() {
     mount(&cluster, "h1", &server);
     mount(&cluster, "h2", &server);
     cluster.muster_in("h1", &cluster.compose("notes", WRITER), &["up"]).success();
-    let [first, second] = cluster.sides_of("writer");
+    let [first, second] = cluster.host_and_other("writer");
 
     cluster.control(&["stop", &first, "agent", "STOP"]);
     await_reason(&cluster, &second, "notes", "but its agent does not respond");
@@ -76,7 +78,7 @@ fn a_single_writer_never_runs_on_two_hosts() {
 }
 
 #[test]
-fn a_service_waits_for_its_share_to_be_mounted() {
+fn service_waits_for_its_share_to_be_mounted() {
     const WAITS: &str = "waiting for the file server with `/var/lib/muster/nas/media`";
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1"]);

@@ -7,7 +7,9 @@ use muster::api::Liveness;
 use muster::model::Phase;
 
 use crate::apps::databases::{self, await_value, members, write};
-use crate::support::{Cluster, HOSTS, LATER, MUSTER, SOON, example, repository_file, wait_for};
+use crate::support::{
+    Cluster, HOSTS, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, example, repository_file, wait_for,
+};
 use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
 
 pub(crate) const RESTIC: &str = "restic/restic:0.18.1";
@@ -27,7 +29,7 @@ pub(crate) fn weaken_key(cluster: &Cluster, folder: &Path, repository: &str) {
 }
 
 /// Starts an app, and sets up its backups without a schedule.
-fn begin(cluster: &Cluster, file: &str) -> PathBuf {
+fn setup(cluster: &Cluster, file: &str) -> PathBuf {
     let folder = cluster.compose("shop", file);
     run(cluster, &folder, "mkdir nas && echo 'a b c' >pass && MUSTER up");
     run(cluster, &folder, "MUSTER backup set \"$PWD/nas\" --password-file pass --no-schedule");
@@ -50,23 +52,23 @@ fn lose_all_hosts(cluster: &Cluster, folder: &Path, images: &[&str]) {
 }
 
 #[test]
-fn a_new_cluster_gets_the_data_of_a_lost_one() {
+fn new_cluster_restores_data_from_a_lost_one() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["postgres:15"]);
     cluster.load("h1", &[RESTIC]);
-    let folder = begin(&cluster, DATABASE);
+    let folder = setup(&cluster, DATABASE);
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
     let writer = WRITER.replace("MUSTER", MUSTER);
     cluster.spawn_in("h1", "writer", &folder, &["sh", "-c", &writer]);
-    wait_for("some writes", LATER, || confirmed(&folder).len() > 10);
+    wait_for("some writes", LONG_TIMEOUT, || confirmed(&folder).len() > 10);
 
     let before = confirmed(&folder);
     let table = cluster.muster("h2", &["backup", "run"]).success();
     assert!(table.contains("shop_data"), "{table}");
     let after = confirmed(&folder).len();
-    wait_for("more writes", LATER, || confirmed(&folder).len() > after + 5);
+    wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > after + 5);
     run(&cluster, &folder, "touch stop");
-    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    wait_for("the writer ends", SHORT_TIMEOUT, || !cluster.is_running("h1", "writer"));
     lose_all_hosts(&cluster, &folder, &["postgres:15", RESTIC]);
     cluster.await_settled("h1", "shop");
     let unasked = cluster.shell("h1", &folder, "MUSTER restore");
@@ -91,16 +93,16 @@ volumes:
 "#;
 
 #[test]
-fn a_new_cluster_gets_the_built_images_of_a_lost_one() {
+fn new_cluster_restores_built_images_from_a_lost_one() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, BUILT);
+    let folder = setup(&cluster, BUILT);
     run(&cluster, &folder, "MUSTER exec -T site sh -c 'echo written >/data/page'");
     let table = run(&cluster, &folder, "MUSTER backup run");
     assert!(table.contains("shop/images-"), "{table}");
 
     lose_all_hosts(&cluster, &folder, &[RESTIC]);
-    wait_for("the service has a host", SOON, || {
+    wait_for("the service has a host", SHORT_TIMEOUT, || {
         cluster.shell("h1", &folder, "MUSTER restore --dry-run").code == 0
     });
     run(&cluster, &folder, "MUSTER restore -y");
@@ -122,14 +124,14 @@ volumes:
 ";
 
 /// Makes a folder whose path is too long for restic.
-const DEEP: &str = "d=$(printf %0200d 0); p=deep; for n in $(seq 11); do p=$p/$d; done; mkdir -p $p \
+const CREATE_LONG_PATH: &str = "d=$(printf %0200d 0); p=deep; for n in $(seq 11); do p=$p/$d; done; mkdir -p $p \
                     && mv deep half && mkdir -p $p && mv half $p";
 
 #[test]
 fn scheduled_backups_run_commands_and_replace_old_ones() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, DUMPED);
+    let folder = setup(&cluster, DUMPED);
     run(
         &cluster,
         &folder,
@@ -140,15 +142,15 @@ fn scheduled_backups_run_commands_and_replace_old_ones() {
     };
     in_volume("mkdir cache; touch cache/a b");
     let list = || cluster.muster("h1", &["backup", "ls", "-q"]).stdout;
-    wait_for("the first backup", LATER, || !list().is_empty());
+    wait_for("the first backup", LONG_TIMEOUT, || !list().is_empty());
     let first = list();
-    wait_for("a newer one alone", LATER, || {
+    wait_for("a newer one alone", LONG_TIMEOUT, || {
         let now = list();
         now.lines().count() == 1 && !first.contains(&now)
     });
     run(&cluster, &folder, "MUSTER backup set \"$PWD/nas\" --no-schedule && MUSTER backup run");
     let complete = list();
-    in_volume(&format!("rm b; touch c; {DEEP}"));
+    in_volume(&format!("rm b; touch c; {CREATE_LONG_PATH}"));
     let failed = cluster.muster("h1", &["backup", "run"]);
     let words = ["cannot read `/shop_data/deep/000", "file name too long"];
     assert!(failed.code != 0 && words.iter().all(|it| failed.stderr.contains(it)), "{failed:?}");
@@ -185,10 +187,10 @@ const INTERRUPT: &str = r#"set -e
     mv first/_data new; mv shop_db/_data first/_data; mv new shop_db/_data"#;
 
 #[test]
-fn backups_and_restores_destroy_no_data_and_no_lock() {
+fn backups_and_restores_preserve_data_and_locks() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, TWO_VOLUMES);
+    let folder = setup(&cluster, TWO_VOLUMES);
     let inside =
         |line: &str| run(&cluster, &folder, &format!("MUSTER exec -T store sh -c '{line}'"));
     inside("echo first | tee /a/v >/b/v; truncate -s 8T /a/huge; truncate -s 32M /a/sparse");
@@ -204,17 +206,17 @@ fn backups_and_restores_destroy_no_data_and_no_lock() {
     );
     run(&cluster, &folder, &hold);
     let locks = || run(&cluster, &folder, "ls nas/locks | grep -v tmp; true");
-    wait_for("the repository is locked", LATER, || !locks().is_empty());
+    wait_for("the repository is locked", LONG_TIMEOUT, || !locks().is_empty());
     let (held, began) = (locks(), now());
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
-    wait_for("the second attempt to remove old backups", LATER, || {
+    wait_for("the second attempt to remove old backups", LONG_TIMEOUT, || {
         let (since, until) = (began.to_string(), now().to_string());
         let events = ["events", "--since", &since, "--until", &until, "--filter", "event=die"];
         cluster.docker("h1", &events).matches("exitCode=11").count() > 1 || locks().is_empty()
     });
     assert_eq!(locks(), held);
     run(&cluster, &folder, "touch end");
-    wait_for("the backup ends", LATER, || !cluster.is_running("h1", "backup"));
+    wait_for("the backup ends", LONG_TIMEOUT, || !cluster.is_running("h1", "backup"));
     assert!(restic("key list").contains("muster-restic-"), "it has a host name of its own");
     assert_eq!(restic("snapshots --json --tag muster").matches(r#""hostname":"h1""#).count(), 2);
     cluster.await_settled("h1", "shop");
@@ -231,10 +233,10 @@ fn backups_and_restores_destroy_no_data_and_no_lock() {
     run(&cluster, &folder, INTERRUPT);
     cluster.start_agent("h1");
     let temporary = ["volume", "ls", "-q", "--filter", "label=muster.app=muster.backup"];
-    wait_for("the restore is complete", LATER, || {
+    wait_for("the restore is complete", LONG_TIMEOUT, || {
         cluster.docker("h1", &temporary).is_empty() && cluster.containers("h1", "store").len() == 1
     });
-    wait_for("the service has started", LATER, || !inside("cat /a/starts; true").is_empty());
+    wait_for("the service has started", LONG_TIMEOUT, || !inside("cat /a/starts; true").is_empty());
     assert_eq!(inside("cat /a/starts"), "third third");
     assert_eq!(aside(), "second\nfirst\nsecond\nfirst");
 }
@@ -249,13 +251,13 @@ volumes:
 ";
 
 #[test]
-fn after_a_power_cut_during_a_backup_the_service_runs_again() {
+fn service_restarts_after_a_power_cut_during_backup() {
     let cluster = Cluster::form(1);
     cluster.load_everywhere(&["busybox:1", RESTIC]);
-    let folder = begin(&cluster, STUBBORN);
+    let folder = setup(&cluster, STUBBORN);
     cluster.spawn_in("h1", "backup", &folder, &[MUSTER, "backup", "run"]);
     // It ignores the signal, so Docker waits for ten seconds.
-    wait_for("the service is being stopped", LATER, || {
+    wait_for("the service is being stopped", LONG_TIMEOUT, || {
         let replicas = cluster.ps("h1", "shop").map(|app| app.replicas).unwrap_or_default();
         replicas.iter().any(|one| one.phase == Some(Phase::Stopping))
     });
@@ -264,8 +266,8 @@ fn after_a_power_cut_during_a_backup_the_service_runs_again() {
     cluster.control(&["kill", "h1"]);
     cluster.control(&["boot", "h1"]);
     cluster.start_agent("h1");
-    wait_for("it runs again", LATER, || cluster.containers("h1", "store").len() == 1);
-    wait_for("the copy is gone", LATER, || volumes() == "shop_data");
+    wait_for("it runs again", LONG_TIMEOUT, || cluster.containers("h1", "store").len() == 1);
+    wait_for("the copy is gone", LONG_TIMEOUT, || volumes() == "shop_data");
     assert_eq!(run(&cluster, &folder, "MUSTER exec -T store cat /data/log"), "started\nstarted");
     run(&cluster, &folder, "MUSTER backup run");
 }
@@ -292,7 +294,7 @@ fn stops(cluster: &Cluster, since: u64) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn a_clustered_database_is_copied_at_one_moment_and_continues_on_new_hosts() {
+fn clustered_database_backup_is_consistent_and_restores_on_new_hosts() {
     let cluster = Cluster::form(3);
     let images = [databases::IMAGE, RESTIC];
     cluster.load_everywhere(&images);
@@ -327,7 +329,7 @@ fn a_clustered_database_is_copied_at_one_moment_and_continues_on_new_hosts() {
     cluster.control(&["down"]);
     cluster.control(&["up", "3"]);
     HOSTS.iter().for_each(|host| cluster.start_agent(host));
-    cluster.gather(&[]);
+    cluster.init_and_join(&[]);
     cluster.load_everywhere(&images);
     run(&cluster, &folder, set);
     up();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::support::{Cluster, LATER, MUSTER, SOON, wait_for};
+use crate::support::{Cluster, LONG_TIMEOUT, MUSTER, SHORT_TIMEOUT, wait_for};
 use crate::volumes::moves::{DATABASE, WRITER, confirmed, sql};
 
 /// A service with large files.
@@ -23,7 +23,7 @@ const STALL: &str = "table netdev stall { chain arriving {
 
 /// What a host logged about an update of a copy.
 #[derive(Debug)]
-struct Round {
+struct SyncRound {
     /// Received bytes.
     sent: u64,
     /// Time for which services were paused, in milliseconds.
@@ -31,7 +31,7 @@ struct Round {
 }
 
 /// Returns all updates of copies on these hosts.
-fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<Round> {
+fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<SyncRound> {
     let logs = hosts.iter().map(|host| cluster.output_of(host, "agent"));
     let lines: Vec<String> =
         logs.flat_map(|log| log.lines().map(str::to_owned).collect::<Vec<_>>()).collect();
@@ -41,7 +41,7 @@ fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<Round> {
         value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no `{name}`: {line}"))
     };
     updates
-        .map(|line| Round { sent: number(line, "sent"), paused: number(line, "paused_ms") })
+        .map(|line| SyncRound { sent: number(line, "sent"), paused: number(line, "paused_ms") })
         .collect()
 }
 
@@ -50,7 +50,9 @@ fn rounds(cluster: &Cluster, hosts: &[&str]) -> Vec<Round> {
 fn await_round(cluster: &Cluster, hosts: &[&str]) {
     let before = rounds(cluster, hosts).len();
     // One may be running.
-    wait_for("two updates of the copy", LATER, || rounds(cluster, hosts).len() >= before + 2);
+    wait_for("two updates of the copy", LONG_TIMEOUT, || {
+        rounds(cluster, hosts).len() >= before + 2
+    });
 }
 
 /// Returns the numbers in the database that runs in a container.
@@ -65,7 +67,7 @@ fn assert_has_all(found: &[u32], expected: &[u32]) {
 }
 
 #[test]
-fn a_database_continues_from_its_copy_when_its_host_has_failed() {
+fn database_fails_over_to_its_standby() {
     let cluster = Cluster::form(3);
     cluster.load_everywhere(&["postgres:15"]);
     let text =
@@ -81,7 +83,7 @@ fn a_database_continues_from_its_copy_when_its_host_has_failed() {
     sql(&cluster, &folder, "CREATE TABLE log (n integer)");
     let writer = WRITER.replace("MUSTER", MUSTER);
     cluster.spawn_in("h1", "writer", &folder, &["env", "PAUSE=0.3", "sh", "-c", &writer]);
-    wait_for("some writes", LATER, || confirmed(&folder).len() > 10);
+    wait_for("some writes", LONG_TIMEOUT, || confirmed(&folder).len() > 10);
 
     let copied = confirmed(&folder);
     await_round(&cluster, &others);
@@ -89,12 +91,12 @@ fn a_database_continues_from_its_copy_when_its_host_has_failed() {
     println!("standby_database_paused_ms {}", paused.expect("there are some"));
     cluster.control(&["kill", &lost]);
     let written = confirmed(&folder);
-    wait_for("the database runs on another host", 2 * LATER, || {
+    wait_for("the database runs on another host", 2 * LONG_TIMEOUT, || {
         cluster.spread(&others, "db").len() == 1
     });
-    wait_for("more writes", LATER, || confirmed(&folder).len() > written.len() + 5);
+    wait_for("more writes", LONG_TIMEOUT, || confirmed(&folder).len() > written.len() + 5);
     std::fs::write(folder.join("stop"), "").expect("the folder is ours");
-    wait_for("the writer ends", SOON, || !cluster.is_running("h1", "writer"));
+    wait_for("the writer ends", SHORT_TIMEOUT, || !cluster.is_running("h1", "writer"));
     assert_has_all(&rows(&sql(&cluster, &folder, "SELECT n FROM log")), &copied);
     let events = cluster.muster("h1", &["events"]).success();
     assert!(events.contains("volume `shop_data` continues on"), "{events}");
@@ -102,7 +104,7 @@ fn a_database_continues_from_its_copy_when_its_host_has_failed() {
     cluster.control(&["boot", &lost]);
     cluster.start_agent(&lost);
     let mut aside = String::new();
-    wait_for("the old data is put aside", LATER, || {
+    wait_for("the old data is put aside", LONG_TIMEOUT, || {
         let all = cluster.docker(&lost, &["volume", "ls", "-q"]);
         aside =
             all.lines().find(|name| name.starts_with("shop_data.old-")).unwrap_or("").to_owned();
@@ -114,18 +116,18 @@ fn a_database_continues_from_its_copy_when_its_host_has_failed() {
     let mount = format!("{aside}:/var/lib/postgresql/data");
     cluster.docker(&lost, &["run", "-d", "--name", "old", "-v", &mount, "postgres:15"]);
     let select = ["docker", "exec", "old", "psql", "-AtqU", "postgres", "-c", "SELECT n FROM log"];
-    wait_for("the old data can be read", LATER, || cluster.exec(&lost, &select).code == 0);
+    wait_for("the old data can be read", LONG_TIMEOUT, || cluster.exec(&lost, &select).code == 0);
     assert_has_all(&rows(&cluster.exec(&lost, &select).success()), &written);
 }
 
 #[test]
-fn a_copy_stays_usable_when_its_update_is_interrupted() {
+fn standby_stays_usable_after_an_interrupted_sync() {
     let cluster = Cluster::form(2);
     cluster.load_everywhere(&["busybox:1"]);
     let folder = cluster.compose("shop", FILES);
     let ended = cluster.muster_in("h1", &folder, &["up"]);
     assert!(ended.code == 0 && ended.stderr.contains("muster volume promote"), "{ended:?}");
-    let [lost, here] = cluster.sides_of("files");
+    let [lost, here] = cluster.host_and_other("files");
     let run = |host: &str, line: &str| cluster.docker_exec(host, "files", line);
     run(&lost, "dd if=/dev/urandom of=/data/all bs=1M count=60");
     await_round(&cluster, &[&here]);
@@ -150,11 +152,13 @@ fn a_copy_stays_usable_when_its_update_is_interrupted() {
     cluster.control(&["kill", &lost]);
     assert_eq!(rounds(&cluster, &[&here]).len(), before, "the update was not interrupted");
 
-    wait_for("the other host is missed", LATER, || {
+    wait_for("the other host is missed", LONG_TIMEOUT, || {
         cluster.muster(&here, &["volume", "promote", "--dry-run", "shop_data"]).code == 0
     });
     cluster.muster(&here, &promote).success();
-    wait_for("the service runs here", LATER, || cluster.spread(&[&here], "files").len() == 1);
+    wait_for("the service runs here", LONG_TIMEOUT, || {
+        cluster.spread(&[&here], "files").len() == 1
+    });
     assert_eq!(run(&here, "md5sum /data/all"), sum);
 }
 

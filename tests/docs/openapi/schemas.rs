@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use syn::{Fields, GenericArgument, Item, ItemEnum, PathArguments, Type, Variant};
 
-use super::source::{Notes, Source};
+use super::source::{Annotations, Source};
 
 /// Types whose content is internal, and not covered by the promise of stability.
 const OPAQUE: [(&str, &str); 2] = [
@@ -131,7 +131,7 @@ impl Schemas {
     }
 
     fn of_item(&mut self, file: &str, item: &Item) -> Value {
-        let notes = Notes::read(match item {
+        let notes = Annotations::read(match item {
             Item::Struct(one) => &one.attrs,
             Item::Enum(one) => &one.attrs,
             Item::Type(one) => &one.attrs,
@@ -147,7 +147,7 @@ impl Schemas {
         described(schema, &notes.doc)
     }
 
-    fn of_fields(&mut self, file: &str, fields: &Fields, parent: &Notes) -> Value {
+    fn of_fields(&mut self, file: &str, fields: &Fields, parent: &Annotations) -> Value {
         let mut types = fields.iter().map(|field| &field.ty);
         match fields {
             Fields::Named(_) if !parent.has("transparent") => self.object(file, fields, parent),
@@ -157,10 +157,10 @@ impl Schemas {
     }
 
     /// A field is required if it is always written and must be present to be read.
-    fn object(&mut self, file: &str, fields: &Fields, parent: &Notes) -> Value {
+    fn object(&mut self, file: &str, fields: &Fields, parent: &Annotations) -> Value {
         let (mut properties, mut required, mut parts) = (Map::new(), Vec::new(), Vec::new());
         for field in fields {
-            let notes = Notes::read(&field.attrs);
+            let notes = Annotations::read(&field.attrs);
             if notes.has("skip") {
                 continue;
             }
@@ -187,8 +187,9 @@ impl Schemas {
         object
     }
 
-    fn of_enum(&mut self, file: &str, item: &ItemEnum, parent: &Notes) -> Value {
-        let variants = item.variants.iter().map(|variant| (variant, Notes::read(&variant.attrs)));
+    fn of_enum(&mut self, file: &str, item: &ItemEnum, parent: &Annotations) -> Value {
+        let variants =
+            item.variants.iter().map(|variant| (variant, Annotations::read(&variant.attrs)));
         let variants: Vec<_> = variants.filter(|(_, notes)| !notes.has("skip")).collect();
         let may_overlap = parent.has("untagged") || variants.iter().any(|(_, v)| v.has("untagged"));
         let schemas = variants.iter().map(|(variant, notes)| {
@@ -201,8 +202,8 @@ impl Schemas {
         &mut self,
         file: &str,
         variant: &Variant,
-        notes: &Notes,
-        parent: &Notes,
+        notes: &Annotations,
+        parent: &Annotations,
     ) -> Value {
         let name = notes.name(&variant.ident, parent);
         let constant = json!({"type": "string", "const": name});

@@ -113,13 +113,13 @@ fn string_id(input: ParseStream) -> syn::Result<Item> {
 }
 
 /// The doc comment and the serde attributes of a type, variant or field.
-pub(super) struct Notes {
+pub(super) struct Annotations {
     /// The doc comment, worded for JSON.
     pub(super) doc: String,
     serde: BTreeMap<String, String>,
 }
 
-impl Notes {
+impl Annotations {
     pub(super) fn read(attributes: &[Attribute]) -> Self {
         const KNOWN: &str = "alias default deny_unknown_fields flatten into other rename rename_all skip \
                              skip_serializing_if tag transparent try_from untagged";

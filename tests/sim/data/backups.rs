@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster::docker::CreateVolume;
 use muster::logic::core::{Event, Freeze};
-use muster::logic::volume_backup::restore::{Wish, choose, is_moving, spec_here};
+use muster::logic::volume_backup::restore::{SnapshotSelector, choose, is_moving, spec_here};
 use muster::logic::volume_backup::work;
 use muster::model::{Moment, Snapshot};
 
@@ -15,7 +15,7 @@ use super::{App, Model, VOLUME};
 use crate::apps::shop_name;
 
 /// Time for the download of a snapshot.
-const DOWNLOAD: Duration = Duration::from_secs(2);
+const DOWNLOAD_DELAY: Duration = Duration::from_secs(2);
 /// Time for a command to be planned and known everywhere.
 const GOSSIP_DELAY: Duration = Duration::from_secs(1);
 
@@ -38,8 +38,8 @@ struct Restore {
 impl Model {
     /// Runs `backup run`. If it succeeds without a fault, a snapshot has to have the last write.
     pub(super) fn back_up(&mut self, at: usize) -> Option<()> {
-        self.pass(GOSSIP_DELAY);
-        self.world.can_ask(at, at).then_some(())?;
+        self.advance(GOSSIP_DELAY);
+        self.world.can_reach(at, at).then_some(())?;
         let (hosts, mut has_failed, mut is_complete) = (self.responding(at), false, false);
         for host in hosts.iter().copied() {
             let groups = work(&self.core(host).view(), &BTreeSet::new()).groups;
@@ -53,7 +53,7 @@ impl Model {
             }
         }
         let is_due = !has_failed
-            && self.is_whole()
+            && self.is_healthy()
             && hosts.iter().copied().eq(self.members())
             && self.settled_since + GOSSIP_DELAY * 15 < self.world.now
             && self.mounting(at, App::Shop).is_some()
@@ -81,12 +81,13 @@ impl Model {
             self.backups.last.clone().filter(|_| self.backups.restore.is_none())?;
         let (revision, view) = (self.mounting(at, App::Shop)?, self.core(at).view());
         let app = (&revision, *view.plans.get(&revision.app)?);
-        let chosen = choose(&view, app, &Wish::default(), &[snapshot]).ok()?.volumes.pop()?;
+        let chosen =
+            choose(&view, app, &SnapshotSelector::default(), &[snapshot]).ok()?.volumes.pop()?;
         let host = self.world.index[&chosen.host];
-        let volume = self.world.can_ask(at, host).then(|| self.restorable(host))??;
+        let volume = self.world.can_reach(at, host).then(|| self.restorable(host))??;
         self.world.hosts[host].engine.ensure_volume(&volume).ok()?;
-        self.world.look(host);
-        let (life, downloaded) = (self.world.hosts[host].life, self.world.now + DOWNLOAD);
+        self.world.observe(host);
+        let (life, downloaded) = (self.world.hosts[host].life, self.world.now + DOWNLOAD_DELAY);
         self.backups.restore = Some(Restore { host, life, downloaded, is_frozen: false, writes });
         Some(())
     }

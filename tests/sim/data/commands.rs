@@ -7,26 +7,26 @@ use muster::agent::history;
 use muster::api::edits;
 use muster::docker::CreateVolume;
 use muster::logic::core::{Core, Event};
-use muster::logic::locate::{self, Note, Question};
+use muster::logic::locate::{self, LocateInput, Note};
 use muster::logic::standby::{groups, successor};
 use muster::logic::volumes::admission::{Admitted, admit};
-use muster::logic::volumes::uses::{Use, current_on, local_uses, other_user};
+use muster::logic::volumes::uses::{VolumeUsers, current_on, local_uses, other_user};
 use muster::logic::volumes::{last_run, moves};
 use muster::model::{
     AppName, Availability, DataCopy, Held, Hold, HostWanted, Intent, Job, Life, Liveness,
-    RestartPolicy, Revision, RunRequest, RunWish, SealedRevision, StandbyRules, Variant,
+    RestartPolicy, Revision, RunAction, RunRequest, SealedRevision, StandbyRules, Variant,
 };
 
 use super::contents::standby;
 use super::{App, Model, RENAMED, VOLUME};
 use crate::apps::{removed, shop, shop_name};
-use crate::world::Told;
+use crate::world::SubmitOutcome;
 
 const JOB: &str = "import";
 /// Maximum time that a command waits for its result.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time until a takeover is planned and on disk, so that its command returns.
-const CONFIRMATION: Duration = Duration::from_millis(500);
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
 
 impl App {
     pub(super) fn name(self) -> AppName {
@@ -73,7 +73,7 @@ impl Model {
         let view = self.core(at).view();
         let is_alive = |host: &usize| view.liveness(&self.world.hosts[*host].id) == Liveness::Alive;
         let all = 0..self.world.hosts.len();
-        all.filter(|host| (*host == at || is_alive(host)) && self.world.can_ask(at, *host))
+        all.filter(|host| (*host == at || is_alive(host)) && self.world.can_reach(at, *host))
             .collect()
     }
 
@@ -106,8 +106,13 @@ impl Model {
             (self.world.hosts[host].id.clone(), copies.collect())
         };
         let found: BTreeMap<_, _> = self.responding(at).into_iter().map(copies).collect();
-        let question =
-            Question { view: &view, revision: &revision, here: None, folder: None, found: &found };
+        let question = LocateInput {
+            view: &view,
+            revision: &revision,
+            here: None,
+            folder: None,
+            found: &found,
+        };
         let admitted = admit(question, opened);
         let is_warning =
             |note: &Note| matches!(note, Note::MayBeElsewhere { .. } | Note::OtherCopy { .. });
@@ -118,7 +123,7 @@ impl Model {
         let seen = view.state.winner(&revision.app).map(|winner| winner.id().clone());
         let next = admitted.revision.open().expect("it has this version");
         let told = self.world.submit_to_coordinator(at, next, seen.as_ref(), command);
-        (told == Told::Taken).then_some(admitted)
+        (told == SubmitOutcome::Taken).then_some(admitted)
     }
 
     pub(super) fn up(&mut self, at: usize, app: App, version: u32) -> Option<()> {
@@ -167,7 +172,7 @@ impl Model {
 
     pub(super) fn run_job(&mut self, at: usize) -> Option<()> {
         let app = self.running(at, App::Shop)?.app.clone();
-        let wish = RunWish::Run { of: JOB.into(), variant: Variant::default() };
+        let wish = RunAction::Run { of: JOB.into(), variant: Variant::default() };
         let request = RunRequest { number: self.core(at).next_request(&app), wish, by: None };
         self.world.change(at, Event::Asked(app, request)).then_some(())
     }
@@ -210,15 +215,15 @@ impl Model {
 
     #[track_caller]
     fn await_result(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
-        let deadline = self.world.now + TIMEOUT;
+        let deadline = self.world.now + COMMAND_TIMEOUT;
         while !is_done(self) {
             assert!(self.world.now < deadline, "{what} was accepted, but did not complete");
-            self.pass(Duration::from_secs(1));
+            self.advance(Duration::from_secs(1));
         }
     }
 
     /// Returns how apps use the volume, as a host sees it.
-    fn use_on(&self, host: usize, name: &str) -> Use {
+    fn use_on(&self, host: usize, name: &str) -> VolumeUsers {
         local_uses(&self.core(host).view()).remove(name).unwrap_or_default()
     }
 
@@ -226,7 +231,7 @@ impl Model {
     pub(super) fn move_volume(&mut self, at: usize, to: usize, waits: bool) -> Option<()> {
         let hosts = self.responding(at);
         let is_owner = |model: &Self, host: usize| {
-            let Use { apps, host: used_on, .. } = model.use_on(host, VOLUME);
+            let VolumeUsers { apps, host: used_on, .. } = model.use_on(host, VOLUME);
             model.world.has_volume(host, VOLUME)
                 && apps.iter().eq([&shop_name()])
                 && used_on.is_none_or(|used_on| used_on == model.world.hosts[host].id)
@@ -239,11 +244,11 @@ impl Model {
             let volume = CreateVolume { app: current.app.to_string(), key, spec };
             self.world.begin_move(to, &volume, &source).ok()?;
         }
-        let command = format!("{}{VOLUME} h{}", moves::COMMAND, to + 1);
+        let command = format!("{}{VOLUME} h{}", moves::COMMAND_PREFIX, to + 1);
         self.edit(at, App::Shop, &command, |all| {
             moves::order(all, &current, VOLUME, &source, &target)
         })?;
-        if waits && from != to && self.is_whole() {
+        if waits && from != to && self.is_healthy() {
             // A concurrent command may override or block the move, which makes this one fail.
             self.await_result("`volume mv`", |model| {
                 is_owner(model, to)
@@ -268,16 +273,16 @@ impl Model {
             successor(&view, (&revision, &group), (from, group.number(&plan.takeovers)), None)?;
         let (host, coordinator) =
             (host.clone(), self.world.index[self.core(at).coordinator(&revision.app)]);
-        self.world.can_ask(at, coordinator).then_some(())?;
+        self.world.can_reach(at, coordinator).then_some(())?;
         let copy = self.world.contents.of(self.world.index[&host], &standby(VOLUME));
         self.confirmed.retain(|write| copy.contains(write));
         self.world.event(coordinator, Event::Promoted(VOLUME.to_owned(), host));
-        self.pass(CONFIRMATION);
+        self.advance(CONFIRMATION_DELAY);
         if self.responding(at).len() * 2 < self.members().count() {
             // Documented limit: a majority must learn of the promotion before the old host returns.
             self.world.wires.cut.clear();
             self.members().filter(|host| *host != old).for_each(|host| self.revive(host));
-            self.pass(self.hang_left() + Duration::from_secs(10));
+            self.advance(self.hang_remaining() + Duration::from_secs(10));
         }
         Some(())
     }
@@ -291,14 +296,14 @@ impl Model {
         let mut pruned = None;
         for host in self.responding(at) {
             for name in [VOLUME.to_owned(), moves::incoming(VOLUME)] {
-                let Use { apps, host: used_on, is_at_risk, .. } = self.use_on(host, &name);
+                let VolumeUsers { apps, host: used_on, is_at_risk, .. } = self.use_on(host, &name);
                 let is_old = used_on.is_some_and(|used_on| used_on != self.world.hosts[host].id);
                 let is_unused = (apps.is_empty() || is_old) && !is_at_risk;
                 if is_unused
                     && self.world.has_volume(host, &name)
                     && self.world.delete_volume(host, &name).is_ok()
                 {
-                    self.world.look(host);
+                    self.world.observe(host);
                     pruned = Some(());
                     if idle.contains(&host) {
                         self.confirmed.clear();

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster::agent::requests::volumes;
 use muster::docker::{CreateVolume, EngineError};
-use muster::logic::core::{Event, StandbyNews};
-use muster::logic::operation::{Continue, Failure, RunReplica};
+use muster::logic::core::{Event, StandbyEvent};
+use muster::logic::operation::{Failure, RunReplica, StandbyPromotion};
 use muster::logic::standby::work::{Former, Order, work};
 use muster::logic::volumes::handover;
 use muster::logic::volumes::moves::{self, Move};
@@ -50,7 +50,7 @@ impl World {
     }
 
     /// Returns true if the agent of one host can talk to that of another.
-    pub(crate) fn can_ask(&self, host: usize, other: usize) -> bool {
+    pub(crate) fn can_reach(&self, host: usize, other: usize) -> bool {
         let is_awake = self.hosts[other].paused_until <= self.now;
         self.hosts[other].core.is_some() && is_awake && (host == other || self.reaches(host, other))
     }
@@ -83,7 +83,7 @@ impl World {
         let source = self.index[from];
         self.hosts[source].engine.tick(self.now);
         let users = self.hosts[source].engine.volume_users(name).unwrap_or_default();
-        match self.can_ask(host, source)
+        match self.can_reach(host, source)
             && !self.hosts[host].is_disk_full
             && self.has_volume(source, name)
         {
@@ -107,7 +107,7 @@ impl World {
             &renamed(volume, moves::incoming(name)),
             writes.clone().unwrap_or_default(),
         );
-        self.look(host);
+        self.observe(host);
         writes.and(filled)
     }
 
@@ -127,14 +127,14 @@ impl World {
         if handover::other_recipient(&view, name, &to).is_some() {
             return Err(format!("volume `{name}` was handed over").into());
         }
-        self.note(source, StandbyNews::HandedOver(name.clone(), to))?;
+        self.commit_standby(source, StandbyEvent::HandedOver(name.clone(), to))?;
         // The final sync takes time, during which anything can happen.
         let is_starting =
             self.hosts[source].core.as_ref().is_none_or(|core| core.is_starting_on(name));
         if self.rng.below(3) == 0 || is_starting {
             return Err("the copy was interrupted".to_owned().into());
         }
-        self.note(host, StandbyNews::Arrived(name.clone()))?;
+        self.commit_standby(host, StandbyEvent::Arrived(name.clone()))?;
         if !self.contents.of(host, name).is_empty() {
             return Err(format!("volume `{name}` is not empty").into());
         }
@@ -142,8 +142,13 @@ impl World {
         self.delete_volume(host, &incoming).map(drop).map_err(|error| failed(&error))
     }
 
-    fn take_over(&mut self, host: usize, app: &AppName, one: &Continue) -> Result<(), Failure> {
-        let Continue { copy, volumes, number, .. } = one;
+    fn take_over(
+        &mut self,
+        host: usize,
+        app: &AppName,
+        one: &StandbyPromotion,
+    ) -> Result<(), Failure> {
+        let StandbyPromotion { copy, volumes, number, .. } = one;
         self.flush(host)?;
         // Other scenarios report copies without creating their volumes.
         if self.has_volume(host, &standby(copy)) {
@@ -155,9 +160,9 @@ impl World {
                 CreateVolume { app: app.to_string(), key: key.clone(), spec: spec.clone() };
             self.fill(host, &volume, writes)?;
         }
-        self.look(host);
+        self.observe(host);
         let names = volumes.values().map(|volume| volume.name.clone()).collect();
-        self.note(host, StandbyNews::TookOver(names, *number))
+        self.commit_standby(host, StandbyEvent::TookOver(names, *number))
     }
 
     /// Brings the data of a replica to its host, before its container is created.
@@ -171,7 +176,7 @@ impl World {
     }
 
     /// Sends an event to a host's core. Fails if the result cannot be persisted.
-    fn note(&mut self, host: usize, news: StandbyNews) -> Result<(), Failure> {
+    fn commit_standby(&mut self, host: usize, news: StandbyEvent) -> Result<(), Failure> {
         self.event(host, Event::Standby(Box::new(news)));
         self.flush(host)
     }
@@ -184,9 +189,10 @@ impl World {
     }
 
     /// Runs one round of the move and standby tasks. Standby copies are only updated if `is_due`.
-    pub(crate) fn tend_volumes(&mut self, host: usize, is_due: bool) {
+    pub(crate) fn reconcile_volumes(&mut self, host: usize, is_due: bool) {
         let wall = self.wall(host);
-        let Some(core) = self.hosts[host].core.as_ref().filter(|_| self.can_ask(host, host)) else {
+        let Some(core) = self.hosts[host].core.as_ref().filter(|_| self.can_reach(host, host))
+        else {
             return;
         };
         let (found, arrivals) = (work(&core.view(), wall), moves::arrivals(&core.view()));
@@ -208,23 +214,23 @@ impl World {
         }
         for name in found.orphaned {
             self.set_aside(host, &standby(&name)).expect("no container mounts a copy");
-            _ = self.note(host, StandbyNews::Removed(name));
+            _ = self.commit_standby(host, StandbyEvent::Removed(name));
         }
         for name in found.unneeded {
             self.delete_volume(host, &standby(&name)).expect("no container mounts a copy");
-            _ = self.note(host, StandbyNews::Removed(name));
+            _ = self.commit_standby(host, StandbyEvent::Removed(name));
         }
         for Former { spec, number, .. } in found.former {
             // Its old container may not be gone yet.
             if self.set_aside(host, &spec.name).is_ok() {
-                _ = self.note(host, StandbyNews::TookOver([spec.name].into(), number));
+                _ = self.commit_standby(host, StandbyEvent::TookOver([spec.name].into(), number));
             }
         }
         for order in found.orders.into_iter().filter(|_| is_due) {
             self.update_copy(host, order);
         }
         if self.hosts[host].engine.volumes().unwrap_or_default() != before {
-            self.look(host);
+            self.observe(host);
         }
     }
 
@@ -236,6 +242,6 @@ impl World {
         self.fill(host, &volume, writes).expect("the engine runs");
         let at = self.wall(self.index[&from]);
         let copy = StandbyCopy { volumes, from, at, number, size: 0, sent: 0, paused_ms: 0 };
-        _ = self.note(host, StandbyNews::Copied(name, copy));
+        _ = self.commit_standby(host, StandbyEvent::Copied(name, copy));
     }
 }

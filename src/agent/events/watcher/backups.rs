@@ -1,32 +1,32 @@
 //! Events about backups of volumes.
 
-use super::News;
-use crate::api::HappeningKind;
+use super::EventDraft;
+use crate::api::ClusterEventKind;
 use crate::model::{HostBackups, VolumeBackup};
 
 /// Returns the events between two reports of this host.
-pub(super) fn backed_up(before: &HostBackups, now: &HostBackups) -> Vec<News> {
+pub(super) fn backup_events(before: &HostBackups, now: &HostBackups) -> Vec<EventDraft> {
     let mut news = Vec::new();
     let none = VolumeBackup::default();
     for (volume, backup) in &now.volumes {
         let known = before.volumes.get(volume).unwrap_or(&none);
         let mut tell = |kind, message| {
             let (subject, app) = (volume.clone(), backup.apps.first().cloned());
-            news.push(News { kind, subject, app, message });
+            news.push(EventDraft { kind, subject, app, message });
         };
         if backup.last != known.last {
-            tell(HappeningKind::BackedUp, format!("volume `{volume}` was backed up"));
+            tell(ClusterEventKind::BackedUp, format!("volume `{volume}` was backed up"));
         }
         if let Some((_, reason)) =
             backup.failure.as_ref().filter(|_| backup.failure != known.failure)
         {
             let message = format!("the backup of volume `{volume}` failed: {reason}");
-            tell(HappeningKind::BackupFailed, message);
+            tell(ClusterEventKind::BackupFailed, message);
         }
     }
     if let Some(reason) = now.problem.as_ref().filter(|_| now.problem != before.problem) {
-        news.push(News {
-            kind: HappeningKind::BackupFailed,
+        news.push(EventDraft {
+            kind: ClusterEventKind::BackupFailed,
             subject: "backups".to_owned(),
             app: None,
             message: format!("cannot remove old backups: {reason}"),
@@ -51,15 +51,15 @@ mod tests {
     #[test]
     fn each_result_is_reported_once() {
         let said = |before: &HostBackups, now: &HostBackups| {
-            let news = backed_up(before, now).into_iter();
+            let news = backup_events(before, now).into_iter();
             news.map(|one| one.message).collect::<Vec<_>>()
         };
         let (first, failed) = (report(1, None), report(1, Some((2, "no space"))));
         assert_eq!(said(&HostBackups::default(), &first), ["volume `shop_data` was backed up"]);
         assert_eq!(said(&first, &first), [""; 0]);
-        let words = "the backup of volume `shop_data` failed: no space";
-        assert_eq!(said(&first, &failed), [words]);
-        assert_eq!(said(&failed, &report(1, Some((3, "no space")))), [words], "again");
+        let message = "the backup of volume `shop_data` failed: no space";
+        assert_eq!(said(&first, &failed), [message]);
+        assert_eq!(said(&failed, &report(1, Some((3, "no space")))), [message], "again");
         assert_eq!(said(&failed, &report(4, None)), ["volume `shop_data` was backed up"]);
     }
 }

@@ -26,7 +26,7 @@ fn pull(state: &mut State, versions: &[(&str, &str)]) {
 }
 
 #[test]
-fn a_tag_gets_the_digest_that_was_pulled_last() {
+fn tag_resolves_to_the_last_pulled_digest() {
     let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
     assert!(!add_digests(&state, &mut using("redis")));
     pull(&mut state, &[(TAG, "sha256:11"), (TAG, NEW)]);
@@ -43,7 +43,7 @@ fn a_tag_gets_the_digest_that_was_pulled_last() {
 }
 
 #[test]
-fn a_tag_that_no_revision_has_is_forgotten_with_the_next_pull() {
+fn unreferenced_tag_is_dropped_on_the_next_pull() {
     let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
     pull(&mut state, &[("redis:6", "sha256:66"), ("redis:7", "sha256:77")]);
     assert_eq!(digest(&state, "redis:6"), None);

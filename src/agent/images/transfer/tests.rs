@@ -22,7 +22,7 @@ async fn transfer(
     from: &FakeEngine,
     to: &Receiver<'_, FakeEngine>,
     by_layer: bool,
-) -> Result<(), Broken> {
+) -> Result<(), TransferError> {
     let (here, there) = tokio::io::duplex(64);
     let (receive, send) = tokio::io::split(here);
     let (from_receiver, to_receiver) = tokio::io::split(there);
@@ -31,7 +31,7 @@ async fn transfer(
 }
 
 #[tokio::test]
-async fn an_image_arrives_with_and_without_a_choice_of_layers() {
+async fn image_transfers_with_and_without_layer_selection() {
     for by_layer in [true, false] {
         let engine = FakeEngine::default();
         let result = transfer(&with_image(), &receiver(&engine, "linux/amd64"), by_layer).await;
@@ -41,27 +41,27 @@ async fn an_image_arrives_with_and_without_a_choice_of_layers() {
 }
 
 #[tokio::test]
-async fn an_image_for_another_platform_or_none_is_refused() {
+async fn missing_or_wrong_platform_image_is_refused() {
     let engine = FakeEngine::default();
     let other = transfer(&with_image(), &receiver(&engine, "linux/arm64"), true).await;
     assert!(
-        matches!(&other, Err(Broken::Refused(why)) if why.contains("linux/amd64")),
+        matches!(&other, Err(TransferError::Refused(why)) if why.contains("linux/amd64")),
         "{other:?}"
     );
     let none = transfer(&FakeEngine::default(), &receiver(&engine, "linux/amd64"), true).await;
-    assert!(matches!(none, Err(Broken::Refused(_))), "{none:?}");
+    assert!(matches!(none, Err(TransferError::Refused(_))), "{none:?}");
     assert_eq!(engine.images().await.map(|images| images.len()), Ok(0));
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_is_no_fault_of_the_engine() {
+async fn broken_connection_is_not_an_engine_error() {
     let mut all = Vec::new();
     serve(&with_image(), (WEB, false), &mut all, tokio::io::empty()).await;
     let engine = FakeEngine::default();
     let receiver = receiver(&engine, "linux/amd64");
     for length in [0, 4, all.len() - 1] {
         let result = receiver.receive(tokio::io::sink(), &all[..length]).await;
-        assert!(matches!(result, Err(Broken::Interrupted(_))), "{length}: {result:?}");
+        assert!(matches!(result, Err(TransferError::Interrupted(_))), "{length}: {result:?}");
     }
     assert!(receiver.receive(tokio::io::sink(), &all[..]).await.is_ok());
 }
@@ -69,7 +69,7 @@ async fn a_connection_that_breaks_is_no_fault_of_the_engine() {
 #[test]
 fn progress_is_in_megabytes() {
     let words = |received: u64, total: u64| {
-        Counter { received: received.into(), total: total.into() }.words()
+        Counter { received: received.into(), total: total.into() }.describe()
     };
     assert_eq!(words(0, 540_000_000), None);
     assert_eq!(words(120_500_000, 540_000_000).as_deref(), Some("120 of 540 MB copied"));

@@ -11,23 +11,30 @@ use crate::ingress::control::frame;
 use crate::model::{KeyPair, Route, SiteRoute, Sites};
 
 /// Starts a fake process that rejects all certificates. Returns the number of certificates in each order.
-fn picky(folder: &Path) -> Receiver<usize> {
-    let socket = UnixListener::bind(folder.join(ORDERS)).unwrap();
+fn rejecting_process(folder: &Path) -> Receiver<usize> {
+    let socket = UnixListener::bind(folder.join(CONTROL_SOCKET)).unwrap();
     let (orders, received) = mpsc::channel();
     thread::spawn(move || {
         for stream in socket.incoming() {
             let mut stream = stream.unwrap();
             while let Some(order) = order(&mut stream) {
                 let answer = match order {
-                    Order::Certify(all) => {
+                    ControlCommand::Certify(all) => {
                         orders.send(all.len()).unwrap();
-                        Answer::Partly(vec!["a certificate is invalid".to_owned(); all.len()])
+                        ControlResponse::Partly(vec![
+                            "a certificate is invalid".to_owned();
+                            all.len()
+                        ])
                     }
-                    Order::Report => {
+                    ControlCommand::Report => {
                         let program = program().unwrap();
-                        Answer::Report(Report { program, is_listening: true, ..Report::default() })
+                        ControlResponse::Report(Report {
+                            program,
+                            is_listening: true,
+                            ..Report::default()
+                        })
                     }
-                    _ => Answer::Done,
+                    _ => ControlResponse::Done,
                 };
                 stream.write_all(&frame(&answer).unwrap()).unwrap();
             }
@@ -36,7 +43,7 @@ fn picky(folder: &Path) -> Receiver<usize> {
     received
 }
 
-fn order(stream: &mut UnixStream) -> Option<Order> {
+fn order(stream: &mut UnixStream) -> Option<ControlCommand> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).ok()?;
     let mut text = vec![0; u32::from_be_bytes(length) as usize];
@@ -56,15 +63,15 @@ fn route() -> SiteRoute {
 }
 
 #[test]
-fn a_problem_is_reported_until_its_cause_is_gone() {
+fn problem_is_reported_until_resolved() {
     let folder = tempfile::tempdir().unwrap();
-    let received = picky(folder.path());
+    let received = rejecting_process(folder.path());
     let mut process = Process::new(folder.path().to_owned());
     let pair = KeyPair { chain: "none".to_owned(), key: "none".to_owned() };
-    let mut wanted = Wanted {
+    let mut wanted = DesiredConfig {
         sites: Some(Sites { routes: vec![route()] }),
         certificates: vec![pair],
-        ..Wanted::default()
+        ..DesiredConfig::default()
     };
     for _ in 0..2 {
         assert_eq!(process.apply(&wanted).unwrap(), ["a certificate is invalid"]);

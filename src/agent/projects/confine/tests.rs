@@ -34,23 +34,26 @@ fn shared() -> Cluster {
 
 fn messages(cluster: &Cluster, asked: &Revision) -> Vec<String> {
     let from = cluster.state.winner(&app()).map(SealedRevision::id);
-    refused(&cluster.state, asked, from).into_iter().map(|refusal| refusal.message).collect()
+    violations(&cluster.state, asked, from).into_iter().map(|refusal| refusal.message).collect()
 }
 
 /// Checks that exactly one refusal is returned and contains `words`, or none if `words` is empty.
 #[track_caller]
-fn check(cluster: &Cluster, keys: &str, rest: &str, words: &str) {
+fn check(cluster: &Cluster, keys: &str, rest: &str, message: &str) {
     let found = messages(cluster, &file("shop", keys, rest));
-    match words {
+    match message {
         "" => assert_eq!(found, [""; 0], "{keys} {rest}"),
         _ => {
-            assert!(matches!(&found[..], [one] if one.contains(words)), "{keys} {rest}: {found:?}")
+            assert!(
+                matches!(&found[..], [one] if one.contains(message)),
+                "{keys} {rest}: {found:?}"
+            )
         }
     }
 }
 
 #[test]
-fn an_ordinary_file_is_accepted() {
+fn ordinary_file_is_accepted() {
     let keys = "ports: ['8081:80'], x-ingress: shop.example.org, volumes: [data:/data, /cache], \
                 tmpfs: [/tmp], cap_drop: [ALL], security_opt: ['no-new-privileges:true'], \
                 logging: {driver: local}, container_name: front, networks: [back], \
@@ -61,7 +64,7 @@ fn an_ordinary_file_is_accepted() {
 #[test]
 fn access_to_the_host_is_refused() {
     let cluster = shared();
-    for (keys, words) in [
+    for (keys, message) in [
         ("privileged: true", "service `web` with `privileged: true`"),
         ("cap_add: [SYS_ADMIN]", "`cap_add: SYS_ADMIN`"),
         ("devices: ['/dev/sda:/dev/sda']", "the device `/dev/sda`"),
@@ -83,14 +86,14 @@ fn access_to_the_host_is_refused() {
         ("post_start: [{command: id, privileged: true}]", "a hook with `privileged: true`"),
         ("pre_start: [{command: id, privileged: true}]", "`privileged: true`"),
     ] {
-        check(&cluster, keys, "", words);
+        check(&cluster, keys, "", message);
     }
 }
 
 #[test]
-fn what_belongs_to_others_is_refused() {
+fn resources_of_other_projects_are_refused() {
     let (cluster, mounts) = (shared(), "volumes: [data:/a]");
-    for (keys, rest, words) in [
+    for (keys, rest, message) in [
         (mounts, "volumes: {data: {external: true}}", "the external volume `data`"),
         (mounts, "volumes: {data: {name: blog_data}}", "the volume `blog_data`, whose name"),
         (mounts, "volumes: {data: {name: shop_taken}}", "the volume `shop_taken`, whose name"),
@@ -113,12 +116,12 @@ fn what_belongs_to_others_is_refused() {
         ("gpus: all", "", "devices for service `web`"),
         ("", "  api-web: {image: nginx}", "the service name `api-web`"),
     ] {
-        check(&cluster, keys, rest, words);
+        check(&cluster, keys, rest, message);
     }
 }
 
 #[test]
-fn a_volume_cannot_stand_for_a_host_path() {
+fn volume_cannot_alias_a_host_path() {
     let volume = "volumes: {data: {driver_opts: {type: none, o: bind, device: /etc}}}";
     let found = messages(&shared(), &file("shop", "volumes: [data:/a]", volume));
     assert!(found[0].ends_with("a volume on the host path `/etc`"), "{found:?}");
@@ -145,7 +148,7 @@ fn agents_only_send_requests_to_services_of_the_app() {
 }
 
 #[test]
-fn what_only_a_client_of_the_api_can_send_is_refused_too() {
+fn api_only_settings_are_also_refused() {
     let stray = FileSpec {
         target: "/app/../../x".to_owned(),
         content: String::new(),
@@ -162,13 +165,13 @@ fn what_only_a_client_of_the_api_can_send_is_refused_too() {
     web.container.labels.insert("muster.step".to_owned(), "0".to_owned());
     asked.deployments.insert("../web".into(), web);
     let found = messages(&shared(), &asked).join("\n");
-    for words in ["irregular path", "reserved label `muster.step`", "service name `../web`"] {
-        assert!(found.contains(words), "{found}");
+    for message in ["irregular path", "reserved label `muster.step`", "service name `../web`"] {
+        assert!(found.contains(message), "{found}");
     }
 }
 
 #[test]
-fn a_locked_service_can_only_be_scaled_or_removed() {
+fn locked_service_can_only_be_scaled_or_removed() {
     let (mut cluster, volumes) = (shared(), "volumes: {data: }");
     let keys = "privileged: true, volumes: [data:/a]";
     cluster.submit(file("shop", keys, volumes));
@@ -194,7 +197,7 @@ fn a_locked_service_can_only_be_scaled_or_removed() {
 }
 
 #[test]
-fn a_service_keeps_what_an_operator_gave_it_when_it_changes() {
+fn updated_service_keeps_operator_grants() {
     let mut cluster = shared();
     let keys = "secrets: [a], networks: [a], ports: ['25:25']";
     let rest = "secrets: {a: {external: true}}\nnetworks: {a: {external: true}}";
@@ -211,31 +214,34 @@ fn a_service_keeps_what_an_operator_gave_it_when_it_changes() {
 }
 
 #[test]
-fn a_project_only_builds_images_with_its_own_name() {
+fn project_only_builds_images_under_its_own_name() {
     let (cluster, app) = (shared(), app());
     let neighbors = Neighbors::of(&cluster.state, &app);
     assert!(neighbors.owns_image("shop-web:1"));
     for reference in ["nginx", "blog-web:1", "shop-api-web:1", "shop-x/web:1"] {
         assert!(!neighbors.owns_image(reference), "{reference}");
     }
-    assert!(neighbors.use_image("docker.io/library/nginx:latest"));
+    assert!(neighbors.uses_image("docker.io/library/nginx:latest"));
 }
 
 #[test]
-fn paths_and_networks_that_only_a_client_of_the_api_can_send_are_refused() {
-    let check_changed = |change: &dyn Fn(&mut Deployment), words: &str| {
+fn api_only_paths_and_networks_are_refused() {
+    let check_changed = |change: &dyn Fn(&mut Deployment), message: &str| {
         let keys = "volumes: [data:/a], x-health: {ready: {tcp: {port: 80}}}";
         let mut asked = file("shop", keys, "volumes: {data: }");
         change(asked.deployments.get_mut(&"web".into()).unwrap());
         let found = messages(&shared(), &asked).join("\n");
-        assert!(found.contains(words) && found.is_empty() == words.is_empty(), "{words}: {found}");
+        assert!(
+            found.contains(message) && found.is_empty() == message.is_empty(),
+            "{message}: {found}"
+        );
     };
-    for (path, words) in
+    for (path, message) in
         [("a/../b", ""), ("../..", "subpath"), ("a/../../b", "subpath"), ("/etc", "subpath")]
     {
         let (name, subpath) = ("data".to_owned(), Some(path.to_owned()));
         let source = MountSource::Volume { name, nocopy: false, subpath };
-        check_changed(&|web| web.container.mounts[0].source = source.clone(), words);
+        check_changed(&|web| web.container.mounts[0].source = source.clone(), message);
     }
     let file = serde_json::json!({"target": "../../a", "mount": "..", "content": "", "mode": 0});
     let file: FileSpec = serde_json::from_value(file).unwrap();
@@ -254,7 +260,7 @@ const GUARDED: (&str, &str) = (
 );
 
 #[test]
-fn a_locked_service_cannot_be_opened() {
+fn locked_service_cannot_be_exposed() {
     let (mut cluster, (keys, rest)) = (shared(), GUARDED);
     cluster.submit(file("shop", keys, rest));
     cluster.settle();
@@ -271,7 +277,7 @@ fn a_locked_service_cannot_be_opened() {
     }
     check(&cluster, &keys.replace("allow: [192.0.2.0/24], ", ""), rest, locked);
     let metric = "x-autoscale: {max: 2, metrics: [{json: 'http://web/', path: n, per_replica: 1}]}";
-    for (old, new, words) in [
+    for (old, new, message) in [
         ("image: b", "image: c, x-ingress: b.test", ""),
         ("internal: true", "internal: false", locked),
         ("image: a", "image: c", "may not change service `login`"),
@@ -287,7 +293,10 @@ fn a_locked_service_cannot_be_opened() {
         ),
     ] {
         let found = messages(&cluster, &file("shop", keys, &rest.replace(old, new))).join("\n");
-        assert!(found.contains(words) && found.is_empty() == words.is_empty(), "{new}: {found}");
+        assert!(
+            found.contains(message) && found.is_empty() == message.is_empty(),
+            "{new}: {found}"
+        );
     }
     let mut without_login = file("shop", keys, rest);
     without_login.deployments.remove(&"login".into());
@@ -296,7 +305,7 @@ fn a_locked_service_cannot_be_opened() {
 }
 
 #[test]
-fn a_lock_covers_the_pod_the_schedule_and_the_rest_of_a_volume() {
+fn lock_covers_pod_schedule_and_whole_volume() {
     let mut cluster = shared();
     let mount = "volumes: [{type: volume, source: data, target: /a, volume: {subpath: public}}]";
     let rest = format!(

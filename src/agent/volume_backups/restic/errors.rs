@@ -6,11 +6,11 @@ use crate::api::ApiError;
 use crate::docker::EngineError;
 
 /// Exit code of restic 0.17 and later.
-const NO_REPOSITORY: i64 = 10;
+const EXIT_NO_REPOSITORY: i64 = 10;
 /// Before the delay and the reason in the message about a failed request that restic repeats.
-const RETRY: &str = " returned error, retrying after ";
+const RETRY_MARKER: &str = " returned error, retrying after ";
 /// In the message about a repeated request that succeeded.
-const RECOVERED: &str = " operation successful after ";
+const RECOVERED_MARKER: &str = " operation successful after ";
 
 /// Why restic failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +85,7 @@ const CAUSES: [(&str, Cause); 23] = [
 ];
 
 impl Cause {
-    fn of(reason: &str) -> Self {
+    fn classify(reason: &str) -> Self {
         let reason = reason.to_lowercase();
         let found = CAUSES.iter().find(|(words, _)| reason.contains(words));
         found.map_or(Self::Other, |(_, cause)| *cause)
@@ -105,7 +105,7 @@ impl Cause {
     }
 
     fn message(self, reason: &str) -> String {
-        let words = match self {
+        let message = match self {
             Self::Password => return "wrong password for the repository".to_owned(),
             Self::HostKey => {
                 return "the server of the repository has an unexpected SSH host key".to_owned();
@@ -118,7 +118,7 @@ impl Cause {
             Self::Away => "cannot reach the server of the repository",
             Self::Other => "restic",
         };
-        format!("{words}: {reason}")
+        format!("{message}: {reason}")
     }
 
     fn hint(self) -> &'static str {
@@ -158,24 +158,25 @@ impl From<EngineError> for ResticError {
 
 impl From<ResticError> for ApiError {
     fn from(error: ResticError) -> Self {
-        let words = error.to_string();
+        let message = error.to_string();
         match error {
             ResticError::NotRun(reason) if reason.contains("bind source path") => {
-                Self::user(words).hint("create the folder, or mount its file server on every host")
+                Self::user(message)
+                    .hint("create the folder, or mount its file server on every host")
             }
-            ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(words),
-            ResticError::NoRepository => Self::user(words).hint(
+            ResticError::NotRun(_) | ResticError::Incomplete(_) => Self::cluster(message),
+            ResticError::NoRepository => Self::user(message).hint(
                 "a folder has to be on a file server that every host mounts at the same path; run \
                  `muster backup set` again to create a new repository",
             ),
-            ResticError::Failed { cause, .. } => Self::user(words).hint(cause.hint()),
+            ResticError::Failed { cause, .. } => Self::user(message).hint(cause.hint()),
         }
     }
 }
 
 /// A request to the repository that failed and is repeated.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct RetriedRequest {
     /// The number of attempts.
     pub(super) attempts: usize,
     /// The reason for the last failure.
@@ -185,18 +186,18 @@ pub(super) struct Trouble {
 }
 
 /// Returns what restic is repeating, according to its error messages so far.
-pub(super) fn trouble(errors: &str) -> Option<Trouble> {
-    let since = errors.rfind(RECOVERED).map_or(errors, |at| &errors[at..]);
+pub(super) fn retried_request(errors: &str) -> Option<RetriedRequest> {
+    let since = errors.rfind(RECOVERED_MARKER).map_or(errors, |at| &errors[at..]);
     // The last line may be incomplete.
     let whole = &since[..since.rfind('\n')?];
-    let mut reasons = whole.lines().filter_map(repeated);
+    let mut reasons = whole.lines().filter_map(retry_reason);
     let (attempts, reason) = (reasons.clone().count(), reasons.next_back()?.to_owned());
-    let is_permanent = Cause::of(&reason).is_permanent() || is_missing(&reason);
-    Some(Trouble { attempts, reason, is_permanent })
+    let is_permanent = Cause::classify(&reason).is_permanent() || is_missing(&reason);
+    Some(RetriedRequest { attempts, reason, is_permanent })
 }
 
-fn repeated(line: &str) -> Option<&str> {
-    let (_, rest) = line.split_once(RETRY)?;
+fn retry_reason(line: &str) -> Option<&str> {
+    let (_, rest) = line.split_once(RETRY_MARKER)?;
     rest.split_once(": ").map(|(_, reason)| reason)
 }
 
@@ -209,7 +210,7 @@ fn is_missing(reason: &str) -> bool {
 
 /// Returns the reason for an exit code.
 pub(super) fn explain(code: i64, errors: &str) -> ResticError {
-    if code == NO_REPOSITORY {
+    if code == EXIT_NO_REPOSITORY {
         return ResticError::NoRepository;
     }
     let lines: Vec<&str> = errors.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -218,14 +219,14 @@ pub(super) fn explain(code: i64, errors: &str) -> ResticError {
     let (at, reason) = match fatal {
         Some(found) => found,
         None => match lines.last() {
-            Some(line) => (lines.len(), repeated(line).unwrap_or(line).to_owned()),
+            Some(line) => (lines.len(), retry_reason(line).unwrap_or(line).to_owned()),
             None => (0, format!("exited with code {code}")),
         },
     };
     // SSH knows more about it.
     let ssh = lines[..at].last().filter(|_| reason.contains("start the sftp session"));
     let reason = ssh.map_or(reason, |line| line.trim_start_matches("subprocess ssh: ").to_owned());
-    match Cause::of(&reason) {
+    match Cause::classify(&reason) {
         Cause::Other if is_missing(&reason) => ResticError::NoRepository,
         cause => ResticError::Failed { cause, reason },
     }
@@ -246,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_their_reason() {
+    fn errors_include_their_cause() {
         let session = "Fatal: unable to open repository at sftp:me@nas:/x: unable to start the \
                        sftp session, error: unexpected EOF";
         let no_repository = "there is no repository at this place";
@@ -310,14 +311,15 @@ mod tests {
     }
 
     #[test]
-    fn repeated_requests_are_known_until_they_succeed() {
-        let retry = |reason: &str| format!("Stat(<config/>){RETRY}1.5s: {reason}\n");
+    fn retried_requests_are_tracked_until_they_succeed() {
+        let retry = |reason: &str| format!("Stat(<config/>){RETRY_MARKER}1.5s: {reason}\n");
         let refused = retry("dial tcp 10.0.0.5:443: connect: connection refused");
-        let found =
-            |errors: &str| trouble(errors).map(|trouble| (trouble.attempts, trouble.is_permanent));
+        let found = |errors: &str| {
+            retried_request(errors).map(|trouble| (trouble.attempts, trouble.is_permanent))
+        };
         assert_eq!(found(&refused), Some((1, false)));
         assert_eq!(found(&format!("{refused}{refused}Stat(<conf")), Some((2, false)));
-        assert_eq!(found(&format!("{refused}Stat(<config/>){RECOVERED}1 retries\n")), None);
+        assert_eq!(found(&format!("{refused}Stat(<config/>){RECOVERED_MARKER}1 retries\n")), None);
         for reason in [
             "Stat: The Access Key Id you provided does not exist in our records.",
             "Stat: The specified bucket does not exist",

@@ -2,23 +2,23 @@
 
 use data_encoding::BASE64;
 
-use super::CACHE;
+use super::CACHE_PATH;
 use crate::model::{BackupSettings, FileSpec};
 
 /// Variables for restic, which a shell reads.
-pub(super) const VARIABLES: &str = "/run/secrets/restic";
+pub(super) const ENV_FILE: &str = "/run/secrets/restic";
 /// Certificate of the server's authority.
-const AUTHORITY: &str = "/run/secrets/restic-ca.pem";
+const CA_FILE: &str = "/run/secrets/restic-ca.pem";
 /// Certificate and private key for the server.
-const CLIENT: &str = "/run/secrets/restic-client.pem";
+const CLIENT_CERT_FILE: &str = "/run/secrets/restic-client.pem";
 /// Private SSH key.
-const KEY: &str = "/root/.ssh/muster";
+const SSH_KEY_FILE: &str = "/root/.ssh/muster";
 /// Keys of the SFTP server.
-const SERVER_KEYS: &str = "/root/.ssh/muster-servers";
+const KNOWN_HOSTS: &str = "/root/.ssh/muster-servers";
 /// Name of the file in the cache to which SSH adds the keys of an unknown server.
-pub(super) const NEW_SERVER_KEYS: &str = "known_hosts";
+pub(super) const NEW_KNOWN_HOSTS: &str = "known_hosts";
 /// Stands in for `ssh`. restic may lose the last errors of SSH, so they go to the output of restic directly.
-const SSH: &str = r#"#!/bin/sh
+const SSH_WRAPPER: &str = r#"#!/bin/sh
 PATH=/usr/local/bin:/usr/bin:/bin
 errors=/proc/$PPID/fd/2
 [ ! -w $errors ] || exec ssh -E $errors "$@"
@@ -39,8 +39,8 @@ pub(super) fn files(settings: &BackupSettings) -> Vec<FileSpec> {
     };
     let BackupSettings { ca_certificate, client_certificate, ssh_key, known_hosts, .. } = settings;
     let given = [
-        ("RESTIC_CACERT", AUTHORITY, ca_certificate),
-        ("RESTIC_TLS_CLIENT_CERT", CLIENT, client_certificate),
+        ("RESTIC_CACERT", CA_FILE, ca_certificate),
+        ("RESTIC_TLS_CLIENT_CERT", CLIENT_CERT_FILE, client_certificate),
     ];
     let given = given.iter().filter_map(|(name, path, text)| Some((*name, *path, text.as_ref()?)));
     let own = [
@@ -53,15 +53,19 @@ pub(super) fn files(settings: &BackupSettings) -> Vec<FileSpec> {
         let value = value.replace('\'', r"'\''");
         format!("export {name}='{value}'\n")
     });
-    let mut files = vec![file(VARIABLES, &lines.collect::<String>())];
+    let mut files = vec![file(ENV_FILE, &lines.collect::<String>())];
     files.extend(given.map(|(_, path, text)| file(path, text)));
     if settings.is_sftp() {
         files.push(file("/root/.ssh/config", &ssh_config(settings)));
         // OpenSSH reads no key without its last line end.
         let whole = |text: &str| format!("{}\n", text.replace('\r', "").trim_end());
-        files.extend(ssh_key.iter().map(|key| file(KEY, &whole(key))));
-        files.extend(known_hosts.iter().map(|keys| file(SERVER_KEYS, &whole(keys))));
-        files.push(FileSpec { mode: 0o755, secret: false, ..file("/usr/local/sbin/ssh", SSH) });
+        files.extend(ssh_key.iter().map(|key| file(SSH_KEY_FILE, &whole(key))));
+        files.extend(known_hosts.iter().map(|keys| file(KNOWN_HOSTS, &whole(keys))));
+        files.push(FileSpec {
+            mode: 0o755,
+            secret: false,
+            ..file("/usr/local/sbin/ssh", SSH_WRAPPER)
+        });
     }
     files
 }
@@ -76,13 +80,13 @@ fn ssh_config(settings: &BackupSettings) -> String {
         "LogLevel ERROR".to_owned(),
     ];
     let (check, keys) = match settings.known_hosts {
-        Some(_) => ("yes", SERVER_KEYS.to_owned()),
-        None => ("accept-new", format!("{CACHE}/{NEW_SERVER_KEYS}")),
+        Some(_) => ("yes", KNOWN_HOSTS.to_owned()),
+        None => ("accept-new", format!("{CACHE_PATH}/{NEW_KNOWN_HOSTS}")),
     };
     lines.push(format!("StrictHostKeyChecking {check}"));
     lines.push(format!("UserKnownHostsFile {keys}"));
     if settings.ssh_key.is_some() {
-        lines.extend([format!("IdentityFile {KEY}"), "IdentitiesOnly yes".to_owned()]);
+        lines.extend([format!("IdentityFile {SSH_KEY_FILE}"), "IdentitiesOnly yes".to_owned()]);
     }
     let lines = lines.iter().map(|line| format!("  {line}\n"));
     format!("Host *\n{}", lines.collect::<String>())
@@ -111,13 +115,13 @@ mod tests {
         let expected = "export B2_ACCOUNT_ID='a'\nexport RESTIC_CACERT='/run/secrets/restic-ca.pem'\n\
                         export RESTIC_REPOSITORY='rest:https://nas/'\nexport \
                         RESTIC_PASSWORD='it'\\''s $HOME'\n";
-        assert_eq!(text(&files, VARIABLES).unwrap(), expected);
-        assert_eq!(text(&files, AUTHORITY).unwrap(), "certificate");
+        assert_eq!(text(&files, ENV_FILE).unwrap(), expected);
+        assert_eq!(text(&files, CA_FILE).unwrap(), "certificate");
         assert!(files.len() == 2 && files.iter().all(|file| file.secret && file.mode == 0o600));
     }
 
     #[test]
-    fn ssh_accepts_only_known_servers_once_there_is_one() {
+    fn ssh_checks_host_keys_once_one_is_known() {
         let new = BackupSettings {
             repository: "sftp:me@nas:/x".to_owned(),
             ssh_key: Some("key\r\nend".to_owned()),
@@ -126,10 +130,10 @@ mod tests {
         let config =
             |settings: &BackupSettings| text(&files(settings), "/root/.ssh/config").unwrap();
         assert!(config(&new).contains("accept-new\n  UserKnownHostsFile /cache/known_hosts\n"));
-        assert_eq!(text(&files(&new), KEY).unwrap(), "key\nend\n");
+        assert_eq!(text(&files(&new), SSH_KEY_FILE).unwrap(), "key\nend\n");
         let known = BackupSettings { known_hosts: Some("nas ssh-ed25519 A".to_owned()), ..new };
-        let expected = format!("StrictHostKeyChecking yes\n  UserKnownHostsFile {SERVER_KEYS}\n");
+        let expected = format!("StrictHostKeyChecking yes\n  UserKnownHostsFile {KNOWN_HOSTS}\n");
         assert!(config(&known).contains(&expected));
-        assert_eq!(text(&files(&known), SERVER_KEYS).unwrap(), "nas ssh-ed25519 A\n");
+        assert_eq!(text(&files(&known), KNOWN_HOSTS).unwrap(), "nas ssh-ed25519 A\n");
     }
 }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::errors::{ResticError, Trouble, explain, trouble};
+use super::errors::{ResticError, RetriedRequest, explain, retried_request};
 use crate::model::{AppName, Snapshot, WallSeconds};
 
 /// Maximum size of the output in bytes: the list of a hundred thousand snapshots.
@@ -18,9 +18,9 @@ const LINE_MAX: usize = 64 << 10;
 /// Number of characters shown from each end of a long path.
 const PATH_END: usize = 100;
 /// Exit code if some files could not be read.
-const INCOMPLETE: i64 = 3;
+const EXIT_INCOMPLETE: i64 = 3;
 /// Exit code of restic 0.17 and later if the repository is locked.
-const LOCKED: i64 = 11;
+const EXIT_LOCKED: i64 = 11;
 
 /// Output of a call in progress.
 #[derive(Debug, Default)]
@@ -108,7 +108,7 @@ pub(super) struct Summary {
 
 /// A new snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::agent::volume_backups) struct Saved {
+pub(in crate::agent::volume_backups) struct SavedSnapshot {
     /// Its id.
     pub(in crate::agent::volume_backups) id: String,
     /// Size of its files in bytes.
@@ -119,13 +119,13 @@ pub(in crate::agent::volume_backups) struct Saved {
 
 impl Summary {
     /// Finds the result in the output of a backup.
-    pub(super) fn of(output: &str) -> Option<Saved> {
+    pub(super) fn parse(output: &str) -> Option<SavedSnapshot> {
         let summary = output.lines().rev().find_map(|line| match serde_json::from_str(line) {
             Ok(Message::Summary(summary)) => Some(summary),
             _ => None,
         });
         let Self { snapshot_id, total_bytes_processed, data_added } = summary?;
-        Some(Saved { id: snapshot_id, size: total_bytes_processed, added: data_added })
+        Some(SavedSnapshot { id: snapshot_id, size: total_bytes_processed, added: data_added })
     }
 }
 
@@ -172,22 +172,22 @@ impl Output {
     }
 
     /// Returns what restic is repeating.
-    pub(super) fn trouble(&self) -> Option<Trouble> {
-        trouble(&self.errors)
+    pub(super) fn retried_request(&self) -> Option<RetriedRequest> {
+        retried_request(&self.errors)
     }
 
     /// Returns the whole output after the program has exited.
-    pub(super) fn end(mut self, code: i64) -> Ended {
+    pub(super) fn finish(mut self, code: i64) -> RunResult {
         if !self.partial.is_empty() {
             self.end_line();
         }
-        Ended { code, output: self.lines, errors: self.errors, skipped: self.skipped }
+        RunResult { code, output: self.lines, errors: self.errors, skipped: self.skipped }
     }
 }
 
 /// Result of a call.
 #[derive(Debug, Default)]
-pub(super) struct Ended {
+pub(super) struct RunResult {
     /// Exit code.
     pub(super) code: i64,
     /// Standard output without status messages.
@@ -196,21 +196,21 @@ pub(super) struct Ended {
     skipped: Skipped,
 }
 
-impl Ended {
+impl RunResult {
     /// Returns true if a backup has only left out files that no longer exist.
     pub(super) fn only_lacks_removed_files(&self) -> bool {
-        self.code == INCOMPLETE && matches!(self.skipped, Skipped::Removed)
+        self.code == EXIT_INCOMPLETE && matches!(self.skipped, Skipped::Removed)
     }
 
     /// Returns true if another program has locked the repository.
     pub(super) fn is_locked(&self) -> bool {
-        self.code == LOCKED || self.code != 0 && self.errors.contains("already locked")
+        self.code == EXIT_LOCKED || self.code != 0 && self.errors.contains("already locked")
     }
 
     /// Returns the reason for the exit code.
     pub(super) fn error(&self) -> ResticError {
         match &self.skipped {
-            Skipped::Unreadable(reason) if self.code == INCOMPLETE => {
+            Skipped::Unreadable(reason) if self.code == EXIT_INCOMPLETE => {
                 ResticError::Incomplete(reason.clone())
             }
             Skipped::None | Skipped::Removed | Skipped::Unreadable(_) => {
@@ -221,7 +221,7 @@ impl Ended {
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct ListedSnapshot {
     id: String,
     time: String,
     #[serde(default)]
@@ -241,9 +241,9 @@ struct Size {
 
 /// Reads the output of `snapshots --json`. Ignores snapshots of other programs.
 pub(super) fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
-    let listed: Option<Vec<Listed>> = serde_json::from_str(output)
+    let listed: Option<Vec<ListedSnapshot>> = serde_json::from_str(output)
         .map_err(|error| ResticError::NotRun(format!("unexpected output: {error}")))?;
-    let one = |one: Listed| {
+    let one = |one: ListedSnapshot| {
         let tagged = |key: &str| {
             let values = one.tags.iter().filter_map(|tag| tag.strip_prefix(key));
             values.map(str::to_owned).collect::<Vec<String>>()
@@ -269,31 +269,31 @@ pub(super) fn snapshots(output: &str) -> Result<Vec<Snapshot>, ResticError> {
 mod tests {
     use super::*;
 
-    fn ended(code: i64, output: &[&str], errors: &str) -> Ended {
+    fn run_result(code: i64, output: &[&str], errors: &str) -> RunResult {
         let mut all = Output::default();
         output.iter().for_each(|piece| all.add(piece.as_bytes()).unwrap());
         all.add_errors(errors.as_bytes());
-        all.end(code)
+        all.finish(code)
     }
 
     #[test]
-    fn the_result_of_a_backup_is_in_its_last_line() {
+    fn backup_result_is_parsed_from_the_last_line() {
         let pieces = [
             r#"{"message_type":"status","percent_done":0.25,"total_files":3}"#,
             "\n{\"message_type\":\"summary\",\"files_new\":1,\"data_added\":7,",
             "\"total_bytes_processed\":42,\"snapshot_id\":\"abcd\"}\n",
         ];
-        let ended = ended(0, &pieces, "");
-        let saved = Saved { id: "abcd".to_owned(), size: 42, added: 7 };
-        assert_eq!(Summary::of(&ended.output), Some(saved));
-        assert_eq!(Summary::of("no files\n"), None);
+        let ended = run_result(0, &pieces, "");
+        let saved = SavedSnapshot { id: "abcd".to_owned(), size: 42, added: 7 };
+        assert_eq!(Summary::parse(&ended.output), Some(saved));
+        assert_eq!(Summary::parse("no files\n"), None);
         let mut output = Output::default();
         output.add(format!("{}\n", pieces[0]).as_bytes()).unwrap();
         assert_eq!((output.percent, output.lines.as_str()), (Some(25), ""));
     }
 
     #[test]
-    fn only_files_that_no_longer_exist_may_be_left_out() {
+    fn only_deleted_files_may_be_skipped() {
         let error = |path: &str, reason: &str| {
             let error = serde_json::json!({"message": format!("lstat {path}: {reason}")});
             let line = serde_json::json!({
@@ -302,13 +302,13 @@ mod tests {
             format!("{line}\n")
         };
         let removed = error("/data/tmp", "no such file or directory").repeat(100);
-        assert!(ended(3, &[], &removed).only_lacks_removed_files());
-        assert!(!ended(3, &[], "unknown\n").only_lacks_removed_files());
+        assert!(run_result(3, &[], &removed).only_lacks_removed_files());
+        assert!(!run_result(3, &[], "unknown\n").only_lacks_removed_files());
         let long = format!("/data/{}/end", "é".repeat(5000));
         let shown = format!("/data/{}…{}/end", "é".repeat(94), "é".repeat(96));
         for (path, shown) in [("/data/photo", "/data/photo"), (&long, &shown)] {
             let errors = format!("{removed}{}{removed}", error(path, "input/output error"));
-            let ended = ended(3, &[], &errors);
+            let ended = run_result(3, &[], &errors);
             assert!(!ended.only_lacks_removed_files());
             let expected = format!("cannot read `{shown}`: input/output error");
             assert_eq!(ended.error().to_string(), expected);
@@ -316,20 +316,20 @@ mod tests {
     }
 
     #[test]
-    fn a_locked_repository_is_recognized() {
+    fn locked_repository_is_detected() {
         let locked = "unable to create lock in backend: repository is already locked by PID 1";
-        assert!(ended(1, &[], locked).is_locked() && ended(11, &[], "").is_locked());
-        assert!(!ended(0, &[], locked).is_locked() && !ended(1, &[], "no").is_locked());
+        assert!(run_result(1, &[], locked).is_locked() && run_result(11, &[], "").is_locked());
+        assert!(!run_result(0, &[], locked).is_locked() && !run_result(1, &[], "no").is_locked());
     }
 
     #[test]
-    fn long_errors_keep_their_end() {
-        let ended = ended(1, &[], &format!("{}\nlast", "é".repeat(ERRORS_MAX)));
+    fn long_errors_keep_their_tail() {
+        let ended = run_result(1, &[], &format!("{}\nlast", "é".repeat(ERRORS_MAX)));
         assert!(ended.errors.len() <= ERRORS_MAX && ended.errors.ends_with("\nlast"));
     }
 
     #[test]
-    fn snapshots_of_volumes_are_listed_by_time() {
+    fn volume_snapshots_are_sorted_by_time() {
         let text = r#"[
             {"time": "2026-12-24T03:00:00.5+01:00", "paths": ["/shop_data"], "hostname": "h1",
              "tags": ["muster", "cluster=x", "app=shop", "volume=shop_data"], "id": "bb",

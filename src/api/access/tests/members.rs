@@ -8,7 +8,7 @@ use crate::api::console::{CONSOLE_HEADER, to_header};
 use crate::model::ProjectRole::{Admin, Deployer, Viewer};
 
 /// Routes that every member may use. They filter their response, or it concerns no app.
-const OPEN: &[&str] = &[
+const OPEN_ROUTES: &[&str] = &[
     "/v1/status",
     "/v1/operators/renew",
     "/v1/networks",
@@ -25,7 +25,7 @@ const OPEN: &[&str] = &[
 ];
 
 /// Routes that require a role in the app that the request names. All others are closed to members.
-const IN_PROJECT: &[(&str, ProjectRole)] = &[
+const PROJECT_ROUTES: &[(&str, ProjectRole)] = &[
     ("/v1/apps/{app}", Viewer),
     ("/v1/apps/{app}/revision", Viewer),
     ("/v1/apps/{app}/stats", Viewer),
@@ -57,10 +57,10 @@ const IN_PROJECT: &[(&str, ProjectRole)] = &[
 ];
 
 /// Routes for the deployers of any project. The agent checks the name of the image.
-const FOR_IMAGES: [&str; 3] = ["/v1/build", "/v1/builds", "/v1/images/pull"];
+const IMAGE_ROUTES: [&str; 3] = ["/v1/build", "/v1/builds", "/v1/images/pull"];
 
 /// Routes for the admins of any project. The agent checks the app.
-const FOR_GIT: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", "/v1/git/remove"];
+const GIT_ROUTES: [&str; 3] = ["/v1/git/confined/plan", "/v1/git/confined/set", "/v1/git/remove"];
 
 /// Returns a request about `shop` that every route can read.
 fn body(path: &str) -> Value {
@@ -77,8 +77,8 @@ fn body(path: &str) -> Value {
 }
 
 /// Returns true if a route refuses a member, and checks that the refusal is recorded.
-async fn is_refused(running: &Running, path: &str) -> bool {
-    let (real, body) = (filled(path), body(path));
+async fn is_refused(running: &TestServer, path: &str) -> bool {
+    let (real, body) = (fill_path(path), body(path));
     let (question, body) = (to_header(&body).unwrap(), body.to_string());
     running.backend.state().refused.clear();
     let mut is_refused = false;
@@ -88,24 +88,24 @@ async fn is_refused(running: &Running, path: &str) -> bool {
              {CONSOLE_HEADER}: {question}\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );
-        is_refused |= converse(running.call(Role::Member), &request).await.0 == 403;
+        is_refused |= round_trip(running.call(Role::Member), &request).await.0 == 403;
     }
     assert_eq!(running.backend.state().refused.len(), usize::from(is_refused), "{path}");
     is_refused
 }
 
 #[tokio::test]
-async fn a_member_is_refused_by_every_route_that_is_not_open_to_its_role() {
-    let running = Running::new().await;
+async fn member_is_denied_routes_outside_its_role() {
+    let running = TestServer::new().await;
     let roles =
         [("blog", Admin), ("blog", Viewer), ("shop", Viewer), ("shop", Deployer), ("shop", Admin)];
     for (app, role) in roles {
         running.backend.state().roles = BTreeMap::from([(app.into(), role)]);
         for path in routes().iter().map(|route| route.path) {
-            let needed = IN_PROJECT.iter().find(|(listed, _)| *listed == path);
-            let may = OPEN.contains(&path)
-                || FOR_IMAGES.contains(&path) && role >= Deployer
-                || FOR_GIT.contains(&path) && role == Admin
+            let needed = PROJECT_ROUTES.iter().find(|(listed, _)| *listed == path);
+            let may = OPEN_ROUTES.contains(&path)
+                || IMAGE_ROUTES.contains(&path) && role >= Deployer
+                || GIT_ROUTES.contains(&path) && role == Admin
                 || needed.is_some_and(|(_, needed)| app == "shop" && role >= *needed);
             assert_eq!(is_refused(&running, path).await, !may, "{path} for the {role} of {app}");
         }
@@ -114,25 +114,25 @@ async fn a_member_is_refused_by_every_route_that_is_not_open_to_its_role() {
 
 #[tokio::test]
 async fn only_deployers_of_a_project_see_its_secrets() {
-    let running = Running::new().await;
+    let running = TestServer::new().await;
     running.backend.state().apps.insert("shop".into(), (revision("c2VjcmV0").into(), 0));
     for (role, sees) in [(Viewer, false), (Deployer, true)] {
         running.backend.state().roles =
             BTreeMap::from([("shop".into(), role), ("blog".into(), Admin)]);
         let request = "GET /v1/apps/shop/revision HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-        let (status, seen) = converse(running.call(Role::Member), request).await;
+        let (status, seen) = round_trip(running.call(Role::Member), request).await;
         assert_eq!((status, seen.contains("c2VjcmV0")), (200, sees));
     }
 }
 
 #[tokio::test]
 async fn empty_volume_removal_requires_the_deployer_role() {
-    let running = Running::new().await;
+    let running = TestServer::new().await;
     let request = "POST /v1/volumes/remove HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
                    content-length: 2\r\n\r\n{}";
     for (role, is_refused) in [(Viewer, true), (Deployer, false)] {
         running.backend.state().roles = BTreeMap::from([("shop".into(), role)]);
-        let (status, _) = converse(running.call(Role::Member), request).await;
+        let (status, _) = round_trip(running.call(Role::Member), request).await;
         assert_eq!(status == 403, is_refused, "{role}");
     }
 }

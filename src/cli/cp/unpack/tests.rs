@@ -31,12 +31,12 @@ fn archive(entries: &[(EntryType, u32, &str, &str)]) -> Vec<u8> {
 const FOLDER: EntryType = EntryType::Directory;
 const FILE: EntryType = EntryType::Regular;
 const LINK: EntryType = EntryType::Symlink;
-const HARD: EntryType = EntryType::Link;
+const HARD_LINK: EntryType = EntryType::Link;
 
 /// A folder to unpack into, with a file beside it that must stay as it is.
-struct Disk(tempfile::TempDir);
+struct Sandbox(tempfile::TempDir);
 
-impl Disk {
+impl Sandbox {
     fn new() -> Self {
         let disk = Self(tempfile::tempdir().unwrap());
         fs::create_dir_all(disk.path("outside")).unwrap();
@@ -55,18 +55,18 @@ impl Disk {
         &self,
         (root, base, is_folder): (&str, Option<&str>, bool),
         entries: &[(EntryType, u32, &str, &str)],
-    ) -> Result<Done, CliError> {
-        let unpacking = Unpacking {
+    ) -> Result<CopyStats, CliError> {
+        let unpacking = UnpackOptions {
             root: self.path(root),
             base: base.map(str::to_owned),
             is_folder,
-            owners: Owners::OfTheOtherSide,
+            owners: Ownership::OfTheOtherSide,
         };
         unpack(&unpacking, archive(entries).as_slice())
     }
 
     /// All below a folder: permissions, and content or target.
-    fn shown(&self, folder: &str) -> Vec<String> {
+    fn listing(&self, folder: &str) -> Vec<String> {
         let mut shown = Vec::new();
         let mut waiting = vec![self.path(folder)];
         while let Some(path) = waiting.pop() {
@@ -88,24 +88,24 @@ impl Disk {
     }
 
     #[track_caller]
-    fn is_unharmed(&self) {
+    fn is_intact(&self) {
         let mut names: Vec<_> =
             fs::read_dir(self.0.path()).unwrap().map(|one| one.unwrap().file_name()).collect();
         names.sort();
         assert_eq!(names, ["here", "outside"]);
-        assert_eq!(self.shown("outside")[1..], ["outside/victim 644 as it was"]);
+        assert_eq!(self.listing("outside")[1..], ["outside/victim 644 as it was"]);
         assert_eq!(fs::symlink_metadata(self.path("outside/victim")).unwrap().nlink(), 1);
     }
 }
 
 #[test]
-fn a_folder_comes_whole_with_links_modes_and_times() {
-    let disk = Disk::new();
+fn folder_keeps_links_modes_and_times() {
+    let disk = Sandbox::new();
     let entries = [
         (FOLDER, 0o555, "etc/", ""),
         (FOLDER, 0o500, "etc/closed", ""),
         (FILE, 0o440, "etc/closed/file", "one"),
-        (HARD, 0o440, "etc/closed/same", "etc/closed/file"),
+        (HARD_LINK, 0o440, "etc/closed/same", "etc/closed/file"),
         (LINK, 0o777, "etc/link", "closed//file"),
         (FILE, 0o4755, "etc/program", ""),
         (EntryType::Fifo, 0o644, "etc/pipe", ""),
@@ -119,7 +119,7 @@ fn a_folder_comes_whole_with_links_modes_and_times() {
         "here/new/link -> closed//file",
         "here/new/program 755 ",
     ];
-    assert_eq!(disk.shown("here/new"), expected);
+    assert_eq!(disk.listing("here/new"), expected);
     assert_eq!((done.files, done.bytes, done.left_out.len()), (4, 3, 1));
     for path in ["here/new", "here/new/closed", "here/new/closed/file"] {
         assert_eq!(fs::metadata(disk.path(path)).unwrap().mtime(), 1_000_000_000, "{path}");
@@ -129,13 +129,13 @@ fn a_folder_comes_whole_with_links_modes_and_times() {
     // Once more, over what is there now: nobody but root can.
     if rustix::process::geteuid().is_root() {
         disk.unpack(("here/new", Some("etc"), true), &entries).unwrap();
-        assert_eq!(disk.shown("here/new"), expected);
+        assert_eq!(disk.listing("here/new"), expected);
     }
 }
 
 #[test]
-fn content_goes_into_a_folder_that_stays_as_it_was() {
-    let disk = Disk::new();
+fn unpacking_contents_preserves_the_target_folder() {
+    let disk = Sandbox::new();
     fs::write(disk.path("here/kept"), "kept").unwrap();
     fs::set_permissions(disk.path("here/kept"), Permissions::from_mode(0o644)).unwrap();
     fs::set_permissions(disk.path("here"), Permissions::from_mode(0o711)).unwrap();
@@ -143,29 +143,29 @@ fn content_goes_into_a_folder_that_stays_as_it_was() {
         [(FOLDER, 0o755, "./", ""), (FILE, 0o600, "./file", "one"), (FILE, 0o600, "/root", "two")];
     disk.unpack(("here", None, true), &entries).unwrap();
     let expected = ["here/ 711", "here/file 600 one", "here/kept 644 kept", "here/root 600 two"];
-    assert_eq!(disk.shown("here"), expected);
+    assert_eq!(disk.listing("here"), expected);
     disk.unpack(("here/new", None, true), &entries[..2]).unwrap();
-    assert_eq!(disk.shown("here/new"), ["here/new/ 755", "here/new/file 600 one"]);
+    assert_eq!(disk.listing("here/new"), ["here/new/ 755", "here/new/file 600 one"]);
 }
 
 #[test]
-fn a_file_gets_the_name_that_was_asked_for() {
-    let disk = Disk::new();
+fn file_gets_the_requested_name() {
+    let disk = Sandbox::new();
     let file = [(FILE, 0o640, "hosts", "one")];
     disk.unpack(("here/new", Some("hosts"), false), &file).unwrap();
     // Over a link, which is replaced and not followed.
     symlink("../outside/victim", disk.path("here/link")).unwrap();
     disk.unpack(("here/link", Some("hosts"), false), &file).unwrap();
-    assert_eq!(disk.shown("here")[1..], ["here/link 640 one", "here/new 640 one"]);
+    assert_eq!(disk.listing("here")[1..], ["here/link 640 one", "here/new 640 one"]);
     let link = [(LINK, 0o777, "hosts", "/nowhere")];
     disk.unpack(("here/new", Some("hosts"), false), &link).unwrap();
-    assert_eq!(disk.shown("here")[2..], ["here/new -> /nowhere"]);
-    disk.is_unharmed();
+    assert_eq!(disk.listing("here")[2..], ["here/new -> /nowhere"]);
+    disk.is_intact();
 }
 
 #[test]
-fn what_is_of_another_kind_is_not_replaced() {
-    let disk = Disk::new();
+fn entry_of_another_type_is_not_replaced() {
+    let disk = Sandbox::new();
     let folder = [(FOLDER, 0o755, "x", "")];
     fs::write(disk.path("here/file"), "file").unwrap();
     symlink("../outside", disk.path("here/link")).unwrap();
@@ -182,21 +182,21 @@ fn what_is_of_another_kind_is_not_replaced() {
     let deep = [(FOLDER, 0o755, "x", ""), (FILE, 0o644, "x/folder", "")];
     let error = disk.unpack(("here", Some("x"), true), &deep).unwrap_err();
     assert!(error.to_string().starts_with("cannot write `"), "{error}");
-    disk.is_unharmed();
+    disk.is_intact();
 }
 
 #[track_caller]
 fn check_hostile(entries: &[(EntryType, u32, &str, &str)], expected: &str) {
-    let disk = Disk::new();
+    let disk = Sandbox::new();
     let all = [&[(FOLDER, 0o755, "x", "")], entries].concat();
     let error = disk.unpack(("here/x", Some("x"), true), &all).unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
-    disk.is_unharmed();
-    assert_eq!(disk.shown("here").iter().filter(|line| line.contains("evil")).count(), 0);
+    disk.is_intact();
+    assert_eq!(disk.listing("here").iter().filter(|line| line.contains("evil")).count(), 0);
 }
 
 #[test]
-fn row_41_nothing_leaves_the_place_it_was_copied_to() {
+fn row_41_entries_cannot_escape_the_destination() {
     let not_in = "which is not allowed";
     check_hostile(&[(FILE, 0o644, "x/../../outside/victim", "evil")], not_in);
     check_hostile(&[(FILE, 0o644, "../evil", "evil")], not_in);
@@ -212,14 +212,14 @@ fn row_41_nothing_leaves_the_place_it_was_copied_to() {
     check_hostile(&[link, (LINK, 0o777, "x/l/victim", "evil")], outside);
     // Hard links to what is not copied, by name or by a link.
     let not_copied = "a link to a file outside the copy";
-    check_hostile(&[(HARD, 0o644, "x/h", "x/../../outside/victim")], not_copied);
-    check_hostile(&[(HARD, 0o644, "x/h", "/outside/victim")], not_copied);
-    check_hostile(&[link, (HARD, 0o644, "x/h", "x/l/victim")], outside);
-    check_hostile(&[link, (HARD, 0o644, "x/l/victim", "x/l/victim")], outside);
+    check_hostile(&[(HARD_LINK, 0o644, "x/h", "x/../../outside/victim")], not_copied);
+    check_hostile(&[(HARD_LINK, 0o644, "x/h", "/outside/victim")], not_copied);
+    check_hostile(&[link, (HARD_LINK, 0o644, "x/h", "x/l/victim")], outside);
+    check_hostile(&[link, (HARD_LINK, 0o644, "x/l/victim", "x/l/victim")], outside);
 }
 
 #[test]
-fn a_folder_that_becomes_a_link_is_none_to_be_changed() {
+fn folder_replaced_by_a_symlink_is_not_followed() {
     let entries = [
         (FOLDER, 0o755, "x/d", ""),
         (LINK, 0o777, "x/d", "../../outside"),
@@ -229,44 +229,44 @@ fn a_folder_that_becomes_a_link_is_none_to_be_changed() {
 }
 
 #[test]
-fn a_link_of_the_disk_that_leads_out_is_not_followed_either() {
-    let disk = Disk::new();
+fn existing_symlink_out_of_the_destination_is_not_followed() {
+    let disk = Sandbox::new();
     symlink("../outside", disk.path("here/l")).unwrap();
     let entries = [(FOLDER, 0o755, "./", ""), (FILE, 0o644, "./l/victim", "evil")];
     let error = disk.unpack(("here", None, true), &entries).unwrap_err();
     assert!(error.to_string().contains("outside of destination path"), "{error}");
-    disk.is_unharmed();
+    disk.is_intact();
 }
 
 #[test]
-fn a_file_alone_brings_nothing_else() {
-    let disk = Disk::new();
+fn single_file_copy_rejects_extra_entries() {
+    let disk = Sandbox::new();
     for second in [(FILE, 0o644, "y", "evil"), (FILE, 0o644, "x/y", "evil"), (FOLDER, 0o7, "x", "")]
     {
         let entries = [(FILE, 0o644, "x", "one"), second];
         let error = disk.unpack(("here/x", Some("x"), false), &entries).unwrap_err();
         assert!(error.to_string().contains("which is not allowed"), "{error}");
-        assert_eq!(disk.shown("here")[1..], ["here/x 644 one"]);
+        assert_eq!(disk.listing("here")[1..], ["here/x 644 one"]);
     }
-    disk.is_unharmed();
+    disk.is_intact();
 }
 
 #[test]
-fn names_do_nothing_to_a_terminal() {
-    let disk = Disk::new();
+fn control_characters_in_names_are_escaped() {
+    let disk = Sandbox::new();
     let entries = [(FOLDER, 0o755, "x", ""), (FILE, 0o644, "\u{1b}[2J\n", "")];
     let error = disk.unpack(("here/x", Some("x"), true), &entries).unwrap_err().to_string();
     assert!(error.contains("`\\u{1b}[2J\\n`"), "{error}");
 }
 
 #[test]
-fn what_is_cut_off_is_an_error() {
-    let disk = Disk::new();
-    let unpacking = Unpacking {
+fn truncated_archive_is_an_error() {
+    let disk = Sandbox::new();
+    let unpacking = UnpackOptions {
         root: disk.path("here/x"),
         base: Some("x".to_owned()),
         is_folder: false,
-        owners: Owners::OfTheOtherSide,
+        owners: Ownership::OfTheOtherSide,
     };
     let whole = archive(&[(FILE, 0o644, "x", &"text".repeat(1000))]);
     for cut in [100, 600, 4000] {
@@ -277,11 +277,11 @@ fn what_is_cut_off_is_an_error() {
 }
 
 #[test]
-fn owners_are_kept_where_they_are_asked_for() {
+fn owners_are_preserved_on_request() {
     if !rustix::process::geteuid().is_root() {
         return;
     }
-    let disk = Disk::new();
+    let disk = Sandbox::new();
     let mut header = Header::new_gnu();
     header.set_path("x").unwrap();
     header.set_mode(0o4750);
@@ -293,9 +293,9 @@ fn owners_are_kept_where_they_are_asked_for() {
     tar.append(&header, io::empty()).unwrap();
     let tar = tar.into_inner().unwrap();
     for (owners, expected) in
-        [(Owners::OfTheOtherSide, (0, 0, 0o750)), (Owners::Kept, (12, 34, 0o4750))]
+        [(Ownership::OfTheOtherSide, (0, 0, 0o750)), (Ownership::Kept, (12, 34, 0o4750))]
     {
-        let unpacking = Unpacking {
+        let unpacking = UnpackOptions {
             root: disk.path("here/x"),
             base: Some("x".to_owned()),
             is_folder: false,
@@ -308,14 +308,14 @@ fn owners_are_kept_where_they_are_asked_for() {
 }
 
 #[test]
-fn a_destination_is_where_its_links_lead() {
-    let disk = Disk::new();
+fn destination_symlinks_are_resolved() {
+    let disk = Sandbox::new();
     symlink("here", disk.path("to-folder")).unwrap();
     symlink("outside/victim", disk.path("to-file")).unwrap();
     symlink("here/new", disk.path("dangling")).unwrap();
     symlink("circle", disk.path("circle")).unwrap();
     let found = |path: &str| {
-        let settled = settle(disk.path(path).to_str().unwrap());
+        let settled = resolve_path(disk.path(path).to_str().unwrap());
         let name =
             |place: PathBuf| place.strip_prefix(disk.0.path()).unwrap().display().to_string();
         settled.map(|(place, target)| (name(place), target)).map_err(|error| error.to_string())

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_every_45_seconds_is_one_continuous_loop() {
+    fn crashes_every_45_seconds_are_one_loop() {
         check(&[45, 90, 135, 180, 225], 1, Some((135, 315)));
     }
 

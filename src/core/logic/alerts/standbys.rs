@@ -6,12 +6,12 @@ use crate::logic::standby::{Group, groups, keepers};
 use crate::logic::view::ClusterView;
 use crate::model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
 
-/// A copy may be late by this many intervals, within the bounds of [`LATE_MIN`] and [`LATE_MAX`].
+/// A copy may be late by this many intervals, within the bounds of [`LATE_SECS_MIN`] and [`LATE_SECS_MAX`].
 const LATE_INTERVALS: u64 = 5;
 /// Seconds in which a failed update is retried at least once.
-const LATE_MIN: u64 = 60;
+const LATE_SECS_MIN: u64 = 60;
 /// Seconds after which even a daily copy is overdue.
-const LATE_MAX: u64 = 600;
+const LATE_SECS_MAX: u64 = 600;
 
 /// Volumes with fewer up-to-date standby copies than they should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Overdue {
 
 /// Returns the volumes of running apps whose copies are overdue.
 pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
-    all_groups(view).filter_map(|(app, group)| of_group(view, app, &group, now)).collect()
+    all_groups(view).filter_map(|(app, group)| check_group(view, app, &group, now)).collect()
 }
 
 /// Returns the volumes with `failover: auto` that no host could take over.
@@ -48,7 +48,7 @@ fn all_groups<'v>(
     running.flat_map(|app| groups(app.0).into_iter().map(move |group| (app, group)))
 }
 
-fn of_group(
+fn check_group(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),
     group: &Group,
@@ -59,13 +59,15 @@ fn of_group(
     let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
     group.volumes.keys().find(|volume| source.facts.volumes.contains(*volume))?;
     let every = group.rules.every;
-    let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_MIN, LATE_MAX);
+    let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_SECS_MIN, LATE_SECS_MAX);
     let age = |host| group.copy_on(view, host).map(|copy| now.0.saturating_sub(copy.at.0));
     let is_fresh = |host| age(host).is_some_and(|age| age <= every.saturating_add(late));
     let mut hosts = keepers(view, (revision, group), from, now);
     // A host that no longer keeps the copy still has it until its successor does.
     let n_fresh = view.hosts.keys().filter(|host| **host != from && is_fresh(**host)).count();
-    if n_fresh >= hosts.len().max(1) || now.0.saturating_sub(since(view, plan, group).0) <= late {
+    if n_fresh >= hosts.len().max(1)
+        || now.0.saturating_sub(wanted_since(view, plan, group).0) <= late
+    {
         return None;
     }
     hosts.retain(|host| !is_fresh(*host));
@@ -77,7 +79,7 @@ fn of_group(
 }
 
 /// Returns since when the copies have been wanted without interruption. A takeover uses one up.
-fn since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
+fn wanted_since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
     let mut history: Vec<_> = view.state.revisions(&group.app).map(|(_, one)| one).collect();
     history.sort_by_key(|one| Reverse(one.sequence()));
     let same = history
@@ -114,44 +116,44 @@ mod tests {
     }
 
     /// Returns the hosts and the age of each overdue copy.
-    fn found(cluster: &Cluster, now: u64) -> Vec<(String, Option<u64>)> {
+    fn overdue_copies(cluster: &Cluster, now: u64) -> Vec<(String, Option<u64>)> {
         let all = cluster.look(|view| overdue(view, WallSeconds(now)));
         all.into_iter().map(|one| (one.hosts.join(" "), one.age)).collect()
     }
 
     #[test]
-    fn a_first_copy_is_overdue_even_if_the_app_is_updated_meanwhile() {
+    fn first_copy_becomes_overdue_despite_app_updates() {
         let mut cluster = cluster(2);
-        assert_eq!(found(&cluster, 1_600), []);
-        assert_eq!(found(&cluster, 1_601), [("name1".to_owned(), None)]);
+        assert_eq!(overdue_copies(&cluster, 1_600), []);
+        assert_eq!(overdue_copies(&cluster, 1_601), [("name1".to_owned(), None)]);
         cluster.submit(shop(2, 1_590));
-        assert_eq!(found(&cluster, 1_601), [("name1".to_owned(), None)]);
+        assert_eq!(overdue_copies(&cluster, 1_601), [("name1".to_owned(), None)]);
         cluster.change(2, |facts| facts.volumes.clear());
-        assert_eq!(found(&cluster, 1_601), [], "there is nothing to copy");
+        assert_eq!(overdue_copies(&cluster, 1_601), [], "there is nothing to copy");
     }
 
     #[test]
-    fn a_copy_that_is_not_updated_is_overdue_while_its_source_is_alive() {
+    fn stale_copy_is_overdue_while_its_source_is_alive() {
         let mut cluster = cluster(2);
         let copy: StandbyCopy = serde_json::from_value(
             serde_json::json!({"volumes": ["shop_data"], "from": host(2), "at": 2_000}),
         )
         .unwrap();
         let copies = [("shop_data".to_owned(), copy)].into();
-        cluster.stands_by(1, &HostStandbys { copies, ..HostStandbys::default() });
-        assert_eq!(found(&cluster, 2_900), []);
-        assert_eq!(found(&cluster, 2_901), [("name1".to_owned(), Some(901))]);
+        cluster.report_standbys(1, &HostStandbys { copies, ..HostStandbys::default() });
+        assert_eq!(overdue_copies(&cluster, 2_900), []);
+        assert_eq!(overdue_copies(&cluster, 2_901), [("name1".to_owned(), Some(901))]);
         cluster.kill(2);
-        assert_eq!(found(&cluster, 2_901), []);
+        assert_eq!(overdue_copies(&cluster, 2_901), []);
     }
 
     #[test]
-    fn a_copy_that_no_host_can_keep_is_overdue() {
-        assert_eq!(found(&cluster(1), 1_601), [(String::new(), None)]);
+    fn copy_without_an_eligible_host_is_overdue() {
+        assert_eq!(overdue_copies(&cluster(1), 1_601), [(String::new(), None)]);
     }
 
     #[test]
-    fn automatic_failover_needs_three_hosts_and_one_that_is_not_drained() {
+    fn auto_failover_needs_three_hosts_and_an_undrained_target() {
         for (n_hosts, n_drained, is_stuck) in [(3, 1, false), (3, 2, true), (2, 0, true)] {
             let mut cluster = cluster(n_hosts);
             assert!(cluster.look(without_failover).is_empty(), "failover is manual");

@@ -46,40 +46,40 @@ fn during(spans: &[(u64, u64)]) -> Case {
 }
 
 #[test]
-fn a_lasting_problem_is_sent_once_and_so_is_its_end() {
+fn persistent_problem_fires_and_resolves_once() {
     check(&during(&[(10, 200)]), &[(70, false), (230, true)]);
 }
 
 #[test]
-fn short_problems_are_not_sent() {
+fn transient_problems_are_not_sent() {
     check(&during(&[(10, 60), (100, 150)]), &[]);
 }
 
 #[test]
-fn a_crash_loop_is_one_problem() {
+fn crash_loop_fires_one_alert() {
     check(&during(&[(10, 40), (45, 100), (110, 200)]), &[(70, false), (230, true)]);
 }
 
 #[test]
-fn a_problem_that_returns_later_is_sent_again() {
+fn recurring_problem_fires_again() {
     let expected = [(60, false), (100, true), (210, false), (250, true)];
     check(&during(&[(0, 70), (150, 220)]), &expected);
 }
 
 #[test]
-fn a_receiver_that_was_unreachable_is_told_later() {
+fn unreachable_receiver_is_notified_later() {
     check(&Case { unreachable: 0..120, ..during(&[(10, 200)]) }, &[(120, false), (230, true)]);
     check(&Case { unreachable: 80..280, ..during(&[(10, 200)]) }, &[(70, false), (280, true)]);
 }
 
 #[test]
-fn another_host_repeats_nothing_and_sends_the_end() {
+fn new_sender_resolves_alerts_without_resending() {
     check(&Case { takeover: Some(100), ..during(&[(10, 200)]) }, &[(70, false), (230, true)]);
     check(&Case { takeover: Some(210), ..during(&[(10, 200)]) }, &[(70, false), (240, true)]);
 }
 
 #[test]
-fn an_alert_is_forgotten_with_its_last_channel() {
+fn alert_is_dropped_with_its_last_channel() {
     let alert =
         Alert { kind: AlertKind::DiskFull, subject: "h1".to_owned(), message: String::new() };
     let notice = Notice { alert, since: WallSeconds(1), is_resolved: false };
@@ -94,7 +94,7 @@ fn an_alert_is_forgotten_with_its_last_channel() {
 }
 
 #[test]
-fn the_sender_is_alive_supports_alerts_and_can_write() {
+fn sender_is_alive_supports_alerts_and_can_write() {
     let well = HostFacts::new(String::new(), ([192, 0, 2, 1], 1).into(), Default::default());
     let ids: [HostId; 2] = ["a".into(), "b".into()];
     for (first, second) in [(&ids[0], &ids[1]), (&ids[1], &ids[0])] {

@@ -4,7 +4,7 @@
 use crate::model::{ScaleMetric, ScaleRule, ScaleTarget};
 
 /// Tolerance for rounding errors, which must not request another replica.
-const NOISE: f64 = 1e-9;
+const EPSILON: f64 = 1e-9;
 
 /// Current value of a rule's metric.
 #[derive(Debug, Clone, PartialEq)]
@@ -64,26 +64,26 @@ pub fn advise(
             check(metric, *value)?;
             let needed = ceil(value / aim);
             let ratio = value / (aim * f64::from(current));
-            Ok(if current > 0 && is_near(ratio, tolerance) { current } else { needed })
+            Ok(if current > 0 && within_tolerance(ratio, tolerance) { current } else { needed })
         }
         Reading::Each { values, unready, missing } => {
             values.iter().try_for_each(|value| check(metric, *value))?;
             if values.is_empty() {
-                let words = match (unready, missing) {
+                let message = match (unready, missing) {
                     (0, 0) => "there are no replicas",
                     (_, 0) => "no replica is ready",
                     (_, 1..) => "no replica was measured",
                 };
-                return Err(format!("`{metric}` is missing: {words}"));
+                return Err(format!("`{metric}` is missing: {message}"));
             }
-            Ok(of_each(values, *unready, *missing, aim, current, tolerance))
+            Ok(advise_per_replica(values, *unready, *missing, aim, current, tolerance))
         }
     }
 }
 
 /// When scaling up, replicas without a value count as idle; when scaling down, they count as exactly on target. So
 /// missing values never amplify a change.
-fn of_each(
+fn advise_per_replica(
     values: &[f64],
     unready: u32,
     missing: u32,
@@ -95,7 +95,7 @@ fn of_each(
     let grows = ratio > 1.0;
     if missing == 0 && !(unready > 0 && grows) {
         let known = values.len() as f64;
-        return if is_near(ratio, tolerance) { current } else { ceil(ratio * known) };
+        return if within_tolerance(ratio, tolerance) { current } else { ceil(ratio * known) };
     }
     let guessed = if grows { 0.0 } else { aim * f64::from(missing) };
     let idle = if grows { unready } else { 0 };
@@ -104,7 +104,7 @@ fn of_each(
     let turned = grows != (filled > 1.0);
     let needed = ceil(filled * all);
     let wrong_way = (grows && needed < current) || (!grows && needed > current);
-    if is_near(filled, tolerance) || turned || wrong_way { current } else { needed }
+    if within_tolerance(filled, tolerance) || turned || wrong_way { current } else { needed }
 }
 
 /// # Errors
@@ -117,7 +117,7 @@ fn check(metric: &ScaleMetric, value: f64) -> Result<(), String> {
     Err(format!("`{metric}` has the invalid value `{value}`"))
 }
 
-fn is_near(ratio: f64, tolerance: f64) -> bool {
+fn within_tolerance(ratio: f64, tolerance: f64) -> bool {
     (1.0 - ratio).abs() <= tolerance
 }
 
@@ -127,18 +127,18 @@ fn mean(values: &[f64]) -> f64 {
 
 /// Rounds up, and limits the result to the maximum number of replicas.
 fn ceil(value: f64) -> u32 {
-    (value - NOISE).ceil().max(0.0) as u32
+    (value - EPSILON).ceil().max(0.0) as u32
 }
 
 /// Describes a metric and its target for users: `cpu` is 91 %, the target is 70 %.
-pub fn words(rule: &ScaleRule, reading: &Reading) -> String {
+pub fn describe_reading(rule: &ScaleRule, reading: &Reading) -> String {
     let metric = &rule.metric;
     let Some(value) = reading.value() else { return format!("`{metric}` is missing") };
-    format!("`{metric}` is {}, the target is {}", amount(rule, value), target_words(rule))
+    format!("`{metric}` is {}, the target is {}", amount(rule, value), describe_target(rule))
 }
 
 /// Describes the target of a rule for users.
-pub fn target_words(rule: &ScaleRule) -> String {
+pub fn describe_target(rule: &ScaleRule) -> String {
     match rule.target {
         ScaleTarget::Utilization(aim) => amount(rule, aim),
         ScaleTarget::PerReplica(aim) => format!("{} per replica", amount(rule, aim)),
@@ -148,17 +148,19 @@ pub fn target_words(rule: &ScaleRule) -> String {
 /// Formats a value in the unit of its rule for users.
 pub fn amount(rule: &ScaleRule, value: f64) -> String {
     match (&rule.target, &rule.metric) {
-        (ScaleTarget::Utilization(_), _) => format!("{} %", number(value)),
+        (ScaleTarget::Utilization(_), _) => format!("{} %", format_number(value)),
         (ScaleTarget::PerReplica(_), ScaleMetric::Memory) => {
-            format!("{} MiB", number(value / f64::from(1 << 20)))
+            format!("{} MiB", format_number(value / f64::from(1 << 20)))
         }
-        (ScaleTarget::PerReplica(_), ScaleMetric::Connections) => format!("{}/s", number(value)),
-        (ScaleTarget::PerReplica(_), _) => number(value),
+        (ScaleTarget::PerReplica(_), ScaleMetric::Connections) => {
+            format!("{}/s", format_number(value))
+        }
+        (ScaleTarget::PerReplica(_), _) => format_number(value),
     }
 }
 
 /// Formats a number with an appropriate precision.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     match value.abs() {
         100.0.. => format!("{value:.0}"),
         1.0.. => trimmed(format!("{value:.1}")),

@@ -11,7 +11,7 @@ use crate::model::{
 
 /// Reported values are rounded to this fraction of the target, so that they are only sent again after a relevant
 /// change, and the error stays below the tolerance of a rule.
-const PARTS: f64 = 20.0;
+const ROUNDING_STEPS: f64 = 20.0;
 
 /// The resources that correspond to 100 % of a replica: its reservation, or else its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -54,7 +54,7 @@ impl Basis {
 
 /// Rounds a value relative to its target before it is reported. Invalid values stay unchanged.
 pub fn rounded(value: f64, aim: f64) -> f64 {
-    let step = aim / PARTS;
+    let step = aim / ROUNDING_STEPS;
     if !value.is_finite() || !step.is_normal() || step <= 0.0 {
         return value;
     }
@@ -74,14 +74,14 @@ pub fn serving<'p>(
     plan: &'p Plan,
     service: &ServiceName,
 ) -> Vec<&'p Assignment> {
-    let mine = of_service(Some(plan), service);
+    let mine = service_replicas(Some(plan), service);
     let mut mine: Vec<_> = mine.filter(|assignment| view.serves(assignment)).collect();
     mine.sort_by_key(|assignment| assignment.replica.index);
     mine
 }
 
 /// Returns the replicas of a service, except for those that are being replaced or have completed.
-pub(in crate::logic) fn of_service<'p>(
+pub(in crate::logic) fn service_replicas<'p>(
     plan: Option<&'p Plan>,
     service: &ServiceName,
 ) -> impl Iterator<Item = &'p Assignment> + use<'p> {
@@ -97,13 +97,13 @@ pub fn readings(
     rules: &Autoscale,
     basis: Basis,
 ) -> Vec<Reading> {
-    let known = Known { view, app, service, basis, told: told(view, app) };
+    let known = MetricReader { view, app, service, basis, told: live_reports(view, app) };
     rules.rules.iter().map(|rule| known.reading(rule)).collect()
 }
 
 /// Returns the resources that were sufficient for a replica of a service, as reported by live hosts.
 pub fn peaks(view: &ClusterView<'_>, app: &AppName, service: &ServiceName) -> Vec<Peak> {
-    peaks_of(&told(view, app), service)
+    peaks_of(&live_reports(view, app), service)
 }
 
 /// Returns them from the given reports.
@@ -115,7 +115,7 @@ pub(in crate::logic) fn peaks_of(
 }
 
 /// Returns the reports of live hosts about an app.
-pub(in crate::logic) fn told<'v>(
+pub(in crate::logic) fn live_reports<'v>(
     view: &ClusterView<'v>,
     app: &AppName,
 ) -> BTreeMap<&'v HostId, &'v Measured> {
@@ -128,10 +128,10 @@ pub(in crate::logic) fn told<'v>(
 
 /// Returns true if requests on a live host wait for a service without replicas.
 pub fn is_awaited(view: &ClusterView<'_>, app: &AppName, service: &ServiceName) -> bool {
-    told(view, app).values().any(|told| told.awaited.contains(service))
+    live_reports(view, app).values().any(|told| told.awaited.contains(service))
 }
 
-struct Known<'k, 'v> {
+struct MetricReader<'k, 'v> {
     view: &'k ClusterView<'v>,
     app: &'k AppName,
     service: &'k ServiceName,
@@ -139,16 +139,16 @@ struct Known<'k, 'v> {
     told: BTreeMap<&'v HostId, &'v Measured>,
 }
 
-impl Known<'_, '_> {
+impl MetricReader<'_, '_> {
     fn reading(&self, rule: &ScaleRule) -> Reading {
         match &rule.metric {
-            ScaleMetric::Cpu => self.each(rule, self.basis.cpus, |one| one.cpus),
-            ScaleMetric::Memory => self.each(rule, self.basis.memory, |one| one.memory),
+            ScaleMetric::Cpu => self.per_replica(rule, self.basis.cpus, |one| one.cpus),
+            ScaleMetric::Memory => self.per_replica(rule, self.basis.memory, |one| one.memory),
             ScaleMetric::Connections => {
-                self.counted("connections", |_| true, |told| &told.connections)
+                self.sum_over_hosts("connections", |_| true, |told| &told.connections)
             }
             ScaleMetric::Requests => {
-                self.counted("requests", |host| host.facts.ingress, |told| &told.requests)
+                self.sum_over_hosts("requests", |host| host.facts.ingress, |told| &told.requests)
             }
             ScaleMetric::Prometheus { .. }
             | ScaleMetric::Json { .. }
@@ -156,7 +156,7 @@ impl Known<'_, '_> {
         }
     }
 
-    fn each(
+    fn per_replica(
         &self,
         rule: &ScaleRule,
         whole: Option<f64>,
@@ -171,7 +171,7 @@ impl Known<'_, '_> {
         };
         let (mut values, mut unready, mut missing) = (Vec::new(), 0, 0);
         let plan = self.view.plans.get(self.app).copied();
-        for assignment in of_service(plan, self.service) {
+        for assignment in service_replicas(plan, self.service) {
             if !self.view.status(assignment).is_some_and(|status| status.ready) {
                 unready += 1;
                 continue;
@@ -190,7 +190,7 @@ impl Known<'_, '_> {
     }
 
     /// Returns the sum over all hosts. Every one that counts must have reported.
-    fn counted(
+    fn sum_over_hosts(
         &self,
         what: &str,
         counts: fn(&HostView<'_>) -> bool,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::{AskedReplicas, ScaleMetric, ScaleStep, ScaleTarget};
+use crate::model::{ManualReplicas, ScaleMetric, ScaleStep, ScaleTarget};
 
 fn jobs() -> ScaleMetric {
     let (url, path) = ("http://queue/".to_owned(), "jobs".to_owned());
@@ -47,48 +47,48 @@ fn missing() -> Reading {
 
 /// Returns the number that a rule requests, or `None` if it cannot be evaluated.
 #[track_caller]
-fn advised(rule: &ScaleRule, reading: &Reading, current: u32, expected: Option<u32>) {
+fn recommendation(rule: &ScaleRule, reading: &Reading, current: u32, expected: Option<u32>) {
     let found = advise(rule, reading, current, Autoscale::TOLERANCE).ok();
     assert_eq!(found, expected, "{reading:?} with {current}");
 }
 
 #[test]
-fn a_rule_asks_for_what_kubernetes_would() {
+fn recommendations_match_kubernetes() {
     // Values within the tolerance change nothing. Otherwise, the average over all replicas determines the number.
-    advised(&cpu(50.0), &each(&[50.0, 50.0], 0, 0), 2, Some(2));
-    advised(&cpu(50.0), &each(&[54.0, 55.0], 0, 0), 2, Some(2));
-    advised(&cpu(50.0), &each(&[100.0, 100.0], 0, 0), 2, Some(4));
-    advised(&cpu(50.0), &each(&[0.0, 60.0], 0, 0), 2, Some(2));
-    advised(&cpu(50.0), &each(&[20.0, 20.0, 20.0, 20.0], 0, 0), 4, Some(2));
-    advised(&cpu(50.0), &each(&[0.0, 0.0], 0, 0), 2, Some(0));
+    recommendation(&cpu(50.0), &each(&[50.0, 50.0], 0, 0), 2, Some(2));
+    recommendation(&cpu(50.0), &each(&[54.0, 55.0], 0, 0), 2, Some(2));
+    recommendation(&cpu(50.0), &each(&[100.0, 100.0], 0, 0), 2, Some(4));
+    recommendation(&cpu(50.0), &each(&[0.0, 60.0], 0, 0), 2, Some(2));
+    recommendation(&cpu(50.0), &each(&[20.0, 20.0, 20.0, 20.0], 0, 0), 4, Some(2));
+    recommendation(&cpu(50.0), &each(&[0.0, 0.0], 0, 0), 2, Some(0));
     // A replica that is not ready counts as idle when scaling up, and is ignored when scaling down.
-    advised(&cpu(50.0), &each(&[100.0], 1, 0), 2, Some(2));
-    advised(&cpu(50.0), &each(&[200.0], 1, 0), 2, Some(4));
-    advised(&cpu(50.0), &each(&[20.0, 20.0], 2, 0), 4, Some(1));
+    recommendation(&cpu(50.0), &each(&[100.0], 1, 0), 2, Some(2));
+    recommendation(&cpu(50.0), &each(&[200.0], 1, 0), 2, Some(4));
+    recommendation(&cpu(50.0), &each(&[20.0, 20.0], 2, 0), 4, Some(1));
     // Missing values never amplify a change or reverse its direction.
-    advised(&cpu(50.0), &each(&[10.0, 10.0], 0, 2), 4, Some(3));
-    advised(&cpu(50.0), &each(&[60.0, 60.0], 0, 2), 4, Some(4));
-    advised(&cpu(50.0), &each(&[], 3, 0), 3, None);
-    advised(&cpu(50.0), &each(&[], 0, 3), 3, None);
+    recommendation(&cpu(50.0), &each(&[10.0, 10.0], 0, 2), 4, Some(3));
+    recommendation(&cpu(50.0), &each(&[60.0, 60.0], 0, 2), 4, Some(4));
+    recommendation(&cpu(50.0), &each(&[], 3, 0), 3, None);
+    recommendation(&cpu(50.0), &each(&[], 0, 3), 3, None);
     // A single value for the service.
-    advised(&queue(10.0), &Reading::Total(0.0), 1, Some(0));
-    advised(&queue(10.0), &Reading::Total(62.0), 2, Some(7));
-    advised(&queue(10.0), &Reading::Total(21.0), 2, Some(2));
-    advised(&queue(10.0), &Reading::Total(0.5), 0, Some(1));
-    advised(&queue(10.0), &Reading::Total(0.0), 0, Some(0));
-    advised(&queue(0.1), &Reading::Total(0.3), 1, Some(3));
+    recommendation(&queue(10.0), &Reading::Total(0.0), 1, Some(0));
+    recommendation(&queue(10.0), &Reading::Total(62.0), 2, Some(7));
+    recommendation(&queue(10.0), &Reading::Total(21.0), 2, Some(2));
+    recommendation(&queue(10.0), &Reading::Total(0.5), 0, Some(1));
+    recommendation(&queue(10.0), &Reading::Total(0.0), 0, Some(0));
+    recommendation(&queue(0.1), &Reading::Total(0.3), 1, Some(3));
 }
 
 #[test]
-fn row_53_what_is_no_amount_is_missing_and_what_is_enormous_is_the_most() {
+fn row_53_invalid_values_are_missing_and_huge_values_are_capped() {
     for wrong in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -1.0] {
-        advised(&queue(10.0), &Reading::Total(wrong), 3, None);
-        advised(&cpu(50.0), &each(&[50.0, wrong], 0, 0), 3, None);
+        recommendation(&queue(10.0), &Reading::Total(wrong), 3, None);
+        recommendation(&cpu(50.0), &each(&[50.0, wrong], 0, 0), 3, None);
     }
-    advised(&queue(10.0), &Reading::Total(1e18), 3, Some(u32::MAX));
-    advised(&queue(10.0), &Reading::Total(f64::MAX), 0, Some(u32::MAX));
+    recommendation(&queue(10.0), &Reading::Total(1e18), 3, Some(u32::MAX));
+    recommendation(&queue(10.0), &Reading::Total(f64::MAX), 0, Some(u32::MAX));
     let rules = rules(1, 20, &[queue(10.0)]);
-    let mut run = Run::new(rules, 3);
+    let mut run = Harness::new(rules, 3);
     assert_eq!(run.step(Reading::Total(1e18)), 7, "by 4 in 15 s, or to the double");
     assert_eq!(run.step(Reading::Total(1e18)), 14);
     assert_eq!(run.step(Reading::Total(f64::NAN)), 14, "nothing is known");
@@ -102,13 +102,13 @@ fn row_53_what_is_no_amount_is_missing_and_what_is_enormous_is_the_most() {
 }
 
 /// A scaler with its clock.
-struct Run {
+struct Harness {
     rules: Autoscale,
     scaler: Scaler,
     now: Moment,
 }
 
-impl Run {
+impl Harness {
     fn new(rules: Autoscale, replicas: u32) -> Self {
         let scaler = Scaler::new(&rules, replicas, Moment(1_000_000));
         Self { rules, scaler, now: Moment(1_000_000) }
@@ -130,8 +130,8 @@ impl Run {
 }
 
 #[test]
-fn of_several_rules_the_most_counts_and_a_missing_one_lets_it_only_grow() {
-    let mut run = Run::new(rules(1, 20, &[queue(10.0), cpu(50.0)]), 4);
+fn highest_rule_wins_and_missing_metric_blocks_scale_down() {
+    let mut run = Harness::new(rules(1, 20, &[queue(10.0), cpu(50.0)]), 4);
     run.rules.down.window_ms = 0;
     let cpu = |percent: f64, n: usize| each(&vec![percent; n], 0, 0);
     assert_eq!(run.step_each(&[Reading::Total(60.0), cpu(50.0, 4)]), 6);
@@ -148,8 +148,8 @@ fn of_several_rules_the_most_counts_and_a_missing_one_lets_it_only_grow() {
 }
 
 #[test]
-fn row_53_it_stays_where_it_is_as_long_as_metrics_are_gone_and_does_not_fall_when_they_are_back() {
-    let mut run = Run::new(rules(1, 20, &[queue(10.0)]), 1);
+fn row_53_target_holds_during_and_after_a_metrics_outage() {
+    let mut run = Harness::new(rules(1, 20, &[queue(10.0)]), 1);
     assert_eq!(run.step(Reading::Total(50.0)), 5);
     for _ in 0..100 {
         assert_eq!(run.step(missing()), 5);
@@ -162,8 +162,8 @@ fn row_53_it_stays_where_it_is_as_long_as_metrics_are_gone_and_does_not_fall_whe
 }
 
 #[test]
-fn it_rests_at_zero_and_is_woken_from_outside() {
-    let mut run = Run::new(rules(0, 10, &[queue(10.0), cpu(50.0)]), 1);
+fn scales_to_zero_and_wakes_on_external_metric() {
+    let mut run = Harness::new(rules(0, 10, &[queue(10.0), cpu(50.0)]), 1);
     run.rules.down.window_ms = 30_000;
     let idle = [Reading::Total(0.0), each(&[0.0], 0, 0)];
     assert_eq!(run.step_each(&idle), 1);
@@ -175,42 +175,43 @@ fn it_rests_at_zero_and_is_woken_from_outside() {
     assert_eq!(run.step_each(&[Reading::Total(1.0), resting.clone()]), 1);
     assert_eq!(run.step_each(&[Reading::Total(90.0), each(&[0.0], 0, 0)]), 5);
     // A step limit as a percentage also starts the first replica.
-    let mut run = Run::new(run.rules.clone(), 0);
+    let mut run = Harness::new(run.rules.clone(), 0);
     run.rules.up.steps.retain(|step| matches!(step.size, StepSize::Percent(_)));
     assert_eq!(run.step_each(&[Reading::Total(90.0), resting]), 1);
 }
 
 #[test]
-fn steps_limit_what_changes_within_their_time() {
+fn steps_limit_the_change_per_period() {
     let step = |size, per_ms| ScaleStep { size, per_ms };
     let mut rules = rules(0, 100, &[queue(1.0)]);
     rules.up.steps = vec![step(StepSize::Replicas(3), 60_000)];
     rules.down = ScaleBehavior { window_ms: 0, ..rules.down };
     rules.down.steps = vec![step(StepSize::Percent(50), 30_000)];
-    let mut run = Run::new(rules.clone(), 10);
+    let mut run = Harness::new(rules.clone(), 10);
     let mut follow = |load: f64, n: usize| -> Vec<u32> {
         (0..n).map(|_| run.step(Reading::Total(load))).collect()
     };
     assert_eq!(follow(100.0, 6), [13, 13, 13, 13, 16, 16]);
     assert_eq!(follow(1.0, 6), [8, 8, 4, 4, 2, 2]);
-    let reason = |run: &Run| run.scaler.scaling(run.now).decisions.last().unwrap().reason.clone();
+    let reason =
+        |run: &Harness| run.scaler.scaling(run.now).decisions.last().unwrap().reason.clone();
     assert_eq!(
         reason(&run),
         "`jobs` is 1, the target is 1 per replica: 1 replicas needed, limited to 2 by the step size"
     );
     rules.down.select = Select::Disabled;
-    let mut run = Run::new(rules.clone(), 10);
+    let mut run = Harness::new(rules.clone(), 10);
     assert_eq!(run.step(Reading::Total(1.0)), 10);
     rules.down.select = Select::Min;
     rules.down.steps.push(step(StepSize::Replicas(1), 15_000));
-    let mut run = Run::new(rules, 10);
+    let mut run = Harness::new(rules, 10);
     assert_eq!(run.step(Reading::Total(1.0)), 9);
 }
 
 #[test]
-fn a_number_asked_for_by_hand_holds_for_the_window_and_other_bounds_at_once() {
-    let mut run = Run::new(rules(2, 10, &[queue(10.0)]), 2);
-    run.rules.asked = Some(AskedReplicas { replicas: 8, number: 1 });
+fn manual_scale_holds_for_the_window_and_bounds_apply_immediately() {
+    let mut run = Harness::new(rules(2, 10, &[queue(10.0)]), 2);
+    run.rules.asked = Some(ManualReplicas { replicas: 8, number: 1 });
     run.scaler.heed(&run.rules, (run.now, WallSeconds(7)));
     assert_eq!(run.scaler.target(), 8);
     for _ in 0..19 {
@@ -218,7 +219,7 @@ fn a_number_asked_for_by_hand_holds_for_the_window_and_other_bounds_at_once() {
     }
     assert_eq!(run.step(Reading::Total(0.0)), 2, "then the rules count again");
     assert_eq!(run.step(Reading::Total(0.0)), 2, "and it is not asked for anew");
-    run.rules.asked = Some(AskedReplicas { replicas: 99, number: 2 });
+    run.rules.asked = Some(ManualReplicas { replicas: 99, number: 2 });
     assert_eq!(run.step(Reading::Total(0.0)), 10, "no more than `max`");
     run.rules.max = 4;
     run.scaler.heed(&run.rules, (run.now, WallSeconds(9)));
@@ -231,8 +232,8 @@ fn a_number_asked_for_by_hand_holds_for_the_window_and_other_bounds_at_once() {
 
 /// Tests handing over the state in the plan to the next coordinator.
 #[test]
-fn the_next_coordinator_goes_on_and_forgets_no_window() {
-    let mut run = Run::new(rules(1, 20, &[queue(10.0)]), 1);
+fn new_coordinator_resumes_stabilization_windows() {
+    let mut run = Harness::new(rules(1, 20, &[queue(10.0)]), 1);
     assert_eq!(run.step(Reading::Total(50.0)), 5);
     for _ in 0..10 {
         run.step(Reading::Total(10.0));
@@ -264,7 +265,7 @@ fn the_next_coordinator_goes_on_and_forgets_no_window() {
 }
 
 #[test]
-fn numbers_are_rounded_to_less_than_a_tolerance() {
+fn rounding_error_is_below_the_tolerance() {
     assert_eq!(rounded(37.21, 10.0), 37.2);
     assert_eq!(rounded(0.357_312, 0.35), 0.36);
     assert_eq!(rounded(52_428_812.0, 50e6), 52e6);
@@ -276,7 +277,7 @@ fn numbers_are_rounded_to_less_than_a_tolerance() {
 }
 
 #[test]
-fn what_is_aimed_at_follows_the_reservation_then_the_limit() {
+fn utilization_target_uses_reservation_then_limit() {
     let resources = crate::model::Resources {
         cpu_limit_millis: Some(2_000),
         cpu_reserved_millis: 500,
@@ -292,8 +293,13 @@ fn what_is_aimed_at_follows_the_reservation_then_the_limit() {
 }
 
 /// Simulates a load that is distributed evenly among all replicas.
-fn follow(rules: &Autoscale, replicas: u32, load: impl Fn(f64) -> f64, seconds: u64) -> Vec<u32> {
-    let mut run = Run::new(rules.clone(), replicas);
+fn simulate_load(
+    rules: &Autoscale,
+    replicas: u32,
+    load: impl Fn(f64) -> f64,
+    seconds: u64,
+) -> Vec<u32> {
+    let mut run = Harness::new(rules.clone(), replicas);
     let periods = seconds * 1000 / rules.interval_ms;
     let mut targets = Vec::new();
     for period in 1..=periods {
@@ -317,10 +323,10 @@ pub(super) fn reversals(targets: &[u32]) -> usize {
 }
 
 #[test]
-fn a_step_is_reached_in_two_periods_and_not_left() {
+fn step_load_converges_in_two_periods() {
     for (from, to) in [(2_u32, 6_u32), (1, 9), (3, 12), (10, 35)] {
         let load = |at: f64| 50.0 * f64::from(if at < 60.0 { from } else { to });
-        let targets = follow(&rules(1, 50, &[cpu(50.0)]), from, load, 900);
+        let targets = simulate_load(&rules(1, 50, &[cpu(50.0)]), from, load, 900);
         // Periods end at 15 s, 30 s and 45 s. The one ending at 60 s is the first to include the change.
         assert_eq!(targets[..3], [from; 3], "{from} to {to}");
         assert_eq!(targets[4..], vec![to; targets.len() - 4], "{from} to {to}: {targets:?}");
@@ -329,11 +335,11 @@ fn a_step_is_reached_in_two_periods_and_not_left() {
 }
 
 #[test]
-fn a_sine_is_followed_with_two_turns_a_cycle_at_most() {
+fn sine_load_reverses_at_most_twice_per_cycle() {
     let cycle = 1_200.0;
     let load = |at: f64| 500.0 + 400.0 * (at / cycle * std::f64::consts::TAU).sin();
     let rules = rules(1, 50, &[cpu(50.0)]);
-    let targets = follow(&rules, 10, load, 4 * 1_200);
+    let targets = simulate_load(&rules, 10, load, 4 * 1_200);
     let turns = reversals(&targets);
     assert!(turns <= 8, "{turns} turns in 4 cycles: {targets:?}");
     // There are always enough replicas, except for the period in which the load increases.
@@ -344,16 +350,16 @@ fn a_sine_is_followed_with_two_turns_a_cycle_at_most() {
 }
 
 #[test]
-fn a_load_that_swings_within_the_window_is_met_by_the_most() {
+fn load_oscillating_within_the_window_scales_to_its_peak() {
     // The load changes every other minute. Without windows, the scaler would reverse its direction each time.
     let load = |at: f64| if ((at / 60.0) as u64).is_multiple_of(2) { 500.0 } else { 100.0 };
-    let targets = follow(&rules(1, 50, &[cpu(50.0)]), 10, load, 1_800);
+    let targets = simulate_load(&rules(1, 50, &[cpu(50.0)]), 10, load, 1_800);
     assert_eq!(targets, vec![10; targets.len()]);
     let window = 300;
     // At most one reversal within a window, regardless of the cycle.
     for cycle in (30..1_500).step_by(45) {
         let load = |at: f64| if (at as u64 / cycle).is_multiple_of(2) { 500.0 } else { 100.0 };
-        let targets = follow(&rules(1, 50, &[cpu(50.0)]), 10, load, 4_500);
+        let targets = simulate_load(&rules(1, 50, &[cpu(50.0)]), 10, load, 4_500);
         for part in targets.windows(window / 15) {
             assert!(reversals(part) <= 1, "cycle of {cycle} s: {part:?}");
         }
@@ -397,7 +403,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn whatever_is_read_the_target_stays_within_its_bounds(
+    fn target_stays_within_bounds_for_any_reading(
         (min, max) in (0..12_u32, 0..12_u32),
         (up, down) in (arbitrary_behavior(), arbitrary_behavior()),
         start in any::<u32>(),
@@ -405,7 +411,7 @@ proptest! {
     ) {
         let (min, max) = (min.min(max), min.max(max));
         let rules = Autoscale { up, down, ..rules(min, max, &[queue(10.0), cpu(50.0)]) };
-        let mut run = Run::new(rules, start);
+        let mut run = Harness::new(rules, start);
         for (one, other) in read {
             let before = run.scaler.target();
             let target = run.step_each(&[one.clone(), other.clone()]);
@@ -430,9 +436,9 @@ proptest! {
     }
 
     #[test]
-    fn a_steady_load_comes_to_rest(load in 0.0..2_000.0_f64, start in 0..40_u32) {
+    fn steady_load_converges(load in 0.0..2_000.0_f64, start in 0..40_u32) {
         let rules = rules(1, 30, &[queue(10.0)]);
-        let mut run = Run::new(rules, start);
+        let mut run = Harness::new(rules, start);
         let mut last = 0;
         for _ in 0..60 {
             last = run.step(Reading::Total(load));
@@ -445,10 +451,10 @@ proptest! {
     }
 
     #[test]
-    fn within_a_window_it_turns_round_once_at_most(
+    fn direction_reverses_at_most_once_per_window(
         loads in prop::collection::vec(0.0..400.0_f64, 40..120),
     ) {
-        let mut run = Run::new(rules(1, 50, &[queue(10.0)]), 10);
+        let mut run = Harness::new(rules(1, 50, &[queue(10.0)]), 10);
         let targets: Vec<u32> =
             loads.iter().map(|load| run.step(Reading::Total(*load))).collect();
         for part in targets.windows(20) {
@@ -458,7 +464,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_fetched_is_told_apart_by_all_that_makes_it() {
+fn fetched_metric_key_covers_all_fields() {
     let keys: BTreeMap<String, ScaleMetric> = [
         jobs(),
         ScaleMetric::Json { url: "http://queue/".to_owned(), path: "other".to_owned() },
@@ -520,7 +526,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn a_part_is_of_what_is_reserved_and_only_ready_replicas_count() {
+    fn utilization_is_relative_to_reservations_of_ready_replicas() {
         let mut cluster = cluster([Some(0.25), Some(0.5), None]);
         check(&cluster, &cpu(50.0), each(&[50.0, 100.0], 0, 1));
         let whole = rule(ScaleMetric::Cpu, ScaleTarget::PerReplica(1.0));
@@ -534,7 +540,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn another_generation_was_not_measured() {
+    fn measurements_of_other_generations_are_ignored() {
         let mut cluster = cluster([Some(0.25), Some(0.25), Some(0.25)]);
         let mut web = deployment("web:2", 3);
         web.container.resources.cpu_reserved_millis = 500;
@@ -544,7 +550,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn connections_are_those_of_all_hosts_or_of_none() {
+    fn connection_metric_needs_reports_from_all_hosts() {
         let mut cluster = cluster([None, None, None]);
         let connections = rule(ScaleMetric::Connections, ScaleTarget::PerReplica(10.0));
         let counted = |rate: f64| Measured {
@@ -562,7 +568,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn a_fetched_number_is_the_coordinators_own_or_anybodys() {
+    fn fetched_metric_prefers_the_coordinators_value() {
         let mut cluster = cluster([None, None, None]);
         let fetched = |fetched: Fetched| {
             let numbers = [(super::jobs().key(), fetched)].into();
@@ -580,7 +586,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn a_record_of_measurements_is_what_it_says_and_no_more() {
+    fn measurement_record_serializes_compactly() {
         let measured =
             Measured { connections: [("web".into(), 5.0)].into(), ..Measured::default() };
         let text = serde_json::to_string(&RecordBody::of(&measured)).unwrap();
@@ -591,7 +597,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn a_plan_follows_the_rules_and_begins_where_the_file_says() {
+    fn plan_starts_at_configured_replicas_and_follows_the_rules() {
         let mut cluster = Cluster::new(3);
         let mut web = deployment("web", 2);
         web.autoscale = Some(rules(1, 9, &[queue(10.0)]));
@@ -611,7 +617,7 @@ mod of_a_cluster {
         cluster.submit(revision(2, &[("web", web.clone())]));
         assert_eq!(cluster.settle().assignments.len(), 4);
         // A manually chosen number does.
-        let asked = crate::model::AskedReplicas { replicas: 3, number: 1 };
+        let asked = crate::model::ManualReplicas { replicas: 3, number: 1 };
         web.autoscale.as_mut().expect("it has rules").asked = Some(asked);
         cluster.submit(revision(3, &[("web", web.clone())]));
         assert_eq!(cluster.settle().assignments.len(), 3);

@@ -9,7 +9,7 @@ use crate::model::{Advised, Moment};
 
 /// Maximum number of stored recommendations. When exceeded, the two oldest are merged and kept for as long as the later
 /// one.
-const KEPT_MAX: usize = 16;
+const ENTRIES_MAX: usize = 16;
 
 /// Recommendations, oldest first. Each requests a smaller change than those after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,8 +31,8 @@ impl Window {
     }
 
     /// Restores stored recommendations.
-    pub(super) fn with(mut self, kept: &[Advised], now: Moment) -> Self {
-        for one in kept.iter().take(KEPT_MAX) {
+    pub(super) fn restore(mut self, kept: &[Advised], now: Moment) -> Self {
+        for one in kept.iter().take(ENTRIES_MAX) {
             let at = Moment(now.0.saturating_sub(one.age_ms));
             self.add(at, one.replicas);
         }
@@ -59,7 +59,7 @@ impl Window {
             self.kept.pop_back();
         }
         self.kept.push_back((at, replicas));
-        if self.kept.len() > KEPT_MAX {
+        if self.kept.len() > ENTRIES_MAX {
             let most = self.kept.pop_front().map(|(_, replicas)| replicas);
             if let (Some(next), Some(most)) = (self.kept.front_mut(), most) {
                 next.1 = most;
@@ -68,7 +68,7 @@ impl Window {
     }
 
     /// Returns the recommendations to store.
-    pub(super) fn advised(&self, now: Moment) -> Vec<Advised> {
+    pub(super) fn recommendations(&self, now: Moment) -> Vec<Advised> {
         let age = |at: Moment| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
         let kept = self.kept.iter();
         kept.map(|(at, replicas)| Advised { replicas: *replicas, age_ms: age(*at) }).collect()

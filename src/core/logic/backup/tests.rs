@@ -3,7 +3,7 @@
 use super::*;
 use crate::logic::testing::{Cluster, app, deployment, host, revision, volume};
 use crate::model::{
-    BACKUP_FORMAT, BackupError, OtherKey, Overlay, Revision, RunRequest, RunWish, WallSeconds,
+    BACKUP_FORMAT, BackupError, OtherKey, Overlay, Revision, RunAction, RunRequest, WallSeconds,
 };
 
 fn backup_of(state: &State) -> Backup {
@@ -41,21 +41,25 @@ fn read(value: &serde_json::Value) -> Result<Backup, BackupError> {
 }
 
 #[test]
-fn a_backup_says_what_it_has_and_what_is_only_on_disks() {
+fn backup_lists_its_contents_and_excluded_data() {
     let cluster = shop();
     let contents = Contents::of(&backup_of(&cluster.state));
     assert_eq!(contents.apps(), [app()]);
     let names: Vec<&str> = contents.hosts().iter().map(|(_, one)| one.name.as_str()).collect();
     assert_eq!(names, ["name1", "name2"]);
-    let left =
-        Left { app: app(), data: "shop_data".to_owned(), host: "name2".to_owned(), id: host(2) };
+    let left = ExcludedData {
+        app: app(),
+        data: "shop_data".to_owned(),
+        host: "name2".to_owned(),
+        id: host(2),
+    };
     assert_eq!(contents.left(), [left].into());
     assert_eq!(contents.labels("name2"), [("disk".to_owned(), "ssd".to_owned())].into());
     assert_eq!(contents.labels("name3"), BTreeMap::new());
 }
 
 #[test]
-fn an_app_that_was_removed_is_not_to_run_and_can_be_had_back() {
+fn removed_app_is_not_started_but_can_be_restored() {
     let mut cluster = shop();
     let before = cluster.state.winner(&app()).unwrap().id().clone();
     let gone = Revision { intent: Intent::Remove, ..revision(2, &[]) };
@@ -67,9 +71,9 @@ fn an_app_that_was_removed_is_not_to_run_and_can_be_had_back() {
 }
 
 #[test]
-fn what_is_only_of_the_moment_is_left_out() {
+fn ephemeral_records_are_excluded() {
     let mut cluster = shop();
-    let wish = RunWish::Forget { name: "seed".into(), run: 1 };
+    let wish = RunAction::Forget { name: "seed".into(), run: 1 };
     cluster.ask(2, &[RunRequest { number: 1, wish, by: None }]);
     let all = cluster.state.everything().records;
     let is_asked = |record: &Record| matches!(record.key, RecordKey::Asked(_));
@@ -81,7 +85,7 @@ fn what_is_only_of_the_moment_is_left_out() {
 }
 
 #[test]
-fn the_old_hosts_stay_known_but_for_those_that_are_left_out() {
+fn restore_keeps_old_hosts_unless_excluded() {
     let cluster = shop();
     let contents = Contents::of(&backup_of(&cluster.state));
     let me = HostId::from("new");
@@ -104,7 +108,7 @@ fn the_old_hosts_stay_known_but_for_those_that_are_left_out() {
 }
 
 #[test]
-fn what_a_newer_muster_wrote_survives() {
+fn data_from_newer_versions_is_preserved() {
     let cluster = shop();
     let mut text = serde_json::to_value(backup_of(&cluster.state)).unwrap();
     text["rows"][0]["body"]["later"] = "field".into();
@@ -127,7 +131,7 @@ fn what_a_newer_muster_wrote_survives() {
 }
 
 #[test]
-fn a_form_that_is_not_known_is_refused_whatever_else_it_has() {
+fn unknown_format_is_rejected() {
     let newer = serde_json::json!({ "format": BACKUP_FORMAT + 1, "muster": "9.0.0", "rows": 1 });
     let error = read(&newer).unwrap_err();
     assert!(matches!(&error, BackupError::Newer { muster, .. } if muster == "9.0.0"), "{error:?}");

@@ -10,7 +10,7 @@ use crate::model::{
 };
 
 /// Pauses after the first failure, the second one and so on. Let's Encrypt accepts five failures per name and hour.
-const PAUSES: [Duration; 5] = [
+const RETRY_DELAYS: [Duration; 5] = [
     Duration::from_secs(60),
     Duration::from_secs(10 * 60),
     Duration::from_secs(3600),
@@ -18,7 +18,7 @@ const PAUSES: [Duration; 5] = [
     Duration::from_secs(24 * 3600),
 ];
 /// Longest pause that an authority can ask for. Let's Encrypt has limits per week.
-const PAUSE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// An order of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct Window {
 }
 
 /// Returns the name whose certificate a host uses. With a program for DNS, that can be a wildcard of another site.
-pub(super) fn ordered_as<'h>(
+pub(super) fn certificate_name<'h>(
     account: &AcmeAccount,
     needed: &'h BTreeMap<String, Visibility>,
     host: &'h str,
@@ -74,7 +74,7 @@ pub(super) fn ordered_as<'h>(
 }
 
 /// Returns true if a certificate can only be ordered with a program for DNS.
-pub(super) fn lacks_program(account: &AcmeAccount, host: &str) -> bool {
+pub(super) fn needs_dns_hook(account: &AcmeAccount, host: &str) -> bool {
     host.starts_with("*.") && account.dns_command.is_none()
 }
 
@@ -89,8 +89,8 @@ pub fn steps(
     let public = needed.iter().filter(|(_, visibility)| **visibility == Visibility::Public);
     let names = public.map(|(host, _)| host).filter(|host| {
         let is_own = |one: &Certificate| one.ordered.is_none();
-        ordered_as(account, needed, host) == *host
-            && !lacks_program(account, host)
+        certificate_name(account, needed, host) == *host
+            && !needs_dns_hook(account, host)
             && !chosen(entries, host, Visibility::Public, now).is_some_and(is_own)
     });
     let none = CertificateEntry::default();
@@ -117,7 +117,7 @@ fn step(
     let known = entry.certificate.as_ref();
     let known = known.filter(|one| one.ends > now && one.ordered.as_ref().is_some_and(is_same));
     let window = window.filter(|window| known.is_some_and(|known| known.ends == window.of));
-    if known.is_some_and(|known| now < renewal(known, window)) {
+    if known.is_some_and(|known| now < renewal_time(known, window)) {
         let is_outdated = window.is_none_or(|window| window.until <= now);
         return is_outdated.then(|| Step::AskWindow(host.to_owned()));
     }
@@ -128,14 +128,17 @@ fn step(
     if entry.failure.as_ref().is_some_and(waits) {
         return None;
     }
-    let order =
-        Order { host: host.to_owned(), proof: proof(account, entry), renews: known.is_some() };
+    let order = Order {
+        host: host.to_owned(),
+        proof: next_challenge(account, entry),
+        renews: known.is_some(),
+    };
     Some(Step::Order(order))
 }
 
 /// Returns the proof for the next attempt. Only one of the two ports may be reachable, so a failure is followed by an
 /// attempt with the other.
-fn proof(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
+fn next_challenge(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
     if account.dns_command.is_some() {
         return Proof::Dns;
     }
@@ -150,7 +153,7 @@ fn proof(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
 
 /// Returns when to renew a certificate: within the window that the authority suggests, or else after two thirds of its
 /// time.
-fn renewal(certificate: &Certificate, window: Option<&Window>) -> WallSeconds {
+fn renewal_time(certificate: &Certificate, window: Option<&Window>) -> WallSeconds {
     let Certificate { names, begins, ends, .. } = certificate;
     let life = ends.0.saturating_sub(begins.0);
     let within = |(start, end): (WallSeconds, WallSeconds)| {
@@ -171,8 +174,8 @@ pub fn failed(
     retry_after: Option<Duration>,
 ) -> OrderFailure {
     let times = before.map_or(0, |before| before.times).saturating_add(1);
-    let index = usize::try_from(times).unwrap_or(usize::MAX).min(PAUSES.len()) - 1;
-    let pause = PAUSES[index].max(retry_after.unwrap_or_default().min(PAUSE_MAX));
+    let index = usize::try_from(times).unwrap_or(usize::MAX).min(RETRY_DELAYS.len()) - 1;
+    let pause = RETRY_DELAYS[index].max(retry_after.unwrap_or_default().min(RETRY_DELAY_MAX));
     let retry = WallSeconds(now.0.saturating_add(pause.as_secs()));
     OrderFailure { times, at: now, retry, reason }
 }

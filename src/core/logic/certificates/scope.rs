@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{PRIVATE, is_below};
+use super::{PRIVATE_DOMAINS, is_in_domain};
 
 /// Maximum number of domains, names and networks. The certificate is sent in every handshake, and stored in 64 KiB.
 pub const SCOPE_MAX: usize = 120;
@@ -14,7 +14,7 @@ pub const SCOPE_MAX: usize = 120;
 /// Loopback addresses. Every scope has them and `localhost`, because a type of name without an entry is unconstrained.
 const LOOPBACK: [&str; 2] = ["127.0.0.0/8", "::1/128"];
 /// Addresses for local networks (RFC 1918, RFC 4193), and the shared range that many VPNs use (RFC 6598).
-const LOCAL: [&str; 5] =
+const LOCAL_RANGES: [&str; 5] =
     ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
 /// The names that an authority may sign.
@@ -48,8 +48,12 @@ impl Scope {
 
     /// Returns the names and addresses that only exist in local networks, so that new local sites need no new authority.
     pub fn local() -> Self {
-        let networks = networks(&LOOPBACK).chain(networks(&LOCAL)).collect();
-        Self { domains: PRIVATE.map(str::to_owned).into(), names: BTreeSet::new(), networks }
+        let networks = networks(&LOOPBACK).chain(networks(&LOCAL_RANGES)).collect();
+        Self {
+            domains: PRIVATE_DOMAINS.map(str::to_owned).into(),
+            names: BTreeSet::new(),
+            networks,
+        }
     }
 
     /// Adds what a user has asked for: a domain with all names below it, an address, or a network.
@@ -89,7 +93,7 @@ impl Scope {
             }
         }
         // Excluding everything below such a name would also exclude these domains.
-        self.names.retain(|name| !self.domains.iter().any(|domain| is_below(domain, name)));
+        self.names.retain(|name| !self.domains.iter().any(|domain| is_in_domain(domain, name)));
     }
 
     /// Returns true if a host name, wildcard or address is inside it.
@@ -98,7 +102,7 @@ impl Scope {
             return self.networks.iter().any(|network| network.contains(&address));
         }
         let name = name.to_ascii_lowercase();
-        self.names.contains(&name) || self.domains.iter().any(|domain| is_below(&name, domain))
+        self.names.contains(&name) || self.domains.iter().any(|domain| is_in_domain(&name, domain))
     }
 
     fn is_full(&self) -> bool {
@@ -177,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn names_beyond_the_limit_are_left_out() {
+    fn names_beyond_the_limit_are_omitted() {
         let sites: Vec<String> = (0..1000).map(|n| format!("site{n}.org")).collect();
         let mut scope = with_sites(&sites.join(" "));
         check(&scope, "site0.org nas.lan", "site999.org");

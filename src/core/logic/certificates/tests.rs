@@ -36,7 +36,7 @@ fn account() -> AcmeAccount {
     }
 }
 
-fn with_program() -> AcmeAccount {
+fn with_dns_hook() -> AcmeAccount {
     AcmeAccount { dns_command: Some("/etc/muster/dns".to_owned()), ..account() }
 }
 
@@ -67,7 +67,7 @@ fn failure(times: u32, at: u64, retry: u64) -> CertificateEntry {
 }
 
 /// Returns the steps as text.
-fn next(account: &AcmeAccount, hosts: &[&str], entries: &Entries) -> Vec<String> {
+fn next_steps(account: &AcmeAccount, hosts: &[&str], entries: &Entries) -> Vec<String> {
     let steps = steps(account, &public(hosts), entries, &BTreeMap::new(), NOW).into_iter();
     let text = |step| match step {
         Step::Order(Order { host, proof, renews }) => {
@@ -79,7 +79,7 @@ fn next(account: &AcmeAccount, hosts: &[&str], entries: &Entries) -> Vec<String>
 }
 
 #[test]
-fn names_that_only_a_local_network_knows_get_local_certificates() {
+fn private_names_get_local_certificates() {
     for name in [
         "localhost",
         "nas",
@@ -124,7 +124,7 @@ fn only_a_private_acme_server_gets_orders_for_private_names() {
 }
 
 #[test]
-fn only_names_that_the_ingress_serves_with_tls_need_a_certificate() {
+fn only_tls_routes_need_a_certificate() {
     let sites = sites(&[
         ("a.example.org", RouteTls::Https),
         ("b.example.org", RouteTls::Http),
@@ -143,7 +143,7 @@ fn only_names_that_the_ingress_serves_with_tls_need_a_certificate() {
 }
 
 #[test]
-fn certificates_of_users_win_and_expired_ones_are_not_used() {
+fn custom_certificates_win_and_expired_ones_are_ignored() {
     let known = entries(&[
         certificate(&["*.example.org", "example.org"], 89, None),
         certificate(&["a.example.org"], 1, Some(DIRECTORY)),
@@ -166,7 +166,7 @@ fn certificates_of_users_win_and_expired_ones_are_not_used() {
 }
 
 #[test]
-fn what_is_missing_or_old_is_ordered() {
+fn missing_or_expiring_certificates_are_ordered() {
     let known = entries(&[
         certificate(&["new.example.org"], 1, Some(DIRECTORY)),
         certificate(&["old.example.org"], 61, Some(DIRECTORY)),
@@ -186,44 +186,44 @@ fn what_is_missing_or_old_is_ordered() {
         "other.example.org by Http",
         "ask about new.example.org",
     ];
-    assert_eq!(next(&account(), &hosts, &known), expected);
+    assert_eq!(next_steps(&account(), &hosts, &known), expected);
 }
 
 #[test]
-fn a_wildcard_needs_a_program_and_then_covers_other_sites() {
+fn wildcard_needs_a_dns_hook_and_covers_other_sites() {
     let hosts = ["*.example.org", "a.example.org", "example.org"];
     let expected = ["a.example.org by Http", "example.org by Http"];
-    assert_eq!(next(&account(), &hosts, &Entries::new()), expected);
+    assert_eq!(next_steps(&account(), &hosts, &Entries::new()), expected);
     let expected = ["*.example.org by Dns", "example.org by Dns"];
-    assert_eq!(next(&with_program(), &hosts, &Entries::new()), expected);
+    assert_eq!(next_steps(&with_dns_hook(), &hosts, &Entries::new()), expected);
     let found = |account: &AcmeAccount, host| {
         problem(Some(account), &public(&hosts), &Entries::new(), host, NOW)
     };
     assert_eq!(found(&account(), "*.example.org"), Some(Problem::NeedsProgram));
     assert_eq!(found(&account(), "a.example.org"), None);
-    assert_eq!(found(&with_program(), "*.example.org"), None);
+    assert_eq!(found(&with_dns_hook(), "*.example.org"), None);
 }
 
 #[test]
-fn after_a_failure_the_next_attempt_waits_and_uses_the_other_port() {
+fn failed_order_backs_off_and_switches_port() {
     let hosts = ["a.example.org", "b.example.org"];
     let with = |entry: CertificateEntry| Entries::from([("a.example.org".to_owned(), entry)]);
     let waiting = with(failure(1, NOW.0 - 10, NOW.0 + 50));
-    assert_eq!(next(&account(), &hosts, &waiting), ["b.example.org by Http"]);
+    assert_eq!(next_steps(&account(), &hosts, &waiting), ["b.example.org by Http"]);
     let again = with(failure(1, NOW.0 - 60, NOW.0));
     let expected = ["b.example.org by Http", "a.example.org by Tls"];
-    assert_eq!(next(&account(), &hosts, &again), expected, "the others come first");
+    assert_eq!(next_steps(&account(), &hosts, &again), expected, "the others come first");
     let third = with(failure(2, NOW.0 - 600, NOW.0));
-    assert_eq!(next(&account(), &hosts[..1], &third), ["a.example.org by Http"]);
+    assert_eq!(next_steps(&account(), &hosts[..1], &third), ["a.example.org by Http"]);
     // A user has changed the settings, and the clock was set back.
     let changed = AcmeAccount { changed: NOW, ..account() };
-    assert_eq!(next(&changed, &hosts[..1], &waiting), ["a.example.org by Tls"]);
+    assert_eq!(next_steps(&changed, &hosts[..1], &waiting), ["a.example.org by Tls"]);
     let later = with(failure(1, NOW.0 + DAY, NOW.0 + 2 * DAY));
-    assert_eq!(next(&account(), &hosts[..1], &later), ["a.example.org by Tls"]);
+    assert_eq!(next_steps(&account(), &hosts[..1], &later), ["a.example.org by Tls"]);
 }
 
 #[test]
-fn pauses_grow_and_the_authority_can_ask_for_longer_ones() {
+fn backoff_grows_and_honors_retry_after() {
     let mut last = None;
     let mut pauses = Vec::new();
     for _ in 0..7 {
@@ -240,7 +240,7 @@ fn pauses_grow_and_the_authority_can_ask_for_longer_ones() {
 }
 
 #[test]
-fn the_authority_chooses_the_time_of_renewal() {
+fn renewal_follows_the_ca_window() {
     let one = certificate(&["a.example.org"], 10, Some(DIRECTORY));
     let (known, hosts) = (entries(std::slice::from_ref(&one)), public(&["a.example.org"]));
     let with = |start: u64, end: u64, until: u64| {
@@ -257,7 +257,7 @@ fn the_authority_chooses_the_time_of_renewal() {
 }
 
 #[test]
-fn users_see_what_is_wrong() {
+fn certificate_problems_are_reported() {
     let hosts = public(&["a.example.org", "b.example.org", "c.example.org", "d.example.org"]);
     let mut known = entries(&[
         certificate(&["a.example.org"], 80, None),
@@ -276,7 +276,7 @@ fn users_see_what_is_wrong() {
 }
 
 #[test]
-fn only_what_nobody_needs_is_deleted() {
+fn only_unused_entries_are_deleted() {
     let mut known = entries(&[
         certificate(&["valid.example.org"], 1, Some(DIRECTORY)),
         certificate(&["expired.example.org"], 90, Some(DIRECTORY)),
@@ -289,7 +289,7 @@ fn only_what_nobody_needs_is_deleted() {
 }
 
 #[test]
-fn one_live_host_that_serves_web_addresses_orders() {
+fn one_live_ingress_host_orders_certificates() {
     let mut cluster = Cluster::new(3);
     let first = |cluster: &Cluster| cluster.look(|view| orderer(view).cloned());
     let before = first(&cluster).unwrap();
@@ -303,7 +303,7 @@ fn one_live_host_that_serves_web_addresses_orders() {
 }
 
 #[test]
-fn a_local_certificate_is_renewed_after_half_of_its_time() {
+fn local_certificate_renews_at_half_its_lifetime() {
     let due = |used| is_local_due(&certificate(&["nas.lan"], used, None), NOW);
     assert!(!due(44) && due(45));
     let later = WallSeconds(NOW.0 - 2 * DAY);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::{Core, Effect, Now};
-use crate::logic::host::ASK_AGAIN;
+use crate::logic::host::ACK_RETRY_INTERVAL;
 use crate::logic::{Applied, Message};
 use crate::model::{AppName, HostId, Moment};
 
@@ -29,7 +29,7 @@ impl Acknowledgements {
         self.changes
     }
 
-    fn note(&mut self, app: &AppName, host: &HostId, plan: u64) -> bool {
+    fn record(&mut self, app: &AppName, host: &HostId, plan: u64) -> bool {
         let told = self.told.entry(app.clone()).or_default().entry(host.clone()).or_default();
         let is_news = *told < plan;
         *told = plan.max(*told);
@@ -51,7 +51,7 @@ impl Core {
     pub(super) fn handle_applied(&mut self, from: &HostId, applied: &Applied) {
         // Ignore apps from which no container is being removed here.
         if self.machine.leaving().contains_key(&applied.app) {
-            self.acknowledgements.note(&applied.app, from, applied.plan);
+            self.acknowledgements.record(&applied.app, from, applied.plan);
         }
     }
 
@@ -61,32 +61,32 @@ impl Core {
     }
 
     /// Returns true if the kernel's configuration is up to date.
-    fn is_in_place(&self) -> bool {
+    fn is_network_applied(&self) -> bool {
         self.network.is_some() && self.network == self.in_place
     }
 
     /// Records what our own kernel has applied. Returns whether a local container was waiting for it.
-    pub(super) fn note_own(&mut self) -> bool {
+    pub(super) fn record_local_ack(&mut self) -> bool {
         let leaving = self.machine.leaving();
-        if leaving.is_empty() || !self.is_in_place() {
+        if leaving.is_empty() || !self.is_network_applied() {
             return false;
         }
         let mut is_news = false;
         for app in leaving.into_keys() {
             let plan = self.state.plan(&app).map_or(0, |plan| plan.number);
-            is_news |= self.acknowledgements.note(&app, &self.me, plan);
+            is_news |= self.acknowledgements.record(&app, &self.me, plan);
         }
         is_news
     }
 
     /// Asks all other hosts to confirm the plans for which stopping containers wait.
-    pub(super) fn ask_applied(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(super) fn request_acks(&mut self, now: Now, out: &mut Vec<Effect>) {
         let leaving = self.machine.leaving();
         self.acknowledgements.told.retain(|app, _| leaving.contains_key(app));
         self.acknowledgements.asked.retain(|app, _| leaving.contains_key(app));
         for (app, plan) in leaving {
             let asked = self.acknowledgements.asked.get(&app);
-            if asked.is_some_and(|(n, at)| *n >= plan && now.moment < *at + ASK_AGAIN) {
+            if asked.is_some_and(|(n, at)| *n >= plan && now.moment < *at + ACK_RETRY_INTERVAL) {
                 continue;
             }
             let told = self.acknowledgements.told.get(&app);
@@ -102,8 +102,8 @@ impl Core {
     }
 
     /// Notifies the hosts that wait for our kernel to apply a plan.
-    pub(super) fn answer_applied(&mut self, out: &mut Vec<Effect>) {
-        if self.acknowledgements.wanted.is_empty() || !self.is_in_place() {
+    pub(super) fn send_acks(&mut self, out: &mut Vec<Effect>) {
+        if self.acknowledgements.wanted.is_empty() || !self.is_network_applied() {
             return;
         }
         let wanted = std::mem::take(&mut self.acknowledgements.wanted);

@@ -13,17 +13,17 @@ impl Core {
         if let Event::Stored(change) = event {
             return self.state.draft_stored(change).into_iter().map(StoreWrite::Record).collect();
         }
-        let record = self.change(event).map(|(key, fact)| self.state.draft(key, &fact));
+        let record = self.record_for(event).map(|(key, fact)| self.state.draft(key, &fact));
         record.into_iter().map(StoreWrite::Record).collect()
     }
 
-    pub(super) fn take_in_change(&mut self, event: &Event, out: &mut Vec<Effect>) {
-        if let Some((key, fact)) = self.change(event) {
-            self.say(key, &fact, out);
+    pub(super) fn apply_change(&mut self, event: &Event, out: &mut Vec<Effect>) {
+        if let Some((key, fact)) = self.record_for(event) {
+            self.publish_record(key, &fact, out);
         }
     }
 
-    fn change(&self, event: &Event) -> Option<(RecordKey, Fact)> {
+    fn record_for(&self, event: &Event) -> Option<(RecordKey, Fact)> {
         match event {
             Event::Removed(host) => Some((RecordKey::Removed(host.clone()), Fact::Removed)),
             Event::Wanted(host, wanted) => {

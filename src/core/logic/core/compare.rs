@@ -7,11 +7,11 @@ use crate::logic::{Digest, Message, Summary};
 use crate::model::HostId;
 
 /// Maximum number of members in a small cluster.
-const SMALL_MAX: usize = 32;
+const SMALL_CLUSTER_MAX: usize = 32;
 
 /// Membership information in a digest besides the hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum MemberDetail {
     None,
     All,
 }
@@ -20,11 +20,11 @@ impl Core {
     /// Returns true if digests of everything would be too long, and if a few members are enough to tell a host what it
     /// missed.
     pub(super) fn is_large(&self) -> bool {
-        self.membership.members().len() > SMALL_MAX
+        self.membership.members().len() > SMALL_CLUSTER_MAX
     }
 
     /// Asks a host to compare its state with this one's.
-    pub(super) fn begin_exchange(&self, to: &HostId, news: News, out: &mut Vec<Effect>) {
+    pub(super) fn begin_exchange(&self, to: &HostId, news: MemberDetail, out: &mut Vec<Effect>) {
         if self.is_large() {
             self.send(to, Message::Summary(self.summary_with_parts()), out);
         } else {
@@ -45,20 +45,21 @@ impl Core {
         }
         let knows_parts = !theirs.parts.is_empty();
         if (theirs.state, theirs.members) == (ours.state, ours.members) {
-            self.settle(now, from);
+            self.mark_synced(now, from);
             if knows_parts {
                 // It is waiting for a response.
                 self.send(from, Message::Summary(ours), out);
             }
         } else if knows_parts {
-            self.transfers.note(from, true);
+            self.transfers.set_paging(from, true);
             if let Some(parts) = self.part_hashes().differing(&theirs.parts) {
-                self.send_digest(from, News::All, &parts, true, out);
+                self.send_digest(from, MemberDetail::All, &parts, true, out);
             }
         } else if self.is_large() {
             self.send(from, Message::Summary(self.summary_with_parts()), out);
         } else {
-            let news = if theirs.members == ours.members { News::None } else { News::All };
+            let news =
+                if theirs.members == ours.members { MemberDetail::None } else { MemberDetail::All };
             self.send_digest(from, news, &Parts::default(), true, out);
         }
     }
@@ -75,16 +76,16 @@ impl Core {
         let parts = &digest.parts;
         let differs = self.member_hash(parts) != digest.members;
         let untold = digest.news.is_empty();
-        let news = if differs { News::All } else { News::None };
+        let news = if differs { MemberDetail::All } else { MemberDetail::None };
         match self.state.differences(digest) {
             Some(have) => {
                 self.send(from, Message::Have(have), out);
                 if differs && (untold || digest.answer) {
-                    self.send_digest(from, News::All, parts, untold, out);
+                    self.send_digest(from, MemberDetail::All, parts, untold, out);
                 }
             }
             None => {
-                self.settle(now, from);
+                self.mark_synced(now, from);
                 if digest.answer || (differs && untold) {
                     self.send_digest(from, news, parts, differs && untold, out);
                 }
@@ -93,9 +94,9 @@ impl Core {
     }
 
     /// We have all the data that this host has.
-    pub(super) fn settle(&mut self, now: Now, with: &HostId) {
+    pub(super) fn mark_synced(&mut self, now: Now, with: &HostId) {
         self.unsettled.remove(with);
-        self.transfers.settled(with);
+        self.transfers.mark_synced(with);
         self.settle_until = self.settle_until.min(now.moment);
     }
 
@@ -124,14 +125,14 @@ impl Core {
     fn send_digest(
         &self,
         to: &HostId,
-        news: News,
+        news: MemberDetail,
         parts: &Parts,
         answer: bool,
         out: &mut Vec<Effect>,
     ) {
         let news = match news {
-            News::All => self.membership.news(),
-            News::None => Vec::new(),
+            MemberDetail::All => self.membership.news(),
+            MemberDetail::None => Vec::new(),
         };
         let digest = self.state.digest(self.member_hash(parts), news, answer);
         self.send(to, Message::Digest(digest.restricted_to(parts)), out);

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::freeze::{Freeze, freeze};
 use super::handover::hold_outdated;
-use super::prepare::{Preparing, desired, known};
+use super::prepare::{ReplicaBuilder, desired, known_apps};
 use super::shares::hold_writers;
 use super::{Core, Effect, Event, Now};
 use crate::logic::coordinator::coordinator;
 use crate::logic::endpoints::network_intent;
-use crate::logic::host::Known;
+use crate::logic::host::KnownApp;
 use crate::logic::names::name_table;
 use crate::logic::plan::{Decision, decide, load_of_others};
 use crate::logic::view::ClusterView;
@@ -22,21 +22,22 @@ use crate::model::{
 };
 
 /// An app to plan, with the replica counts and resources that autoscaling set for its services.
-type Due = (AppName, SealedRevision, BTreeMap<ServiceName, Scaling>, BTreeMap<ServiceName, Sizing>);
+type PendingApp =
+    (AppName, SealedRevision, BTreeMap<ServiceName, Scaling>, BTreeMap<ServiceName, Sizing>);
 
 /// Maximum number of iterations per event, as writing a record can affect a plan. Each iteration makes progress, and
 /// the next event continues.
-const ROUNDS_MAX: usize = 4;
+const ITERATIONS_MAX: usize = 4;
 
 /// A coordinator that takes over from a live one waits until it has received no plan from it for this long. The
 /// previous one may not know about the change yet, and its last plan may still be on its way.
-const HANDOVER: Duration = Duration::from_millis(500);
+const HANDOVER_DELAY: Duration = Duration::from_millis(500);
 /// Upper bound for the number of plans that a coordinator may have made before it noticed that its disk rejects them.
 const UNWRITTEN_MAX: u64 = 1000;
 /// Interval between checks for apps whose history can be deleted.
-const CLOSE_EVERY: Duration = Duration::from_secs(60);
-/// Number of changes between checks of [`Core::published`] in debug builds.
-const CHECK_PUBLISHED: u64 = 64;
+const HISTORY_GC_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of changes between checks of [`Core::published_hash`] in debug builds.
+const PUBLISHED_CHECK_STRIDE: u64 = 64;
 
 impl Core {
     /// Returns the coordinator of an app: the first live host in rendezvous order, preferring those that can write to
@@ -54,8 +55,8 @@ impl Core {
 
     /// Derives everything that follows from the current state.
     pub(super) fn derive_all(&mut self, now: Now, out: &mut Vec<Effect>) {
-        for _ in 0..ROUNDS_MAX {
-            let stamp = self.stamp(now);
+        for _ in 0..ITERATIONS_MAX {
+            let stamp = self.input_version(now);
             if self.derived_from == Some(stamp) {
                 break;
             }
@@ -63,12 +64,12 @@ impl Core {
             self.derive(now, out);
             self.publish_waits = true;
         }
-        self.admit(out);
+        self.update_peers(out);
     }
 
     /// Returns true if an event of this host provides new information. The engine is observed often, and usually has
     /// not changed.
-    pub(super) fn is_news(&self, event: &Event) -> bool {
+    pub(super) fn changes_state(&self, event: &Event) -> bool {
         match event {
             // The effects of a response are only known after processing it.
             Event::Timer
@@ -76,7 +77,7 @@ impl Core {
             | Event::Knocked { .. }
             | Event::InPlace(_)
             | Event::Answered(..) => false,
-            Event::Facts(facts) => self.located((**facts).clone()) != self.facts,
+            Event::Facts(facts) => self.with_location((**facts).clone()) != self.facts,
             Event::Observed(seen) => !self.observed || seen != self.machine.seen(),
             Event::Progress(..)
             | Event::Finished(..)
@@ -106,49 +107,49 @@ impl Core {
     }
 
     /// Adds what [`Event::Located`] has reported to the facts that the engine's observer reports.
-    pub(super) fn located(&self, facts: HostFacts) -> HostFacts {
+    pub(super) fn with_location(&self, facts: HostFacts) -> HostFacts {
         HostFacts { address: self.facts.address, location: self.facts.location.clone(), ..facts }
     }
 
     /// Runs one iteration.
     pub(super) fn derive(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.watch_ready(now.moment);
-        self.watch_moves(now.moment);
-        self.watch_engines(now.moment);
-        self.watch_runs(now.moment);
+        self.track_ready(now.moment);
+        self.track_moves(now.moment);
+        self.track_engines(now.moment);
+        self.track_runs(now.moment);
         self.watch_standbys(now.moment);
-        self.plan_mine(now, out);
-        self.note_lost_hosts(now.moment, out);
-        self.keep_fleet(now, out);
-        self.take_back_requests(out);
+        self.plan_apps(now, out);
+        self.report_lost_hosts(now.moment, out);
+        self.reconcile_fleet(now, out);
+        self.withdraw_requests(out);
         self.withdraw_obsolete_pieces(out);
         self.reconcile(now, out);
     }
 
     /// Schedules the next decision for this time at the latest.
-    pub(super) fn plan_again_at(&mut self, at: Moment) {
+    pub(super) fn replan_at(&mut self, at: Moment) {
         self.plan_again = Some(self.plan_again.map_or(at, |known| known.min(at)));
     }
 
     /// Plans the apps that this host coordinates.
-    fn plan_mine(&mut self, now: Now, out: &mut Vec<Effect>) {
+    fn plan_apps(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.plan_again = None;
         if !self.is_settled(now) || self.state.is_removed(&self.me) {
             return;
         }
         let mut due = Vec::new();
-        for app in self.my_apps() {
+        for app in self.coordinated_apps() {
             if !self.state.may_be_planned(&app) {
                 continue;
             }
             let Some(revision) = self.state.winner(&app).cloned() else { continue };
             // Skip removed apps early, as there may be hundreds of them.
             if self.state.is_over(&app) {
-                self.close(now, &app, out);
+                self.expire_history(now, &app, out);
                 continue;
             }
-            if let Some(until) = self.handover_ends(&app, now.moment) {
-                self.plan_again_at(until);
+            if let Some(until) = self.handover_deadline(&app, now.moment) {
+                self.replan_at(until);
                 continue;
             }
             let (scalings, sizes) = self.scale(now, &app, &revision);
@@ -166,18 +167,22 @@ impl Core {
     }
 
     /// Starts to delete the history of an app that was removed long ago.
-    fn close(&mut self, now: Now, app: &AppName, out: &mut Vec<Effect>) {
+    fn expire_history(&mut self, now: Now, app: &AppName, out: &mut Vec<Effect>) {
         if let Some(closing) = self.state.closing(app, now.wall) {
             let key = RecordKey::Plan(app.clone());
             let record = self.state.write(key, &Fact::Plan(Box::new(closing)));
             self.write_record(record, out);
         } else if self.state.plan(app).is_some_and(|plan| !plan.closed) {
-            self.plan_again_at(now.moment + CLOSE_EVERY);
+            self.replan_at(now.moment + HISTORY_GC_INTERVAL);
         }
     }
 
     /// Returns the next plan that contains changes. All plans until then are computed from the same view.
-    fn plan_next<'a>(&mut self, now: Now, due: &mut impl Iterator<Item = &'a Due>) -> Option<Plan> {
+    fn plan_next<'a>(
+        &mut self,
+        now: Now,
+        due: &mut impl Iterator<Item = &'a PendingApp>,
+    ) -> Option<Plan> {
         let mut first = None;
         let mut view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership)
             .with_times(self.last, &self.watched)
@@ -191,24 +196,24 @@ impl Core {
             take_over(&view, app, plan)
         });
         if let Some(again) = first {
-            self.plan_again_at(now.moment + again);
+            self.replan_at(now.moment + again);
         }
         plan
     }
 
     /// Returns until when this host waits for the last plan of the previous coordinator.
-    fn handover_ends(&self, app: &AppName, now: Moment) -> Option<Moment> {
+    fn handover_deadline(&self, app: &AppName, now: Moment) -> Option<Moment> {
         let before = &self.state.plan(app)?.coordinator;
         if *before == self.me || self.membership.liveness(before) == Liveness::Dead {
             return None;
         }
-        let until = *self.plans_heard.get(app)? + HANDOVER;
+        let until = *self.plans_heard.get(app)? + HANDOVER_DELAY;
         (now < until).then_some(until)
     }
 
     /// Returns the apps that this host coordinates. Cached, because it is needed for every event and expensive to
     /// compute.
-    fn my_apps(&mut self) -> Vec<AppName> {
+    fn coordinated_apps(&mut self) -> Vec<AppName> {
         let aside = self.state.stepped_aside().clone();
         let stamp = (self.membership.changes(), self.state.apps().count(), aside);
         if let Some((known, apps)) = &self.coordinators
@@ -238,7 +243,7 @@ impl Core {
         }
         self.free_blocks(out);
         self.close_takeovers(out);
-        self.tidy_handovers(out);
+        self.prune_handovers(out);
         let settled = self.is_settled(now);
         let removed = self.state.is_removed(&self.me);
         let machine = &mut self.machine;
@@ -257,7 +262,7 @@ impl Core {
         self.fence.kept_out = kept_out.map(|item| item.assignment.replica.clone()).collect();
         let mut spared = None;
         if settled {
-            let mut known = known(&view, machine.seen());
+            let mut known = known_apps(&view, machine.seen());
             let failed = machine.take_failed_removals();
             let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &failed));
             let owners: BTreeSet<_> = machine.seen().volumes.iter().map(|(_, app)| app).collect();
@@ -276,11 +281,15 @@ impl Core {
                 let containers = seen.containers.iter().chain(&seen.steps);
                 let apps = containers.map(|container| &container.replica.app);
                 let apps = apps.chain(seen.networks.iter().map(|(_, app)| app));
-                let gone = Known { intent: Intent::Remove, ..Known::default() };
+                let gone = KnownApp { intent: Intent::Remove, ..KnownApp::default() };
                 known = apps.map(|app| (app.clone(), gone.clone())).collect();
             }
-            let mut preparing =
-                Preparing { view: &view, subnet: self.facts.subnet, blocks: &mut self.blocks, out };
+            let mut preparing = ReplicaBuilder {
+                view: &view,
+                subnet: self.facts.subnet,
+                blocks: &mut self.blocks,
+                out,
+            };
             let operations =
                 machine.reconcile(now.moment, &desired, &known, &mut |desired, step| {
                     preparing.prepare(desired, step)
@@ -341,12 +350,12 @@ impl Core {
     }
 
     /// Updates the network configuration and DNS names if they have changed.
-    pub(super) fn publish(&mut self, out: &mut Vec<Effect>) {
-        let known = self.published();
+    pub(super) fn update_network(&mut self, out: &mut Vec<Effect>) {
+        let known = self.published_hash();
         let outdated = self.published_from.replace(known) != Some(known);
         // Debug builds regularly check that `published` misses nothing.
         let checked =
-            cfg!(debug_assertions) && self.state.changes().is_multiple_of(CHECK_PUBLISHED);
+            cfg!(debug_assertions) && self.state.changes().is_multiple_of(PUBLISHED_CHECK_STRIDE);
         if outdated || checked {
             let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
             let mut network = network_intent(&view, self.facts.subnet);
@@ -370,7 +379,7 @@ impl Core {
     }
 
     /// Updates the hosts that may and may not connect to this one.
-    fn admit(&mut self, out: &mut Vec<Effect>) {
+    fn update_peers(&mut self, out: &mut Vec<Effect>) {
         if !self.membership.members().keys().eq(&self.members) {
             self.members = self.membership.members().keys().cloned().collect();
             out.push(Effect::Know(self.members.clone()));

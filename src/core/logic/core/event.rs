@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use super::freeze::Freeze;
-use super::standby::StandbyNews;
-use crate::logic::health::{Answer, Probe, ProbeId};
-use crate::logic::host_autoscaler::{Ask, Reply};
+use super::standby::StandbyEvent;
+use crate::logic::health::{Probe, ProbeId, ProbeResult};
+use crate::logic::host_autoscaler::{ProviderRequest, Reply};
 use crate::logic::operation::{Failure, Observation, Operation, OperationId};
 use crate::logic::{Delta, Message};
 use crate::model::{
@@ -47,7 +47,7 @@ pub enum Event {
     /// An operation ended. The [`Event::Observed`] with its results came before.
     Finished(OperationId, Result<(), Failure>),
     /// Result of a health check.
-    Answered(ProbeId, Answer),
+    Answered(ProbeId, ProbeResult),
     /// A host joined through this one.
     Joined(HostId, SocketAddr),
     /// A host was permanently removed through this one, or a member reported that this host itself was removed.
@@ -81,7 +81,7 @@ pub enum Event {
     /// Complete set of volumes, by Docker name, whose services are paused at the moment.
     Paused(BTreeSet<String>),
     /// This host has done something for standby copies.
-    Standby(Box<StandbyNews>),
+    Standby(Box<StandbyEvent>),
     /// A user wants a volume of a failed host to continue from the copy on another one.
     Promoted(String, HostId),
     /// The backups of this host's volumes have made progress.
@@ -89,7 +89,7 @@ pub enum Event {
     /// The provider's program was installed on or removed from this host.
     Provides(Option<String>),
     /// The provider responded.
-    Provided(Box<Ask>, Reply),
+    Provided(Box<ProviderRequest>, Reply),
 }
 
 /// An action to execute.
@@ -129,7 +129,7 @@ pub enum Effect {
     /// Set the known members.
     Know(BTreeSet<HostId>),
     /// Run the provider's program, and report with [`Event::Provided`].
-    Provide(Box<Ask>),
+    Provide(Box<ProviderRequest>),
     /// Reject these hosts, and close their connections.
     Refuse(BTreeSet<HostId>),
 }

@@ -1,7 +1,7 @@
 //! Messages between hosts: membership probes and state.
 
-use super::compare::News;
-use super::{Core, Effect, LATE, Now, SETTLE, SYNC_EVERY};
+use super::compare::MemberDetail;
+use super::{Core, Effect, Now, SETTLE_TIMEOUT, STALL_THRESHOLD, SYNC_INTERVAL};
 use crate::logic::chunks::ChunkId;
 use crate::logic::membership::Outgoing;
 use crate::logic::state::Merged;
@@ -23,7 +23,7 @@ impl Core {
         self.membership.handle_timer(now.moment, &mut probes);
         send_probes(probes, out);
         if now.moment >= self.next_sync {
-            self.next_sync = now.moment + SYNC_EVERY;
+            self.next_sync = now.moment + SYNC_INTERVAL;
             // On a slow line, the only other host may be suspected most of the time.
             let n_peers = self.not_dead().count() as u64;
             let chosen = self.rng.below(n_peers) as usize;
@@ -31,7 +31,7 @@ impl Core {
                 if self.is_settled(now) {
                     self.send(&peer, Message::Summary(self.summary()), out);
                 } else {
-                    self.begin_exchange(&peer, News::None, out);
+                    self.begin_exchange(&peer, MemberDetail::None, out);
                 }
             }
         }
@@ -39,14 +39,14 @@ impl Core {
 
     /// Synchronizes after this agent was paused.
     pub(super) fn catch_up(&mut self, now: Now, out: &mut Vec<Effect>) {
-        debug_assert!(LATE > SYNC_EVERY, "the last event was too recent");
+        debug_assert!(STALL_THRESHOLD > SYNC_INTERVAL, "the last event was too recent");
         let alive: Vec<HostId> = self.alive().take(FANOUT).cloned().collect();
         if alive.is_empty() {
             return;
         }
-        self.settle_until = now.moment + SETTLE;
+        self.settle_until = now.moment + SETTLE_TIMEOUT;
         for host in alive {
-            self.begin_exchange(&host, News::All, out);
+            self.begin_exchange(&host, MemberDetail::All, out);
         }
     }
 
@@ -59,7 +59,7 @@ impl Core {
         out: &mut Vec<Effect>,
     ) {
         if self.state.is_removed(from) {
-            self.tell_of_removal(from, address, out);
+            self.notify_removed(from, address, out);
             return;
         }
         self.membership.hear_from(now.moment, from, address);
@@ -71,21 +71,21 @@ impl Core {
             }
             Message::Summary(theirs) => self.handle_summary(now, from, &theirs, out),
             Message::Digest(digest) => {
-                self.transfers.note(from, digest.pages);
+                self.transfers.set_paging(from, digest.pages);
                 let (mut probes, news) = (Vec::new(), &digest.news);
                 self.membership.handle_members(now.moment, from, address, news, &mut probes);
                 send_probes(probes, out);
                 self.compare(now, from, &digest, out);
             }
             Message::Have(have) => {
-                self.transfers.note(from, have.pages);
+                self.transfers.set_paging(from, have.pages);
                 let (give, want) = self.state.exchange(&have);
                 if want.is_empty() {
-                    self.settle(now, from);
+                    self.mark_synced(now, from);
                 } else {
                     self.transfers.offer(from, want);
                 }
-                self.give(now, from, give, out);
+                self.send_state(now, from, give, out);
             }
             Message::Want(want) => {
                 let delta = self.state.supply(&want);
@@ -98,17 +98,17 @@ impl Core {
             Message::AskApplied(of) => self.handle_ask_applied(from, address, of),
             Message::Applied(applied) => self.handle_applied(from, &applied),
             Message::Delta(delta) => {
-                let early = self.take_in_delta(now, from, delta, out);
+                let early = self.merge_delta(now, from, delta, out);
                 if self.is_settled(now) {
                     self.transfers.add(from, early);
                 }
             }
-            Message::Page(page) => self.take_in_page(now, from, page, out),
+            Message::Page(page) => self.merge_page(now, from, page, out),
         }
     }
 
     /// Merges state from a host. Returns plans that arrived before their revisions, and those revisions.
-    fn take_in_delta(
+    fn merge_delta(
         &mut self,
         now: Now,
         from: &HostId,
@@ -116,19 +116,19 @@ impl Core {
         out: &mut Vec<Effect>,
     ) -> Want {
         for host in self.transfers.received(from, &delta) {
-            self.settle(now, &host);
+            self.mark_synced(now, &host);
         }
         let mut merged = self.state.merge(delta);
         let early = std::mem::take(&mut merged.early);
-        self.tell(merged, Some(from), out);
+        self.persist_and_gossip(merged, Some(from), out);
         early
     }
 
-    fn take_in_page(&mut self, now: Now, from: &HostId, page: Page, out: &mut Vec<Effect>) {
+    fn merge_page(&mut self, now: Now, from: &HostId, page: Page, out: &mut Vec<Effect>) {
         let Page { mut delta, outlines, chunks, rest, answers } = page;
         // A host that cannot write to its disk does not send its own decisions.
         let is_empty = delta == Delta::default() && outlines.is_empty() && chunks.is_empty();
-        self.transfers.note(from, true);
+        self.transfers.set_paging(from, true);
         let mut used = rest.clone();
         for outline in outlines {
             if self.state.revision(&outline.app, &outline.id).is_none() {
@@ -141,18 +141,19 @@ impl Core {
         }
         for (id, text) in chunks {
             let revision = (id.app.clone(), id.revision.clone());
-            if self.transfers.take(id, text) {
+            if self.transfers.add_chunk(id, text) {
                 used.revisions.insert(revision);
             }
         }
         delta.revisions.extend(self.transfers.complete());
         used.extend(delta.names());
         let is_answer = answers.is_some();
-        let gone = answers.map(|number| self.transfers.answered(number, used)).unwrap_or_default();
+        let gone =
+            answers.map(|number| self.transfers.handle_response(number, used)).unwrap_or_default();
         self.transfers.add(from, rest);
         let catches_up = is_answer && self.is_large() && delta.records.len() > MISSED_MAX;
         let n_told = self.outbox.len();
-        let early = self.take_in_delta(now, from, delta, out);
+        let early = self.merge_delta(now, from, delta, out);
         if catches_up {
             self.outbox.truncate(n_told);
         }
@@ -164,9 +165,9 @@ impl Core {
         }
         // Keep waiting for the rest while pages arrive.
         if self.settle_until > now.moment {
-            self.settle_until = now.moment + SETTLE;
+            self.settle_until = now.moment + SETTLE_TIMEOUT;
         }
-        self.unsettled.values_mut().for_each(|until| *until = now.moment + SETTLE);
+        self.unsettled.values_mut().for_each(|until| *until = now.moment + SETTLE_TIMEOUT);
     }
 
     /// Requests missing state from other hosts.
@@ -178,27 +179,27 @@ impl Core {
     }
 
     /// Sends a host the state that it lacks: in one message, or the first page if the host can request the rest.
-    fn give(&mut self, now: Now, to: &HostId, want: Want, out: &mut Vec<Effect>) {
+    fn send_state(&mut self, now: Now, to: &HostId, want: Want, out: &mut Vec<Effect>) {
         if want.is_empty() {
             return;
         }
-        let in_pages = self.takes_pages(to);
+        let in_pages = self.supports_paging(to);
         let message = if in_pages && self.is_large() && want.records.len() > MISSED_MAX {
             Message::Page(Page { rest: want, ..Page::default() })
         } else {
-            self.supply(now, want, in_pages)
+            self.state_message(now, want, in_pages)
         };
         self.send(to, message, out);
     }
 
     /// Whether a host can request state in pages. In a large cluster, nearly all hosts are unknown; older versions
     /// request what they could not read.
-    pub(super) fn takes_pages(&self, host: &HostId) -> bool {
-        self.transfers.takes_pages(host).unwrap_or(self.is_large())
+    pub(super) fn supports_paging(&self, host: &HostId) -> bool {
+        self.transfers.supports_paging(host).unwrap_or(self.is_large())
     }
 
     /// Builds a message with the wanted state, or its first page.
-    pub(super) fn supply(&mut self, now: Now, want: Want, in_pages: bool) -> Message {
+    pub(super) fn state_message(&mut self, now: Now, want: Want, in_pages: bool) -> Message {
         if !in_pages {
             return Message::Delta(self.state.supply(&want));
         }
@@ -225,7 +226,7 @@ impl Core {
     }
 
     /// A removed host that missed its removal gives up its replicas once it is notified.
-    fn tell_of_removal(&self, host: &HostId, address: SocketAddr, out: &mut Vec<Effect>) {
+    fn notify_removed(&self, host: &HostId, address: SocketAddr, out: &mut Vec<Effect>) {
         let records = self.state.records();
         let records =
             records.filter(|record| matches!(&record.key, RecordKey::Removed(who) if who == host));
@@ -234,7 +235,7 @@ impl Core {
     }
 
     /// Stores new data on disk and forwards it, except to the host that sent it.
-    pub(super) fn tell(
+    pub(super) fn persist_and_gossip(
         &mut self,
         merged: Merged,
         heard_from: Option<&HostId>,
@@ -242,15 +243,15 @@ impl Core {
     ) {
         let Merged { news, writes, early: _ } = merged;
         for write in writes {
-            let durable = self.must_survive(&write);
+            let durable = self.must_be_durable(&write);
             out.push(Effect::Persist { write, durable });
         }
         for record in &news.records {
             match &record.key {
-                RecordKey::Removed(host) => self.forget(host, out),
+                RecordKey::Removed(host) => self.purge_host(host, out),
                 RecordKey::Plan(app) => {
                     self.plans_heard.insert(app.clone(), self.last);
-                    self.doubt_death(app, &record.owner);
+                    self.probe_dead_coordinator(app, &record.owner);
                 }
                 RecordKey::Host
                 | RecordKey::Replicas(_)
@@ -273,17 +274,17 @@ impl Core {
 
     /// The current plan was made by a host that we consider dead. It may still be the coordinator and not know about
     /// us. Check this before responding with a plan of our own, to which it would respond again.
-    fn doubt_death(&mut self, app: &AppName, coordinator: &HostId) {
+    fn probe_dead_coordinator(&mut self, app: &AppName, coordinator: &HostId) {
         let counts = self.state.plan(app).is_some_and(|plan| plan.coordinator == *coordinator);
         if counts && self.membership.liveness(coordinator) == Liveness::Dead {
             self.membership.ask_soon(self.last, coordinator);
-            self.unsettled.insert(coordinator.clone(), self.last + SETTLE);
+            self.unsettled.insert(coordinator.clone(), self.last + SETTLE_TIMEOUT);
         }
     }
 
     /// Data written by other hosts can be fetched again. Exceptions are data that we promised to store, and plans for
     /// this host, on which we are about to act.
-    fn must_survive(&self, write: &StoreWrite) -> bool {
+    fn must_be_durable(&self, write: &StoreWrite) -> bool {
         match write {
             StoreWrite::Record(record) if record.owner == self.me => true,
             StoreWrite::Record(record) => match &record.key {
@@ -315,7 +316,7 @@ impl Core {
     }
 
     /// Synchronize with a new or returned member before planning anything.
-    pub(super) fn notice_members(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(super) fn sync_new_members(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.unsettled.retain(|_, until| *until > now.moment);
         if self.noticed == Some(self.membership.changes()) {
             return;
@@ -332,12 +333,12 @@ impl Core {
             let has_room = self.unsettled.len() < FANOUT;
             let is_chosen = has_room && self.rng.below(alive.len() as u64) < FANOUT as u64;
             if !self.is_large() || is_chosen {
-                self.unsettled.insert(host.clone(), now.moment + SETTLE);
-                self.begin_exchange(&host, News::All, out);
+                self.unsettled.insert(host.clone(), now.moment + SETTLE_TIMEOUT);
+                self.begin_exchange(&host, MemberDetail::All, out);
             }
         }
         self.unsettled.retain(|host, _| alive.contains(host));
-        self.transfers.keep(&alive);
+        self.transfers.retain_hosts(&alive);
         self.alive_before = alive;
     }
 

@@ -12,27 +12,27 @@ use super::shares::writer;
 use crate::logic::host::Desired;
 use crate::logic::membership::Membership;
 use crate::logic::operation::Observation;
-use crate::logic::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, place, writes};
+use crate::logic::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, writes};
 use crate::logic::view::ClusterView;
 use crate::logic::volumes::moves::planned;
 use crate::model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
 
 /// How long services may write without contact to a majority.
-const ALONE_MAX: Duration = Duration::from_secs(30);
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after the start of an agent, which may have been off for a while.
-const ALONE_AT_START: Duration = Duration::from_secs(10);
-/// Seconds for services to stop. Together with [`ALONE_MAX`], this is less than a copy waits before it takes over.
-const STOP: u32 = 10;
+const STARTUP_ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Seconds for services to stop. Together with [`ISOLATION_TIMEOUT`], this is less than a copy waits before it takes over.
+const STOP_TIMEOUT_SECS: u32 = 10;
 /// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
-const KILL: Duration = Duration::from_secs(15);
+const KILL_TIMEOUT: Duration = Duration::from_secs(15);
 /// A member that has not answered for this long may be out of reach.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long there must be contact before services write again, so that a takeover would be known.
-const STEADY: Duration = Duration::from_secs(5);
+const STABLE_CONTACT_PERIOD: Duration = Duration::from_secs(5);
 /// How long former members still count, as others may not know of the change.
-const KNOWN: Duration = Duration::from_secs(30);
+const FORMER_MEMBER_TTL: Duration = Duration::from_secs(30);
 /// Interval between checks while services are stopped.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Contact to the other members, for services that have to be sure of it.
 #[derive(Debug, Clone, Default)]
@@ -90,7 +90,7 @@ impl Fence {
         if guards.iter().all(Option::is_none) {
             return BTreeSet::new();
         }
-        self.note_members(now, view, membership);
+        self.update_members(now, view, membership);
         let runs = |item: &Desired<'_>| {
             seen.containers.iter().any(|container| {
                 container.replica == item.assignment.replica
@@ -99,14 +99,14 @@ impl Fence {
         };
         let any_runs =
             desired.iter().zip(&guards).any(|(item, guard)| guard.is_some() && runs(item));
-        self.judge(now, membership, settled, any_runs);
+        self.evaluate(now, membership, settled, any_runs);
         // In other clusters, a copy only takes over on request.
         let counts = |set: &BTreeSet<HostId>| (MEMBERS_MIN..=MEMBERS_MAX).contains(&set.len());
-        let may_lose = self.sets().any(counts);
+        let may_lose = self.member_sets().any(counts);
         for (item, guard) in desired.iter_mut().zip(&guards) {
             let Some(guard) = guard else { continue };
             let is_auto = guard.is_auto && may_lose;
-            let may_go_on = runs(item) && !self.has_lost(now, membership);
+            let may_go_on = runs(item) && !self.has_lost_quorum(now, membership);
             let reason = if guard.is_elsewhere {
                 // The next plan removes it from this host.
                 item.undecided = false;
@@ -124,12 +124,12 @@ impl Fence {
                 "waiting for contact to more than half of the hosts: one may have taken over its \
                  volume"
             };
-            item.keep_stopped(Some(STOP));
+            item.keep_stopped(Some(STOP_TIMEOUT_SECS));
             item.kept_out = Some(reason);
             if runs(item) {
                 // It also has to stop if two plans disagree about it.
                 item.undecided = false;
-                if is_auto && now >= self.lost_at(now, membership) + KILL {
+                if is_auto && now >= self.quorum_deadline(now, membership) + KILL_TIMEOUT {
                     item.hold = Some(Hold { state: Held::Killed, timeout: None });
                 }
             }
@@ -139,7 +139,7 @@ impl Fence {
     }
 
     /// Updates the members that can decide on a takeover.
-    fn note_members(&mut self, now: Moment, view: &ClusterView<'_>, membership: &Membership) {
+    fn update_members(&mut self, now: Moment, view: &ClusterView<'_>, membership: &Membership) {
         let members = membership.members().keys().chain([view.me]).cloned().collect();
         if self.members != members {
             let before = std::mem::replace(&mut self.members, members);
@@ -148,56 +148,58 @@ impl Fence {
         let members = &self.members;
         self.former.retain(|(until, former)| {
             let others = former.intersection(members).count() > 1;
-            let is_known = now.since(*until) >= KNOWN && has_contact(now, membership, former);
+            let is_known =
+                now.since(*until) >= FORMER_MEMBER_TTL && has_contact(now, membership, former);
             former.len() >= MEMBERS_MIN && others && !is_known
         });
     }
 
     /// Returns the current set of members, and earlier ones that other hosts may still use.
-    fn sets(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
+    fn member_sets(&self) -> impl Iterator<Item = &BTreeSet<HostId>> {
         self.former.iter().map(|(_, former)| former).chain([&self.members])
     }
 
     /// Returns when a majority of all sets last answered.
     fn last_contact(&self, now: Moment, membership: &Membership) -> Option<Moment> {
-        let mut others = self.sets().filter(|set| set.len() > 1);
+        let mut others = self.member_sets().filter(|set| set.len() > 1);
         others.try_fold(now, |oldest, set| Some(oldest.min(membership.last_majority(set)?)))
     }
 
     /// Returns true if services that are running have to stop.
-    fn has_lost(&self, now: Moment, membership: &Membership) -> bool {
-        now >= self.lost_at(now, membership)
+    fn has_lost_quorum(&self, now: Moment, membership: &Membership) -> bool {
+        now >= self.quorum_deadline(now, membership)
     }
 
     /// Returns when they have to stop without further contact.
-    fn lost_at(&self, now: Moment, membership: &Membership) -> Moment {
+    fn quorum_deadline(&self, now: Moment, membership: &Membership) -> Moment {
         let last = self.last_contact(now, membership);
-        let until = last.map(|last| last + ALONE_MAX).unwrap_or_default();
-        until.max(self.started + ALONE_AT_START)
+        let until = last.map(|last| last + ISOLATION_TIMEOUT).unwrap_or_default();
+        until.max(self.started + STARTUP_ISOLATION_TIMEOUT)
     }
 
-    fn judge(&mut self, now: Moment, membership: &Membership, settled: bool, any_runs: bool) {
+    fn evaluate(&mut self, now: Moment, membership: &Membership, settled: bool, any_runs: bool) {
         let last = self.last_contact(now, membership);
-        let is_there = last.is_some_and(|last| now.since(last) < ANSWER_MAX);
+        let is_there = last.is_some_and(|last| now.since(last) < CONTACT_TIMEOUT);
         self.contact = self.contact.filter(|_| is_there).or(is_there.then_some(now));
         let is_alone = self.members.len() == 1;
-        let is_steady = self.contact.is_some_and(|since| now.since(since) >= STEADY);
+        let is_steady = self.contact.is_some_and(|since| now.since(since) >= STABLE_CONTACT_PERIOD);
         self.is_open = match self.is_open {
-            true => !self.has_lost(now, membership),
+            true => !self.has_lost_quorum(now, membership),
             false => settled && (is_alone || is_steady),
         };
         // A service may come to this host after the contact was lost.
-        let was_there =
-            last.is_some_and(|last| last >= self.started + STEADY && now >= last + STEADY);
+        let was_there = last.is_some_and(|last| {
+            last >= self.started + STABLE_CONTACT_PERIOD && now >= last + STABLE_CONTACT_PERIOD
+        });
         // A container that survived the agent shows that the host was not off.
         self.was_open |= self.is_open || any_runs || settled && was_there;
-        let lost = last.filter(|_| self.is_open).map(|last| last + ALONE_MAX);
-        self.again = Some(lost.unwrap_or_default().max(now + LOOK));
+        let lost = last.filter(|_| self.is_open).map(|last| last + ISOLATION_TIMEOUT);
+        self.again = Some(lost.unwrap_or_default().max(now + POLL_INTERVAL));
     }
 }
 
 fn has_contact(now: Moment, membership: &Membership, members: &BTreeSet<HostId>) -> bool {
-    membership.last_majority(members).is_some_and(|last| now.since(last) < ANSWER_MAX)
+    membership.last_majority(members).is_some_and(|last| now.since(last) < CONTACT_TIMEOUT)
 }
 
 /// Returns what is known about the data that a replica writes to, if another host could take it over.
@@ -218,7 +220,7 @@ fn guard(view: &ClusterView<'_>, seen: &Observation, item: &Desired<'_>) -> Opti
     };
     groups.fold(None, |known: Option<Guard>, group| {
         let volumes = group.volumes.keys().filter(|volume| !is_awaited(volume));
-        let mut places = volumes.filter_map(|volume| place(view, app, volume));
+        let mut places = volumes.filter_map(|volume| takeover_host(view, app, volume));
         let is_elsewhere = places.any(|host| host != view.me);
         Some(Guard {
             is_auto: group.rules.auto || known.is_some_and(|known| known.is_auto),

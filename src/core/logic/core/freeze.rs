@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_services_that_may_not_use_the_volume_stop() {
+    fn freeze_stops_only_affected_services() {
         let reads = Mount { read_only: true, ..volume("data") };
         let job = Deployment { restart: RestartPolicy::Never, ..with(&[volume("data")]) };
         let services = [

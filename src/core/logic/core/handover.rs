@@ -75,7 +75,7 @@ impl Core {
 
     /// Forgets handovers that no longer apply, and all of them if an older version has run since: it moves volumes
     /// without updating them.
-    pub(super) fn tidy_handovers(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn prune_handovers(&mut self, out: &mut Vec<Effect>) {
         let follows_older = std::mem::take(&mut self.follows_older_version);
         if self.state.standbys_of(&self.me).is_some_and(|own| !own.handed_over.is_empty()) {
             let mut valid = valid(&self.view());

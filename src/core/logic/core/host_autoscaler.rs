@@ -1,12 +1,12 @@
 //! Adds and removes hosts: calls `logic::fleet`, and stores and sends its results. Makes no decisions.
 
 use super::{Core, Effect, Now};
-use crate::logic::host_autoscaler::{Follow, Outcome};
+use crate::logic::host_autoscaler::{FleetAction, Outcome};
 use crate::logic::view::ClusterView;
 use crate::model::{Availability, Fact, HostId, HostWanted, RecordKey};
 
 impl Core {
-    pub(super) fn keep_fleet(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(super) fn reconcile_fleet(&mut self, now: Now, out: &mut Vec<Effect>) {
         if !self.is_settled(now) || self.state.is_removed(&self.me) {
             return;
         }
@@ -16,31 +16,31 @@ impl Core {
         let outcome = self.keeper.look(&view, provider, self.state.fleet(), both);
         let Outcome { fleet, follow, again } = outcome;
         if let Some(again) = again {
-            self.plan_again_at(again);
+            self.replan_at(again);
         }
         if let Some(fleet) = fleet {
-            self.say(RecordKey::Fleet, &Fact::Fleet(Box::new(fleet)), out);
+            self.publish_record(RecordKey::Fleet, &Fact::Fleet(Box::new(fleet)), out);
         }
         for one in follow {
             match one {
-                Follow::Ask(ask) => out.push(Effect::Provide(ask)),
-                Follow::Want(host, availability) => self.want(host, availability, out),
-                Follow::Remove(host) => {
-                    self.say(RecordKey::Removed(host.clone()), &Fact::Removed, out);
+                FleetAction::Ask(ask) => out.push(Effect::Provide(ask)),
+                FleetAction::Want(host, availability) => self.set_desired(host, availability, out),
+                FleetAction::Remove(host) => {
+                    self.publish_record(RecordKey::Removed(host.clone()), &Fact::Removed, out);
                     self.take_over_stored(&host, out);
-                    self.forget(&host, out);
+                    self.purge_host(&host, out);
                 }
             }
         }
     }
 
     /// Changes the desired state of a host, like a user.
-    fn want(&mut self, host: HostId, availability: Availability, out: &mut Vec<Effect>) {
+    fn set_desired(&mut self, host: HostId, availability: Availability, out: &mut Vec<Effect>) {
         let view = self.view();
         let Some(found) = view.hosts.get(&host) else { return };
         let number = found.wanted.map_or(0, |wanted| wanted.number) + 1;
         let labels = found.wanted.and_then(|wanted| wanted.labels.clone());
         let wanted = HostWanted { number, availability, labels };
-        self.say(RecordKey::Wanted(host), &Fact::Wanted(wanted), out);
+        self.publish_record(RecordKey::Wanted(host), &Fact::Wanted(wanted), out);
     }
 }

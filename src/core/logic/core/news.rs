@@ -10,11 +10,11 @@ use crate::model::{Fact, HostId, Record, RecordKey, StoreWrite};
 /// Number of members to which a host of a large cluster forwards news of others. Nearly all hosts receive it that way,
 /// and the rest when they compare their state with another host. More copies would saturate the network while many
 /// containers start.
-const FORWARDED: usize = 4;
+const FORWARD_FANOUT: usize = 4;
 
 impl Core {
     /// Sends all news to a host in one message, so that a revision and its plan arrive together or not at all.
-    pub(super) fn tell_all(&mut self, now: Now, out: &mut Vec<Effect>) {
+    pub(super) fn flush_gossip(&mut self, now: Now, out: &mut Vec<Effect>) {
         let outbox = std::mem::take(&mut self.outbox);
         if outbox.is_empty() {
             return;
@@ -27,8 +27,8 @@ impl Core {
         // Most hosts get the same message, so it is built once.
         let mut whole: BTreeMap<(bool, bool), Message> = BTreeMap::new();
         for (index, host) in alive.into_iter().enumerate() {
-            let only_own = self.is_large() && index >= FORWARDED;
-            let kind = (self.takes_pages(&host), only_own);
+            let only_own = self.is_large() && index >= FORWARD_FANOUT;
+            let kind = (self.supports_paging(&host), only_own);
             let told_us = !only_own && outbox.iter().any(|(from, _)| from.as_ref() == Some(&host));
             if let Some(message) = whole.get(&kind).filter(|_| !told_us) {
                 self.send(&host, message.clone(), out);
@@ -45,7 +45,7 @@ impl Core {
             if all.is_empty() {
                 continue;
             }
-            let message = self.supply(now, all, kind.0);
+            let message = self.state_message(now, all, kind.0);
             if !told_us {
                 whole.insert(kind, message.clone());
             }
@@ -54,7 +54,7 @@ impl Core {
     }
 
     /// Writes a record of this host, stores it and sends it to others.
-    pub(super) fn say(&mut self, key: RecordKey, fact: &Fact, out: &mut Vec<Effect>) {
+    pub(super) fn publish_record(&mut self, key: RecordKey, fact: &Fact, out: &mut Vec<Effect>) {
         let record = self.state.write(key, fact);
         self.write_record(record, out);
     }

@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use super::{Core, Effect};
 use crate::logic::addresses::{free_block, resolver_address};
 use crate::logic::health::awaited_ports;
-use crate::logic::host::{Desired, Due, Known, usual_name};
+use crate::logic::host::{Desired, Due, KnownApp, usual_name};
 use crate::logic::names::replica_name;
 use crate::logic::operation::{Failure, Observation, RunReplica};
 use crate::logic::plan::gang::environment;
@@ -94,7 +94,10 @@ fn undecided<'a>(view: &ClusterView<'a>, plan: &'a Plan) -> Vec<&'a Assignment> 
 }
 
 /// Returns what the plans say about every app and about the replicas whose containers exist on this host.
-pub(super) fn known(view: &ClusterView<'_>, seen: &Observation) -> BTreeMap<AppName, Known> {
+pub(super) fn known_apps(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+) -> BTreeMap<AppName, KnownApp> {
     let here = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
     let here: BTreeSet<&ReplicaId> = here.collect();
     let known = view.plans.iter().map(|(app, plan)| {
@@ -109,8 +112,13 @@ pub(super) fn known(view: &ClusterView<'_>, seen: &Observation) -> BTreeMap<AppN
             }
         }
         let (intent, plan) = (plan.intent, plan.number);
-        let known =
-            Known { intent, generations, plan, drains: drains(view, app), ..Known::default() };
+        let known = KnownApp {
+            intent,
+            generations,
+            plan,
+            drains: drains(view, app),
+            ..KnownApp::default()
+        };
         ((*app).clone(), known)
     });
     known.collect()
@@ -151,14 +159,14 @@ impl Core {
 }
 
 /// Creates [`RunReplica`]s, and assigns address blocks of this host's subnet to networks in the process.
-pub(super) struct Preparing<'p, 'v> {
+pub(super) struct ReplicaBuilder<'p, 'v> {
     pub(super) view: &'p ClusterView<'v>,
     pub(super) subnet: Ipv4Net,
     pub(super) blocks: &'p mut BTreeMap<(AppName, NetworkName), Ipv4Net>,
     pub(super) out: &'p mut Vec<Effect>,
 }
 
-impl Preparing<'_, '_> {
+impl ReplicaBuilder<'_, '_> {
     /// Returns the main container or an init container of a replica.
     pub(super) fn prepare(
         &mut self,
@@ -188,7 +196,7 @@ impl Preparing<'_, '_> {
         let data_from = match volumes.values().any(has_continued) {
             // The move was before.
             true => None,
-            false => self.data_from(app, &volumes)?,
+            false => self.source_host(app, &volumes)?,
         };
         let container = step.map_or(&desired.deployment.container, |(_, step)| &step.container);
         let image_sources = self.view.image_sources(&container.image);
@@ -252,7 +260,7 @@ impl Preparing<'_, '_> {
 
     /// Returns the host from which the volumes of a replica move to this one. The plan says so, whichever revision the
     /// replica has.
-    fn data_from(
+    fn source_host(
         &self,
         app: &AppName,
         volumes: &BTreeMap<String, VolumeSpec>,
@@ -291,7 +299,7 @@ impl Preparing<'_, '_> {
     }
 
     /// Returns how many containers of this host the plan connects to a network.
-    fn containers(&self, app: &AppName, network: &NetworkName) -> u32 {
+    fn n_containers(&self, app: &AppName, network: &NetworkName) -> u32 {
         let Some(plan) = self.view.plans.get(app) else { return 0 };
         let joins = |assignment: &&Assignment| {
             let deployment = spec_of(self.view.state, plan, assignment);
@@ -308,7 +316,7 @@ impl Preparing<'_, '_> {
         }
         let used: BTreeSet<Ipv4Net> = self.blocks.values().copied().collect();
         let subnet =
-            free_block(self.subnet, &used, self.containers(app, network)).ok_or_else(|| {
+            free_block(self.subnet, &used, self.n_containers(app, network)).ok_or_else(|| {
                 format!("this host has no free addresses: it has {} networks", used.len())
             })?;
         self.blocks.insert(place, subnet);

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::Core;
 use crate::logic::busy::is_strained;
-use crate::logic::view::came_up;
+use crate::logic::view::has_started;
 use crate::model::{
     Fact, Health, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL,
 };
@@ -13,7 +13,7 @@ use crate::model::{
 impl Core {
     /// Returns a hash of the data that [`network_intent`](crate::logic::endpoints::network_intent) and
     /// [`name_table`](crate::logic::names::name_table) use.
-    pub(super) fn published(&self) -> u64 {
+    pub(super) fn published_hash(&self) -> u64 {
         let mut all = DefaultHasher::new();
         let mut last = None;
         self.facts.subnet.hash(&mut all);
@@ -103,7 +103,7 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
         own_data: _,
         past,
     } = status;
-    let state = (*phase == Phase::Running, *ready, came_up(status));
+    let state = (*phase == Phase::Running, *ready, has_started(status));
     let answers = (*health == Health::Healthy, *restarts == 0);
     (replica, generation, state, answers, addresses, ipv6, past.exposes).hash(all);
 }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_affects_network_and_names_once_it_runs() {
+    fn container_affects_network_and_dns_once_running() {
         let pulling = hash_after(|_| {});
         let starting = hash_after(|status| {
             (status.phase, status.since) = (Phase::Starting, WallSeconds(2));

@@ -14,7 +14,7 @@ impl Core {
     }
 
     /// Removes all data about a removed host.
-    pub(super) fn forget(&mut self, host: &HostId, out: &mut Vec<Effect>) {
+    pub(super) fn purge_host(&mut self, host: &HostId, out: &mut Vec<Effect>) {
         self.membership.remove(host);
         if *host == self.me {
             // It is this host, which the others now ignore.

@@ -2,7 +2,7 @@
 //! Does not start runs itself.
 
 use super::{Core, Effect};
-use crate::logic::plan::gang::WHOLE;
+use crate::logic::plan::gang::GANG_INDEX;
 use crate::logic::view::AnnouncedSince;
 use crate::model::{AppName, Fact, GangStage, Moment, RecordKey, ReplicaId, RunRequest, RunState};
 
@@ -11,18 +11,18 @@ impl Core {
     /// host that lost its disk does not reuse a number.
     pub fn next_request(&self, app: &AppName) -> u64 {
         let answered = self.state.plan(app).and_then(|plan| plan.asked.get(&self.me)).copied();
-        let waiting = self.requests_here(app).into_iter().map(|request| request.number).max();
+        let waiting = self.local_requests(app).into_iter().map(|request| request.number).max();
         answered.max(waiting).unwrap_or_default() + 1
     }
 
     /// Returns the pending requests including a new one.
     pub(super) fn with_request(&self, app: &AppName, request: &RunRequest) -> Vec<RunRequest> {
-        let mut all = self.requests_here(app);
+        let mut all = self.local_requests(app);
         all.push(request.clone());
         all
     }
 
-    fn requests_here(&self, app: &AppName) -> Vec<RunRequest> {
+    fn local_requests(&self, app: &AppName) -> Vec<RunRequest> {
         let mut facts = self.state.facts_of(&self.me);
         let found = facts.find_map(|(key, fact)| match (key, fact) {
             (RecordKey::Asked(of), Fact::Asked(requests)) if of == app => Some(requests.clone()),
@@ -32,7 +32,7 @@ impl Core {
     }
 
     /// Removes answered requests.
-    pub(super) fn take_back_requests(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn withdraw_requests(&mut self, out: &mut Vec<Effect>) {
         let answered = |app: &AppName| {
             let plan = self.state.plan(app)?;
             plan.asked.get(&self.me).copied()
@@ -60,7 +60,7 @@ impl Core {
     }
 
     /// Records since when each run is announced and each gang is waiting.
-    pub(super) fn watch_runs(&mut self, now: Moment) {
+    pub(super) fn track_runs(&mut self, now: Moment) {
         let before = std::mem::take(&mut self.announced_since);
         let mut after = AnnouncedSince::new();
         for app in self.state.apps() {
@@ -71,7 +71,7 @@ impl Core {
                 all.map(move |(index, _)| (name, *index))
             });
             let gangs = plan.gangs.iter().filter(|(_, gang)| gang.stage == GangStage::Waiting);
-            for (name, index) in announced.chain(gangs.map(|(name, _)| (name, WHOLE))) {
+            for (name, index) in announced.chain(gangs.map(|(name, _)| (name, GANG_INDEX))) {
                 let replica = ReplicaId { app: app.clone(), service: name.clone(), index };
                 let since = before.get(&replica).copied().unwrap_or(now);
                 after.insert(replica, since);

@@ -14,7 +14,7 @@ use crate::model::{
 };
 
 /// Why vertical scaling does not raise a size.
-const AT_LIMIT: &str = "the limits of the project leave no room to grow";
+const AT_LIMIT_REASON: &str = "the limits of the project leave no room to grow";
 
 /// State of the coordinator between decisions.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Scalers {
 
 impl Core {
     /// Sends this host's measurements. Services that are missing are no longer measured.
-    pub(super) fn measured(
+    pub(super) fn report_usage(
         &mut self,
         measured: BTreeMap<AppName, Measured>,
         out: &mut Vec<Effect>,
@@ -39,7 +39,7 @@ impl Core {
             }
         }
         for (app, measured) in measured {
-            self.say(RecordKey::Measured(app), &Fact::Measured(measured), out);
+            self.publish_record(RecordKey::Measured(app), &Fact::Measured(measured), out);
         }
     }
 
@@ -95,7 +95,7 @@ impl Core {
             again = Some(again.map_or(scaler.next(), |again| again.min(scaler.next())));
             scalings.insert(service.clone(), scaler.scaling(now.moment));
         }
-        let sizes = scalers.size(now, &view, (app, revision), previous, &mut again);
+        let sizes = scalers.scale_vertically(now, &view, (app, revision), previous, &mut again);
         (self.scalers, self.plan_again) = (scalers, again);
         (scalings, sizes)
     }
@@ -108,7 +108,7 @@ impl Scalers {
     }
 
     /// Makes pending vertical scaling decisions. `again` is the time of the next one.
-    fn size(
+    fn scale_vertically(
         &mut self,
         now: Now,
         view: &ClusterView<'_>,
@@ -145,13 +145,13 @@ impl Scalers {
             if let Some((_, used, plan)) = &mut limited {
                 // The next service only gets what this one has left.
                 let [before, after] = [given, sizer.given()].map(|size| Cost::of(deployment, size));
-                let growth = after.with(before, u64::saturating_sub);
+                let growth = after.zip_with(before, u64::saturating_sub);
                 *used = [*used, growth.times(quota::assigned(plan, service))].into_iter().sum();
             }
             *again = Some(again.map_or(sizer.next(), |again| again.min(sizer.next())));
             let mut sizing = sizer.sizing(now.moment);
             if is_capped(vertical, &narrowed, sizer.given()) {
-                sizing.hold.get_or_insert_with(|| AT_LIMIT.to_owned());
+                sizing.hold.get_or_insert_with(|| AT_LIMIT_REASON.to_owned());
             }
             sizes.insert(service.clone(), sizing);
         }

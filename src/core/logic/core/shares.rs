@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Core, Effect};
 use crate::logic::host::{Desired, HostMachine};
 use crate::logic::operation::{Failure, Observation};
-use crate::logic::shares::{SingleWriter, fencing_left, holder, host_path, writer_of};
+use crate::logic::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
 use crate::logic::standby::{groups, writes};
 use crate::logic::targets::spec_of;
 use crate::logic::view::ClusterView;
@@ -103,7 +103,7 @@ impl Core {
 
     /// Reports silent hosts whose single writers have stopped. This is a record, because an agent that starts later
     /// cannot measure the silence any more.
-    pub(super) fn note_lost_hosts(&mut self, now: Moment, out: &mut Vec<Effect>) {
+    pub(super) fn report_lost_hosts(&mut self, now: Moment, out: &mut Vec<Effect>) {
         let known = self.state.standbys_of(&self.me).map(|own| &own.lost);
         let silent = self.state.standbys().filter(|(host, report)| {
             !report.writers.is_empty() && self.membership.liveness(host) == Liveness::Dead
@@ -113,7 +113,7 @@ impl Core {
         for (host, _) in silent {
             let last = self.state.last_version(host);
             let is_known = known.and_then(|known| known.get(host)) == Some(&last);
-            let left = || fencing_left(view.get_or_insert_with(|| self.view()), host);
+            let left = || time_until_fenced(view.get_or_insert_with(|| self.view()), host);
             match (!is_known).then(left) {
                 Some(None) => {}
                 Some(Some(left)) if !left.is_zero() => {
@@ -123,7 +123,7 @@ impl Core {
             }
         }
         if let Some(again) = again {
-            self.plan_again_at(again);
+            self.replan_at(again);
         }
         if !self.state.is_removed(&self.me) {
             self.update_standbys(out, |report| report.lost = lost);

@@ -8,11 +8,11 @@ use crate::logic::volumes::handover::taken_over_by;
 use crate::model::{Fact, HostId, HostStandbys, Moment, RecordKey, StandbyCopy};
 
 /// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
-const PROMOTE: Duration = Duration::from_secs(10);
+const PROMOTION_TTL: Duration = Duration::from_secs(10);
 
 /// What this host has done.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StandbyNews {
+pub enum StandbyEvent {
     /// It has updated a copy with this name.
     Copied(String, StandbyCopy),
     /// It has removed a copy.
@@ -26,12 +26,12 @@ pub enum StandbyNews {
 }
 
 impl Core {
-    pub(super) fn note_standby(&mut self, news: StandbyNews, out: &mut Vec<Effect>) {
+    pub(super) fn handle_standby(&mut self, news: StandbyEvent, out: &mut Vec<Effect>) {
         let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
         match news {
-            StandbyNews::Copied(name, copy) => _ = report.copies.insert(name, copy),
-            StandbyNews::Removed(name) => _ = report.copies.remove(&name),
-            StandbyNews::TookOver(volumes, number) => {
+            StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
+            StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
+            StandbyEvent::TookOver(volumes, number) => {
                 report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
                 let view = self.view();
                 for volume in &volumes {
@@ -43,8 +43,8 @@ impl Core {
                 }
                 report.done.extend(volumes.into_iter().map(|volume| (volume, number)));
             }
-            StandbyNews::HandedOver(volume, to) => _ = report.handed_over.insert(volume, to),
-            StandbyNews::Arrived(volume) => {
+            StandbyEvent::HandedOver(volume, to) => _ = report.handed_over.insert(volume, to),
+            StandbyEvent::Arrived(volume) => {
                 report.handed_over.remove(&volume);
                 // Earlier takeovers concern the copy that this one replaces.
                 let takeovers = self.state.plans().filter_map(|plan| plan.takeovers.get(&volume));
@@ -53,7 +53,7 @@ impl Core {
                 report.done.extend(last.map(|number| (volume, number)));
             }
         }
-        self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
     }
 
     /// Changes what this host reports about its volumes. Writes no record if that stays the same.
@@ -67,12 +67,12 @@ impl Core {
         let mut report = known.clone();
         update(&mut report);
         if report != *known {
-            self.say(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+            self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
         }
     }
 
     pub(super) fn promote(&mut self, volume: String, host: HostId) {
-        self.promoted.insert(volume, (host, self.last + PROMOTE));
+        self.promoted.insert(volume, (host, self.last + PROMOTION_TTL));
     }
 
     /// Drops expired requests, and keeps testing the kernels of hosts whose volumes or single writers another

@@ -6,7 +6,7 @@ mod large;
 use super::*;
 use crate::logic::operation::{Observation, Operation};
 use crate::logic::testing::{deployment, facts, host, revision, running};
-use crate::logic::{Applied, Delta, MemberNews, Message, Page, Probe, ProbeKind};
+use crate::logic::{Applied, Delta, MemberUpdate, Message, Page, Probe, ProbeKind};
 use crate::model::{
     Autoscale, Container, ContainerState, Generation, Health, Liveness, Measured, Operator, Plan,
     Record, RecordBody, ReplicaId, Revision, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget,
@@ -35,12 +35,12 @@ fn from(n: usize, message: Message) -> Event {
     Event::Received { from: host(n), address: facts(n).address, message }
 }
 
-fn ping(news: Vec<MemberNews>) -> Message {
+fn ping(news: Vec<MemberUpdate>) -> Message {
     Message::Probe(Probe { kind: ProbeKind::Ping, sequence: 1, news })
 }
 
 /// Returns a core that is synchronized with host 2.
-fn settled() -> Core {
+fn synced_core() -> Core {
     let mut core = start(&[2]);
     handle(&mut core, 2, Event::Observed(Observation::default()));
     handle(&mut core, 3, from(2, ping(Vec::new())));
@@ -59,7 +59,7 @@ fn settled() -> Core {
 }
 
 /// Returns an app that host 1 coordinates if only hosts 1 and 2 exist.
-fn mine(core: &Core) -> SealedRevision {
+fn coordinated_app(core: &Core) -> SealedRevision {
     let names = (0..).map(|n| AppName::new(format!("app{n}")));
     let app =
         names.into_iter().find(|app| core.coordinator(app) == core.me()).expect("one of many");
@@ -67,9 +67,9 @@ fn mine(core: &Core) -> SealedRevision {
 }
 
 #[test]
-fn a_revision_leaves_together_with_its_first_plan_and_after_both_are_on_disk() {
-    let mut core = settled();
-    let revision = mine(&core);
+fn revision_and_first_plan_are_persisted_then_sent_together() {
+    let mut core = synced_core();
+    let revision = coordinated_app(&core);
     let out = handle(&mut core, 10, Event::Submitted(Box::new(revision)));
     let sent: Vec<(usize, &Delta)> = out
         .iter()
@@ -96,7 +96,7 @@ fn a_revision_leaves_together_with_its_first_plan_and_after_both_are_on_disk() {
 }
 
 /// Returns true if the effects store a plan of host 1.
-fn plans(out: &[Effect]) -> bool {
+fn stores_plan(out: &[Effect]) -> bool {
     out.iter().any(|effect| match effect {
         Effect::Persist { write: StoreWrite::Record(record), .. } => {
             record.owner == host(1) && matches!(record.key, RecordKey::Plan(_))
@@ -106,9 +106,9 @@ fn plans(out: &[Effect]) -> bool {
 }
 
 #[test]
-fn a_coordinator_that_takes_over_waits_for_what_the_one_before_has_on_the_way() {
-    let mut core = settled();
-    let revision = mine(&core);
+fn new_coordinator_waits_for_in_flight_plans() {
+    let mut core = synced_core();
+    let revision = coordinated_app(&core);
     let plan = crate::logic::plan::plan(&core.view(), &revision.app, &revision).unwrap();
     let theirs = |number| {
         let assignments = Vec::new();
@@ -119,15 +119,15 @@ fn a_coordinator_that_takes_over_waits_for_what_the_one_before_has_on_the_way() 
         let delta = Delta { records: vec![record], revisions: vec![revision.clone()] };
         from(2, Message::Delta(delta))
     };
-    assert!(!plans(&handle(&mut core, 10, theirs(1))));
-    assert!(!plans(&handle(&mut core, 400, theirs(2))));
-    assert!(!plans(&handle(&mut core, 899, Event::Timer)));
+    assert!(!stores_plan(&handle(&mut core, 10, theirs(1))));
+    assert!(!stores_plan(&handle(&mut core, 400, theirs(2))));
+    assert!(!stores_plan(&handle(&mut core, 899, Event::Timer)));
     assert!(core.next_deadline() <= Moment(900));
-    assert!(plans(&handle(&mut core, 900, Event::Timer)));
+    assert!(stores_plan(&handle(&mut core, 900, Event::Timer)));
 }
 
 #[test]
-fn a_service_sleeps_only_after_it_has_been_ready() {
+fn service_scales_to_zero_only_after_being_ready() {
     let mut core = start(&[]);
     handle(&mut core, 2, Event::Observed(Observation::default()));
     let mut web = deployment("web", 1);
@@ -165,7 +165,7 @@ fn a_service_sleeps_only_after_it_has_been_ready() {
 }
 
 #[test]
-fn a_host_is_known_before_its_engine_answers() {
+fn host_is_known_before_its_engine_responds() {
     let mut core = start(&[]);
     handle(&mut core, 2, Event::Timer);
     let hosts: Vec<_> = core.view().hosts.keys().map(|host| (*host).clone()).collect();
@@ -173,9 +173,9 @@ fn a_host_is_known_before_its_engine_answers() {
 }
 
 #[test]
-fn nothing_is_derived_anew_when_nothing_changed() {
-    let mut core = settled();
-    let revision = mine(&core);
+fn unchanged_state_is_not_recomputed() {
+    let mut core = synced_core();
+    let revision = coordinated_app(&core);
     handle(&mut core, 10, Event::Submitted(Box::new(revision)));
     core.next_sync = Moment(10_000);
     let before = core.derived_from;
@@ -192,7 +192,7 @@ fn nothing_is_derived_anew_when_nothing_changed() {
 }
 
 #[test]
-fn an_agent_that_starts_touches_nothing_before_it_has_heard_from_others() {
+fn starting_agent_changes_nothing_until_synced() {
     let mut core = start(&[2]);
     let container = Container {
         id: "c".to_owned(),
@@ -228,8 +228,8 @@ fn an_agent_that_starts_touches_nothing_before_it_has_heard_from_others() {
 }
 
 #[test]
-fn a_removed_host_is_not_listened_to_and_learns_of_it() {
-    let mut core = settled();
+fn removed_host_is_ignored_and_notified() {
+    let mut core = synced_core();
     let out = handle(&mut core, 10, Event::Removed(host(2)));
     let forgets = |effect: &Effect| {
         matches!(effect, Effect::Persist { write: StoreWrite::ForgetPeer { .. }, .. })
@@ -247,9 +247,9 @@ fn a_removed_host_is_not_listened_to_and_learns_of_it() {
 }
 
 #[test]
-fn a_host_that_learns_it_was_removed_gives_up_what_it_runs() {
-    let mut core = settled();
-    let revision = mine(&core);
+fn removed_host_stops_its_replicas() {
+    let mut core = synced_core();
+    let revision = coordinated_app(&core);
     let out = handle(&mut core, 10, Event::Submitted(Box::new(revision.clone())));
     let run = out.iter().find_map(|effect| match effect {
         Effect::Execute(id, Operation::Run(run)) => Some((*id, run.clone())),
@@ -297,8 +297,8 @@ fn a_host_that_learns_it_was_removed_gives_up_what_it_runs() {
 }
 
 #[test]
-fn whoever_is_let_in_is_kept_told_and_refused_once_it_is_removed_whoever_let_it_in() {
-    let mut core = settled();
+fn operator_is_persisted_gossiped_and_revocable_from_any_host() {
+    let mut core = synced_core();
     let operator = Operator {
         name: "anna".to_owned(),
         role: crate::model::Role::Viewer,
@@ -346,9 +346,9 @@ fn whoever_is_let_in_is_kept_told_and_refused_once_it_is_removed_whoever_let_it_
 }
 
 #[test]
-fn row_32_whoever_asks_is_told_when_the_kernel_goes_by_a_plan_and_not_before() {
-    let mut core = settled();
-    let revision = mine(&core);
+fn row_32_plan_is_acknowledged_only_after_the_kernel_applies_it() {
+    let mut core = synced_core();
+    let revision = coordinated_app(&core);
     let app = revision.app.clone();
     let out = handle(&mut core, 6, Event::Submitted(Box::new(revision)));
     let network = out.iter().find_map(|effect| {
@@ -375,7 +375,7 @@ fn row_32_whoever_asks_is_told_when_the_kernel_goes_by_a_plan_and_not_before() {
 }
 
 #[test]
-fn a_host_has_room_for_more_networks_than_its_subnet_has_equal_parts() {
+fn host_fits_more_networks_than_equal_sized_blocks_allow() {
     const NETWORKS: usize = 150;
     let mut core = start(&[]);
     handle(&mut core, 2, Event::Observed(Observation::default()));
@@ -394,7 +394,7 @@ fn a_host_has_room_for_more_networks_than_its_subnet_has_equal_parts() {
 }
 
 #[test]
-fn a_restarted_agent_accepts_clients_as_the_last_one_did_until_it_knows_better() {
+fn restarted_agent_accepts_clients_as_before_until_synced() {
     let said = |core: &Core| {
         let mut facts = core.state.facts_of(&core.me);
         facts.find_map(|(_, fact)| Some(fact.as_host()?.own_addresses.clone()))
@@ -416,13 +416,13 @@ fn a_restarted_agent_accepts_clients_as_the_last_one_did_until_it_knows_better()
 }
 
 #[test]
-fn a_large_revision_goes_in_chunks_to_whoever_takes_them_and_whole_to_older_agents() {
+fn large_revision_is_chunked_except_for_older_agents() {
     for takes_pages in [true, false] {
-        let mut core = settled();
+        let mut core = synced_core();
         let digest = core.state.digest(core.membership.summary(), Vec::new(), false);
         let digest = crate::logic::Digest { pages: takes_pages, ..digest };
         handle(&mut core, 6, from(2, Message::Digest(digest)));
-        let mut revision: Revision = (*mine(&core)).clone();
+        let mut revision: Revision = (*coordinated_app(&core)).clone();
         let web = revision.deployments.get_mut(&"web".into()).unwrap();
         web.container.labels.insert("large".to_owned(), "x".repeat(100_000));
         let out = handle(&mut core, 10, Event::Submitted(Box::new(revision.into())));
@@ -445,8 +445,8 @@ fn a_large_revision_goes_in_chunks_to_whoever_takes_them_and_whole_to_older_agen
 }
 
 #[test]
-fn hosts_compare_their_state_also_while_they_suspect_each_other() {
-    let mut core = settled();
+fn hosts_sync_while_suspecting_each_other() {
+    let mut core = synced_core();
     let liveness = |core: &Core| core.membership.liveness(&host(2));
     let mut now = 10;
     while liveness(&core) == Liveness::Alive {

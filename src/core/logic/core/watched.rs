@@ -8,7 +8,7 @@ use crate::model::{Fact, HostId, Liveness, Moment};
 
 impl Core {
     /// Records since when each replica is ready.
-    pub(super) fn watch_ready(&mut self, now: Moment) {
+    pub(super) fn track_ready(&mut self, now: Moment) {
         // As in `ClusterView::statuses`.
         let counts = |owner: &HostId| self.membership.liveness(owner) != Liveness::Dead;
         self.watched.ready.retain(|owner, _| counts(owner));
@@ -36,7 +36,7 @@ impl Core {
     }
 
     /// Records since when replicas are moving to other hosts, and since when moves are blocked.
-    pub(super) fn watch_moves(&mut self, now: Moment) {
+    pub(super) fn track_moves(&mut self, now: Moment) {
         let before = std::mem::take(&mut self.watched);
         let (ready, engine_away) = (before.ready, before.engine_away);
         let mut after = Watched { ready, engine_away, ..Watched::default() };
@@ -59,7 +59,7 @@ impl Core {
     }
 
     /// Records since when hosts have no connection to their engine.
-    pub(super) fn watch_engines(&mut self, now: Moment) {
+    pub(super) fn track_engines(&mut self, now: Moment) {
         let before = std::mem::take(&mut self.watched.engine_away);
         for (host, facts) in self.state.hosts() {
             if facts.engine_version.is_empty() {

@@ -31,7 +31,7 @@ fn check(cron: &str, zone: Option<&str>, from: &str, expected: &[&str]) {
 }
 
 #[test]
-fn times_are_as_crontab_has_them_and_in_utc_unless_said_otherwise() {
+fn times_match_crontab_and_default_to_utc() {
     check("*/10 * * * *", None, "2026-11-29T15:01:00Z", &["2026-11-29T15:10:00Z"]);
     check("0 3 * * *", None, "2026-11-29T15:01:00Z", &["2026-11-30T03:00:00Z"]);
     check("0 3 * * *", Some("Europe/Paris"), "2026-11-29T15:01:00Z", &["2026-11-30T02:00:00Z"]);
@@ -62,14 +62,14 @@ fn days_are_numbers_unless_they_differ_between_months() {
 }
 
 #[test]
-fn zones_have_the_names_of_the_database() {
+fn zone_names_are_canonical() {
     for (given, expected) in [(None, "UTC"), (Some("europe/paris"), "Europe/Paris")] {
         assert_eq!(Times::of(&schedule("0 3 * * *", given)).unwrap().zone(), expected);
     }
 }
 
 #[test]
-fn an_hour_that_is_there_twice_or_not_at_all_has_one_run() {
+fn repeated_or_skipped_dst_hour_fires_once() {
     let zone = Some("Europe/Berlin");
     // There is no 02:30 on 29 March 2026.
     let spring = ["2026-03-29T01:30:00Z", "2026-03-30T00:30:00Z"];
@@ -92,7 +92,7 @@ fn an_hour_that_is_there_twice_or_not_at_all_has_one_run() {
 }
 
 #[test]
-fn what_has_no_times_says_why() {
+fn invalid_schedule_fails_with_the_reason() {
     let problem = |cron: &str, zone| Times::of(&schedule(cron, zone)).unwrap_err();
     for never in ["0 0 30 2 *", "0 0 31 4,6,9,11 *", "0 0 0 31 2 *"] {
         assert_eq!(problem(never, None), CronProblem::Never, "{never}");
@@ -109,7 +109,7 @@ fn what_has_no_times_says_why() {
 }
 
 #[test]
-fn nothing_before_the_first_look_is_due() {
+fn times_before_the_first_check_are_not_due() {
     let minutely = schedule("* * * * *", None);
     let (fired, found) = due(&minutely, None, WallSeconds(100));
     assert_eq!(
@@ -123,7 +123,7 @@ fn nothing_before_the_first_look_is_due() {
 }
 
 #[test]
-fn a_clock_that_leaps_makes_one_time_due_and_one_that_was_ahead_silences_nothing() {
+fn clock_jump_fires_once_and_correction_suppresses_nothing() {
     let minutely = schedule("* * * * *", None);
     let hourly = schedule("0 * * * *", None);
     let known =
@@ -139,7 +139,7 @@ fn a_clock_that_leaps_makes_one_time_due_and_one_that_was_ahead_silences_nothing
     let ahead = Some(Fired { until: WallSeconds(3_600), next: Some(WallSeconds(7_200)) });
     assert_eq!(due(&hourly, ahead, WallSeconds(3_000)).1, None);
     assert_eq!(due(&hourly, ahead, WallSeconds(3_700)).1, None);
-    let late = due(&hourly, ahead, WallSeconds(7_200 + LATE + 1)).1;
+    let late = due(&hourly, ahead, WallSeconds(7_200 + MISFIRE_THRESHOLD + 1)).1;
     assert_eq!(late, Some(Due { at: WallSeconds(7_200), missed: true }));
 }
 

@@ -11,15 +11,17 @@ fn drained(number: u64) -> HostWanted {
 }
 
 /// Returns lines such as `web/1: moves to h2` for every replica that leaves host 1.
-fn leave(cluster: &Cluster) -> Vec<String> {
-    let leavers = cluster.look(|view| leavers(view, &host(1)));
-    let one = |(replica, fate): &(ReplicaId, Fate)| {
+fn describe_drain(cluster: &Cluster) -> Vec<String> {
+    let leavers = cluster.look(|view| drain_outcomes(view, &host(1)));
+    let one = |(replica, fate): &(ReplicaId, DrainOutcome)| {
         let fate = match fate {
-            Fate::Moves(to) => format!("moves to {to}"),
-            Fate::Ends => "ends".to_owned(),
-            Fate::HasData { data, fits: Some(fits) } => format!("has {data}, fits on {fits}"),
-            Fate::HasData { data, fits: None } => format!("has {data}"),
-            Fate::NoHostFits(waiting) => waiting.to_string(),
+            DrainOutcome::Moves(to) => format!("moves to {to}"),
+            DrainOutcome::Ends => "ends".to_owned(),
+            DrainOutcome::HasData { data, fits: Some(fits) } => {
+                format!("has {data}, fits on {fits}")
+            }
+            DrainOutcome::HasData { data, fits: None } => format!("has {data}"),
+            DrainOutcome::NoHostFits(waiting) => waiting.to_string(),
         };
         format!("{}/{}: {fate}", replica.service, replica.index)
     };
@@ -27,7 +29,7 @@ fn leave(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn each_replica_has_its_own_reason_to_move_to_end_or_to_stay() {
+fn drain_reports_an_outcome_per_replica() {
     let mut cluster = Cluster::new(2);
     let mut every = deployment("every", 1);
     every.replicas = Replicas::Global;
@@ -41,10 +43,10 @@ fn each_replica_has_its_own_reason_to_move_to_end_or_to_stay() {
     let web = deployment("web", 4);
     cluster.submit(revision(1, &[("db", db), ("every", every), ("large", large), ("web", web)]));
     cluster.settle();
-    assert_eq!(leave(&cluster), [""; 0], "nothing leaves an active host");
+    assert_eq!(describe_drain(&cluster), [""; 0], "nothing leaves an active host");
     cluster.want(2, 1, drained(1));
-    let said = leave(&cluster);
-    let begin = |words: &str| said.iter().filter(|line| line.contains(words)).count();
+    let said = describe_drain(&cluster);
+    let begin = |message: &str| said.iter().filter(|line| line.contains(message)).count();
     assert_eq!(begin("db/1: has shop_data, fits on h2"), 1, "{said:?}");
     assert_eq!(begin("every/1: ends"), 1, "{said:?}");
     assert_eq!(begin("drained (`name1`), not enough free CPU or memory (`name2`)"), 1, "{said:?}");
@@ -52,12 +54,12 @@ fn each_replica_has_its_own_reason_to_move_to_end_or_to_stay() {
 }
 
 #[test]
-fn what_is_said_to_move_moves_there_and_the_rest_stays() {
+fn drain_preview_matches_the_plan() {
     let mut cluster = Cluster::new(3);
     cluster.submit(revision(1, &[("web", deployment("web", 6))]));
     cluster.settle();
     cluster.want(3, 1, drained(1));
-    let expected: BTreeSet<String> = leave(&cluster).into_iter().collect();
+    let expected: BTreeSet<String> = describe_drain(&cluster).into_iter().collect();
     assert_eq!(expected.len(), 2, "{expected:?}");
     let plan = cluster.settle();
     let moved = plan.assignments.iter().filter(|a| a.generation.0 > 1);
@@ -65,5 +67,5 @@ fn what_is_said_to_move_moves_there_and_the_rest_stays() {
         .map(|a| format!("{}/{}: moves to {}", a.replica.service, a.replica.index, a.host))
         .collect();
     assert_eq!(moved, expected);
-    assert_eq!(leave(&cluster), [""; 0]);
+    assert_eq!(describe_drain(&cluster), [""; 0]);
 }

@@ -44,7 +44,7 @@ fn intent() -> NetworkIntent {
 }
 
 #[test]
-fn a_host_is_told_all_addresses_of_its_own_containers_alone() {
+fn intent_lists_all_addresses_of_local_containers_only() {
     let intent = intent();
     let [container] = Vec::from_iter(&intent.containers)[..] else {
         panic!("one replica is here: {:?}", intent.containers)
@@ -54,7 +54,7 @@ fn a_host_is_told_all_addresses_of_its_own_containers_alone() {
 }
 
 #[test]
-fn a_container_also_on_an_internal_network_has_a_way_out_from_either_address() {
+fn partly_internal_container_has_egress_from_both_addresses() {
     let intent = intent();
     let container = intent.containers.first().expect("one replica is here");
     let [_, second] = Vec::from_iter(container)[..] else { panic!("{container:?}") };
@@ -63,7 +63,7 @@ fn a_container_also_on_an_internal_network_has_a_way_out_from_either_address() {
 }
 
 #[test]
-fn a_container_on_two_networks_knows_fixed_addresses_of_both_from_either() {
+fn multi_homed_container_sees_static_addresses_of_both_networks() {
     let intent = intent();
     let container = intent.containers.first().expect("one replica is here");
     let [first, _] = Vec::from_iter(container)[..] else { panic!("{container:?}") };
@@ -98,7 +98,7 @@ fn serving(expose: &[&str], say: fn(&mut ReplicaStatus)) -> Vec<u64> {
 }
 
 #[test]
-fn an_old_replica_gets_no_connections_while_its_successor_is_known_to_serve() {
+fn old_replica_gets_no_traffic_while_its_successor_serves() {
     assert_eq!(serving(&["80/tcp"], |_| {}), [2]);
     assert_eq!(serving(&[], |new| new.health = Health::Healthy), [2]);
     assert_eq!(serving(&["80/tcp"], |new| new.ready = false), [1]);

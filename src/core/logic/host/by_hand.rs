@@ -6,13 +6,13 @@ use crate::logic::operation::Operation;
 use crate::model::{Container, ContainerState, RestartPolicy};
 
 /// Signals after which most programs exit. After an update of its files, such a program has to start again.
-const ENDING: [&str; 4] = ["SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM"];
+const TERMINATING_SIGNALS: [&str; 4] = ["SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM"];
 
 impl HostMachine {
     /// Returns true if a person has stopped a container, so that it must not be restarted.
     ///
     /// The engine only remembers requests to stop until it restarts. Then, all containers start again.
-    pub(super) fn was_stopped_by_hand(
+    pub(super) fn was_stopped_manually(
         &mut self,
         desired: &Desired<'_>,
         container: &Container,
@@ -38,7 +38,7 @@ impl HostMachine {
     }
 
     /// Notes that muster stops a container, so that it starts again even if this operation is interrupted.
-    pub(super) fn note_own_stop(&mut self, target: &Target, operation: &Operation) {
+    pub(super) fn record_agent_stop(&mut self, target: &Target, operation: &Operation) {
         let container = match operation {
             Operation::Restart { container, .. }
             | Operation::Stop { container, .. }
@@ -49,7 +49,10 @@ impl HostMachine {
                 container
             }
             Operation::Reload { container, files }
-                if files.signal.as_deref().is_some_and(|signal| ENDING.contains(&signal)) =>
+                if files
+                    .signal
+                    .as_deref()
+                    .is_some_and(|signal| TERMINATING_SIGNALS.contains(&signal)) =>
             {
                 container
             }

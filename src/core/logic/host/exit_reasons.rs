@@ -6,13 +6,13 @@ use super::Instance;
 use crate::model::{ContainerState, Moment, WallSeconds};
 
 /// Number of exits without a stable run in between that count as a crash loop.
-const LOOP: u32 = 3;
+const CRASH_LOOP_THRESHOLD: u32 = 3;
 /// Exit code of a process killed by a signal: this plus the signal's number.
-const SIGNALLED: i64 = 128;
+const SIGNAL_EXIT_BASE: i64 = 128;
 
 /// The exits of a container since it was last stable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Streak {
+pub(super) struct ExitStreak {
     first: Moment,
     last: Moment,
     count: u32,
@@ -22,28 +22,28 @@ pub(super) struct Streak {
 
 impl Instance {
     /// Records an exit.
-    pub(super) fn note_end(&mut self, now: Moment, why: String) {
-        let begun = || Streak { first: now, last: now, count: 0, why: String::new() };
+    pub(super) fn record_exit(&mut self, now: Moment, why: String) {
+        let begun = || ExitStreak { first: now, last: now, count: 0, why: String::new() };
         let streak = self.streak.get_or_insert_with(begun);
         (streak.last, streak.why) = (now, why);
         streak.count += 1;
     }
 
     /// Resets the streak after the container has been running for long enough.
-    pub(super) fn note_steady(&mut self) {
+    pub(super) fn record_stable(&mut self) {
         self.failures = 0;
         self.streak = None;
     }
 
     /// Describes how often it exited, and why the last time, if it is in a crash loop.
     pub(super) fn crash_loop(&self) -> Option<String> {
-        let streak = self.streak.as_ref().filter(|streak| streak.count >= LOOP)?;
-        let Streak { first, last, count, why } = streak;
-        Some(format!("crash loop: {count} exits in {}, {why}", span(last.since(*first))))
+        let streak = self.streak.as_ref().filter(|streak| streak.count >= CRASH_LOOP_THRESHOLD)?;
+        let ExitStreak { first, last, count, why } = streak;
+        Some(format!("crash loop: {count} exits in {}, {why}", format_duration(last.since(*first))))
     }
 
     /// Returns the wall-clock time of the next attempt, which does not change while that attempt is pending.
-    pub(super) fn again(&mut self, now: Moment, wall: WallSeconds) -> Option<WallSeconds> {
+    pub(super) fn retry_time(&mut self, now: Moment, wall: WallSeconds) -> Option<WallSeconds> {
         if self.next_try <= now {
             return None;
         }
@@ -61,14 +61,14 @@ impl Instance {
 }
 
 /// Returns why a container exited, or `None` if it is running. `limit` is its memory limit in bytes.
-pub(super) fn why(state: &ContainerState, limit: Option<u64>) -> Option<String> {
+pub(super) fn exit_reason(state: &ContainerState, limit: Option<u64>) -> Option<String> {
     match state {
         ContainerState::Exited { oom_killed: true, .. } => Some(match limit {
-            Some(limit) => format!("killed: out of memory (limit {})", size(limit)),
+            Some(limit) => format!("killed: out of memory (limit {})", format_size(limit)),
             None => "killed: out of memory".to_owned(),
         }),
         ContainerState::Exited { code, .. } => {
-            let signal = code.checked_sub(SIGNALLED).and_then(signal);
+            let signal = code.checked_sub(SIGNAL_EXIT_BASE).and_then(signal_name);
             let signal = signal.map(|name| format!(" ({name})")).unwrap_or_default();
             Some(format!("exited with code {code}{signal}"))
         }
@@ -84,7 +84,7 @@ pub(super) fn why(state: &ContainerState, limit: Option<u64>) -> Option<String> 
 }
 
 /// Returns the name of a signal that indicates a crash.
-fn signal(number: i64) -> Option<&'static str> {
+fn signal_name(number: i64) -> Option<&'static str> {
     Some(match number {
         1 => "SIGHUP",
         2 => "SIGINT",
@@ -102,7 +102,7 @@ fn signal(number: i64) -> Option<&'static str> {
 }
 
 /// Formats a size as in Compose files.
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     const UNITS: [(u32, &str); 3] = [(30, "G"), (20, "M"), (10, "K")];
     let unit =
         UNITS.iter().find(|(shift, _)| bytes >= 1 << shift && bytes.is_multiple_of(1 << shift));
@@ -110,7 +110,7 @@ fn size(bytes: u64) -> String {
 }
 
 /// Formats a duration as `40 s`, `2 min` or `3 h`.
-fn span(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     match time.as_secs() {
         seconds if seconds < 90 => format!("{} s", seconds.max(1)),
         seconds if seconds < 90 * 60 => format!("{} min", (seconds + 30) / 60),
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_are_told_with_their_reasons() {
+    fn exits_are_described_with_their_reason() {
         let exited = |code, oom_killed| ContainerState::Exited { code, oom_killed };
         let cases = [
             (exited(1, false), None, Some("exited with code 1")),
@@ -138,21 +138,22 @@ mod tests {
             (ContainerState::Running, None, None),
         ];
         for (state, limit, expected) in cases {
-            assert_eq!(why(&state, limit).as_deref(), expected, "{state:?}");
+            assert_eq!(exit_reason(&state, limit).as_deref(), expected, "{state:?}");
         }
     }
 
     #[test]
-    fn times_are_short() {
-        let spans = [0, 89, 90, 120, 5_399, 5_400, 7_200].map(|s| span(Duration::from_secs(s)));
+    fn durations_are_formatted_compactly() {
+        let spans =
+            [0, 89, 90, 120, 5_399, 5_400, 7_200].map(|s| format_duration(Duration::from_secs(s)));
         assert_eq!(spans, ["1 s", "89 s", "2 min", "2 min", "90 min", "2 h", "2 h"]);
     }
 
     #[test]
-    fn the_moment_of_the_next_try_does_not_move() {
+    fn retry_time_is_stable() {
         let mut instance = Instance { next_try: Moment(21_500), ..Instance::default() };
-        assert_eq!(instance.again(Moment(1_000), WallSeconds(100)), Some(WallSeconds(121)));
-        assert_eq!(instance.again(Moment(1_900), WallSeconds(101)), Some(WallSeconds(121)));
-        assert_eq!(instance.again(Moment(21_500), WallSeconds(121)), None);
+        assert_eq!(instance.retry_time(Moment(1_000), WallSeconds(100)), Some(WallSeconds(121)));
+        assert_eq!(instance.retry_time(Moment(1_900), WallSeconds(101)), Some(WallSeconds(121)));
+        assert_eq!(instance.retry_time(Moment(21_500), WallSeconds(121)), None);
     }
 }

@@ -8,7 +8,7 @@ use crate::model::{Container, ContainerAction, ContainerState, Held, Moment, Pha
 
 /// Minimum drain time before a restart, so that other hosts learn that the replica is no longer ready, and requests in
 /// flight still succeed.
-const DRAIN_MIN: Duration = Duration::from_secs(1);
+const DRAIN_PERIOD_MIN: Duration = Duration::from_secs(1);
 
 impl HostMachine {
     /// Stops, removes or pauses a container as requested. Returns true if no other action is allowed on it.
@@ -23,7 +23,7 @@ impl HostMachine {
         let instance = self.instances.entry(key(desired.assignment)).or_default();
         if instance.held != Some(hold.state) {
             // A restart backoff must not delay this.
-            instance.start_over(now);
+            instance.reset_backoff(now);
             instance.held = Some(hold.state);
         }
         let Some(container) = container else { return hold.state.is_stopped() };
@@ -61,7 +61,7 @@ impl HostMachine {
             ) => None,
         };
         if let Some(operation) = operation {
-            self.act(now, desired, operation, false, out);
+            self.try_begin(now, desired, operation, false, out);
         }
         true
     }
@@ -82,13 +82,13 @@ impl HostMachine {
         match container.state {
             ContainerState::Paused => {
                 let operation = Operation::Pause { container: container.id.clone(), paused: false };
-                self.act(now, desired, operation, true, out);
+                self.try_begin(now, desired, operation, true, out);
                 true
             }
             ContainerState::Exited { .. } if !desired.assignment.is_over() => {
-                if self.network_is_there(desired) && self.start(now, desired, container, 0, out) {
-                    self.note_release();
-                    self.note_start(desired);
+                if self.network_exists(desired) && self.start(now, desired, container, 0, out) {
+                    self.mark_release();
+                    self.record_start(desired);
                 }
                 true
             }
@@ -104,7 +104,7 @@ impl HostMachine {
     }
 
     /// The start of a stopped container also carries out a request to restart it.
-    fn note_start(&mut self, desired: &Desired<'_>) {
+    fn record_start(&mut self, desired: &Desired<'_>) {
         let Some(due) = desired.request else { return };
         let instance = self.instances.entry(key(desired.assignment)).or_default();
         if matches!(due.request.action, ContainerAction::Restart { .. }) {
@@ -113,7 +113,11 @@ impl HostMachine {
     }
 
     /// Kills a container that is still stopping, if a user has requested this in the meantime.
-    pub(super) fn hurry(&mut self, desired: &Desired<'_>, out: &mut Vec<(OperationId, Operation)>) {
+    pub(super) fn escalate_to_kill(
+        &mut self,
+        desired: &Desired<'_>,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
         let is_killed = desired.hold.is_some_and(|hold| hold.state == Held::Killed);
         let container = self.container(desired.assignment).map(|own| own.id.clone());
         let Some(container) = container.filter(|_| is_killed) else { return };
@@ -127,7 +131,7 @@ impl HostMachine {
     }
 
     /// Carries out a request when it is the replica's turn. Returns true if an operation on the container begins.
-    pub(super) fn carry_out(
+    pub(super) fn execute_request(
         &mut self,
         now: Moment,
         desired: &Desired<'_>,
@@ -151,7 +155,7 @@ impl HostMachine {
             instance.request = due.request.number;
             return false;
         }
-        if due.request.action.restarts() && runs && self.drains(now, desired) {
+        if due.request.action.restarts() && runs && self.is_draining(now, desired) {
             return true;
         }
         let id = container.id.clone();
@@ -159,19 +163,19 @@ impl HostMachine {
         match &due.request.action {
             // The request is complete when the new container exists.
             ContainerAction::Recreate => {
-                self.act(now, desired, super::remove(container), false, out);
+                self.try_begin(now, desired, super::remove(container), false, out);
                 true
             }
             ContainerAction::Restart { timeout, only_stopped: _ } => {
                 instance.request = due.request.number;
-                instance.start_over(now);
+                instance.reset_backoff(now);
                 // If the start fails, the container is started again as after `stop`.
                 instance.held = Some(Held::Stopped);
                 let farewell = container.farewell.clone();
                 let farewell = farewell.filter(|_| container.state == ContainerState::Running);
                 let timeout = *timeout;
                 let operation = Operation::Restart { container: id, farewell, timeout };
-                self.act(now, desired, operation, true, out);
+                self.try_begin(now, desired, operation, true, out);
                 true
             }
             ContainerAction::Signal(signal) => {
@@ -189,16 +193,16 @@ impl HostMachine {
 
     /// Returns true while a replica drains before a restart. A single replica does not drain, because no other one
     /// could take over.
-    fn drains(&mut self, now: Moment, desired: &Desired<'_>) -> bool {
+    fn is_draining(&mut self, now: Moment, desired: &Desired<'_>) -> bool {
         if desired.deployment.replicas == Replicas::Count(1) {
             return false;
         }
         let drain = desired.deployment.update.drain_ms.map(Duration::from_millis);
         let instance = self.instances.entry(key(desired.assignment)).or_default();
-        let until =
-            *instance.draining_since.get_or_insert(now) + drain.unwrap_or_default().max(DRAIN_MIN);
+        let until = *instance.draining_since.get_or_insert(now)
+            + drain.unwrap_or_default().max(DRAIN_PERIOD_MIN);
         if until > now {
-            self.wake(until);
+            self.wake_at(until);
             return true;
         }
         instance.draining_since = None;
@@ -206,7 +210,7 @@ impl HostMachine {
     }
 
     /// Returns true if a replica must be recreated on request, even if it only runs once.
-    pub(super) fn is_recreated(&self, desired: &Desired<'_>) -> bool {
+    pub(super) fn must_recreate(&self, desired: &Desired<'_>) -> bool {
         let number = self.instances.get(&key(desired.assignment)).map_or(0, |one| one.request);
         desired.request.is_some_and(|due| {
             let recreates = due.request.action == ContainerAction::Recreate;
@@ -215,7 +219,7 @@ impl HostMachine {
     }
 
     /// Begins an operation unless the last one failed recently.
-    fn act(
+    fn try_begin(
         &mut self,
         now: Moment,
         desired: &Desired<'_>,
@@ -226,17 +230,17 @@ impl HostMachine {
         let place = key(desired.assignment);
         let next_try = self.instances.get(&place).map(|instance| instance.next_try);
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
         self.begin(Target::Replica(place.0, place.1), false, operation, out);
         if releases {
-            self.note_release();
+            self.mark_release();
         }
     }
 
     /// Marks the operation that has just begun as one that ends the hold.
-    fn note_release(&mut self) {
+    fn mark_release(&mut self) {
         let id = OperationId(self.next_operation);
         if let Some(busy) = self.busy.get_mut(&id) {
             busy.releases = true;
@@ -244,7 +248,7 @@ impl HostMachine {
     }
 
     /// Returns the requested state, such as stopped or paused, once the replica has reached it.
-    pub(super) fn held_now(
+    pub(super) fn current_hold(
         &self,
         desired: &Desired<'_>,
         container: Option<&Container>,
@@ -275,8 +279,8 @@ impl HostMachine {
 
 impl Instance {
     /// Clears earlier failures, so that a new request is not delayed by a backoff.
-    fn start_over(&mut self, now: Moment) {
-        self.note_steady();
+    fn reset_backoff(&mut self, now: Moment) {
+        self.record_stable();
         (self.restarts, self.next_try, self.reason) = (0, now, None);
         self.running_since = None;
     }

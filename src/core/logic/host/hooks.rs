@@ -8,18 +8,18 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Desired, HostMachine, Instance, Known, OTHERS_MAX, Operation, OperationId, Target, Wanted,
-    is_wanted, key, pause, remove,
+    Desired, DesiredSet, HostMachine, Instance, KnownApp, OTHER_OPERATIONS_MAX, Operation,
+    OperationId, Target, backoff, is_desired, key, remove,
 };
 use crate::model::{
     AppName, Assignment, Container, ContainerState, Held, Moment, Phase, RestartPolicy, Step,
 };
 
 /// Exit code reported for a container that was stopped because its `post_start` hook failed.
-pub(super) const GREETING_FAILED: i64 = 1;
+pub(super) const POST_START_EXIT_CODE: i64 = 1;
 
 /// The next action before a replica's main container is created.
-pub(super) enum Next<'a> {
+pub(super) enum InitAction<'a> {
     /// None: an init container is running or waits for a retry.
     Wait,
     /// Run this init container.
@@ -29,7 +29,7 @@ pub(super) enum Next<'a> {
 }
 
 /// State of the init containers of a replica that has no main container yet.
-pub(super) enum StepNow {
+pub(super) enum InitState {
     /// One is running, with a description.
     Runs(String),
     /// One has failed and is not retried.
@@ -42,14 +42,14 @@ pub(super) enum StepNow {
 }
 
 /// Returns true if the `post_start` hooks have not run since this start of the container.
-pub(super) fn owes_greeting(desired: &Desired<'_>, instance: &Instance) -> bool {
+pub(super) fn needs_post_start(desired: &Desired<'_>, instance: &Instance) -> bool {
     !desired.deployment.container.hooks.post_start.is_empty() && !instance.greeted
 }
 
 impl HostMachine {
     /// Restores the state of containers from before this agent started. Their status was only `running` if the hooks
     /// had completed.
-    pub(super) fn take_over(&mut self, desired: &[Desired<'_>]) {
+    pub(super) fn adopt_existing(&mut self, desired: &[Desired<'_>]) {
         if self.recalled.is_empty() {
             return;
         }
@@ -77,7 +77,7 @@ impl HostMachine {
         }
     }
 
-    pub(super) fn greet(
+    pub(super) fn run_post_start(
         &mut self,
         now: Moment,
         desired: &Desired<'_>,
@@ -88,7 +88,7 @@ impl HostMachine {
         let next_try = self.instances.get(&place).map(|instance| instance.next_try);
         // The hook failed, and so did stopping the container.
         if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
         let hooks = desired.deployment.container.hooks.post_start.clone();
@@ -102,27 +102,27 @@ impl HostMachine {
         now: Moment,
         desired: &'a Desired<'_>,
         out: &mut Vec<(OperationId, Operation)>,
-    ) -> Next<'a> {
+    ) -> InitAction<'a> {
         let assignment = desired.assignment;
         for (number, step) in desired.deployment.container.hooks.steps(assignment.leads) {
             let Some(container) = self.step(assignment, number).cloned() else {
-                return Next::Step(number, step);
+                return InitAction::Step(number, step);
             };
             match container.state {
                 ContainerState::Exited { code: 0, .. } => {}
                 // It was created but never started. Running it again does both.
-                ContainerState::Created => return Next::Step(number, step),
+                ContainerState::Created => return InitAction::Step(number, step),
                 ContainerState::Running
                 | ContainerState::Paused
                 | ContainerState::Changing
-                | ContainerState::Lost => return Next::Wait,
+                | ContainerState::Lost => return InitAction::Wait,
                 ContainerState::Exited { .. } | ContainerState::Dead => {
                     self.retry_step(now, desired, &container, out);
-                    return Next::Wait;
+                    return InitAction::Wait;
                 }
             }
         }
-        Next::Container
+        InitAction::Container
     }
 
     /// Retries a failed init container after a pause, unless the replica is a one-shot.
@@ -138,7 +138,7 @@ impl HostMachine {
         if instance.step_counted.as_ref() != Some(&container.id) {
             instance.step_counted = Some(container.id.clone());
             instance.failures += 1;
-            instance.next_try = now + pause(instance.failures, &mut self.rng);
+            instance.next_try = now + backoff(instance.failures, &mut self.rng);
             instance.reason = Some(failure(container));
         }
         if desired.deployment.restart == RestartPolicy::Never {
@@ -146,7 +146,7 @@ impl HostMachine {
         }
         let next_try = instance.next_try;
         if next_try > now {
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
         self.begin(Target::Replica(place.0, place.1), false, remove(container), out);
@@ -157,8 +157,8 @@ impl HostMachine {
     pub(super) fn remove_steps(
         &mut self,
         now: Moment,
-        wanted: &Wanted<'_>,
-        known: &BTreeMap<AppName, Known>,
+        wanted: &DesiredSet<'_>,
+        known: &BTreeMap<AppName, KnownApp>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         for step in self.seen.steps.clone() {
@@ -168,7 +168,7 @@ impl HostMachine {
                     && container.generation == step.generation
                     && container.spec_hash == step.spec_hash
             });
-            if is_wanted(wanted, &step) && !has_container {
+            if is_desired(wanted, &step) && !has_container {
                 continue;
             }
             let planned = app.generations.get(&step.replica);
@@ -177,15 +177,17 @@ impl HostMachine {
             }
             let target = Target::Container(step.id.clone());
             let own = Target::Replica(step.replica.clone(), step.generation);
-            let busy = self.is_busy(&target) || self.is_busy(&own) || self.busy.len() >= OTHERS_MAX;
-            if !busy && !self.is_refused(now, &target) {
+            let busy = self.is_busy(&target)
+                || self.is_busy(&own)
+                || self.busy.len() >= OTHER_OPERATIONS_MAX;
+            if !busy && !self.in_removal_backoff(now, &target) {
                 self.begin(target, false, remove(&step), out);
             }
         }
     }
 
     /// Returns the state of a replica's init containers if it is waiting for them.
-    pub(super) fn step_now(&self, desired: &Desired<'_>) -> Option<StepNow> {
+    pub(super) fn init_state(&self, desired: &Desired<'_>) -> Option<InitState> {
         let assignment = desired.assignment;
         let hooks = &desired.deployment.container.hooks;
         let total = hooks.steps(assignment.leads).count();
@@ -201,11 +203,11 @@ impl HostMachine {
             | ContainerState::Changing
             | ContainerState::Lost => {
                 let which = if total > 1 { format!(" {index} of {total}") } else { String::new() };
-                Some(StepNow::Runs(format!("is running its pre_start step{which}")))
+                Some(InitState::Runs(format!("is running its pre_start step{which}")))
             }
             ContainerState::Exited { .. } | ContainerState::Dead => {
                 let is_over = desired.deployment.restart == RestartPolicy::Never;
-                is_over.then(|| StepNow::Failed {
+                is_over.then(|| InitState::Failed {
                     container: container.name.clone(),
                     exit_code: container.state.exit_code(),
                 })

@@ -4,8 +4,8 @@
 
 use std::cmp::Ordering;
 
-use super::hooks::owes_greeting;
-use super::{Desired, HostMachine, OTHERS_MAX, Target, Wanted, is_wanted, key};
+use super::hooks::needs_post_start;
+use super::{Desired, DesiredSet, HostMachine, OTHER_OPERATIONS_MAX, Target, is_desired, key};
 use crate::logic::operation::{Operation, OperationId};
 use crate::model::{Container, ContainerState, Deployment, Health, Moment, ReplicaId, Replicas};
 
@@ -26,7 +26,7 @@ impl HostMachine {
         now: Moment,
         desired: &Desired<'_>,
         own: &Container,
-        wanted: &Wanted<'_>,
+        wanted: &DesiredSet<'_>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         if own.name == desired.name {
@@ -34,9 +34,9 @@ impl HostMachine {
         }
         let Some((container, name)) = self.next_name(desired, own, wanted) else { return };
         let target = Target::Name(container.clone());
-        let is_busy = self.is_busy(&target) || self.busy.len() >= OTHERS_MAX;
+        let is_busy = self.is_busy(&target) || self.busy.len() >= OTHER_OPERATIONS_MAX;
         // Fails if a container that is not ours has the name. It is retried, as that one may be removed.
-        if !is_busy && !self.is_refused(now, &target) {
+        if !is_busy && !self.in_removal_backoff(now, &target) {
             self.begin(target, false, Operation::Rename { container, name }, out);
         }
     }
@@ -46,10 +46,10 @@ impl HostMachine {
         &self,
         desired: &Desired<'_>,
         own: &Container,
-        wanted: &Wanted<'_>,
+        wanted: &DesiredSet<'_>,
     ) -> Option<(String, String)> {
         let siblings = self.seen.containers.iter().filter(|one| one.replica == own.replica);
-        let mut siblings = siblings.filter(|one| is_wanted(wanted, one));
+        let mut siblings = siblings.filter(|one| is_desired(wanted, one));
         let has_precedence = |other: &Container| match other.generation.cmp(&own.generation) {
             Ordering::Less => !(self.is_on_first_run(own) && self.is_healthy(desired, own)),
             Ordering::Equal => false,
@@ -80,7 +80,7 @@ impl HostMachine {
 
     fn is_healthy(&self, desired: &Desired<'_>, own: &Container) -> bool {
         self.instances.get(&key(desired.assignment)).is_some_and(|instance| {
-            !owes_greeting(desired, instance)
+            !needs_post_start(desired, instance)
                 && matches!(self.health_of(desired, own, instance), Health::None | Health::Healthy)
         })
     }

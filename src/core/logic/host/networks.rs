@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::{HostMachine, Known, Target};
+use super::{HostMachine, KnownApp, Target};
 use crate::logic::operation::{Operation, OperationId};
 use crate::model::{AppName, Intent, Moment};
 
 /// Number of failed removals after which a network counts as stuck. With backoff, they take about 3 s.
-const ATTEMPTS: u32 = 6;
+const STUCK_THRESHOLD: u32 = 6;
 
 impl HostMachine {
     /// Removes the networks of removed apps, once their containers are gone.
     pub(super) fn remove_networks(
         &mut self,
         now: Moment,
-        known: &BTreeMap<AppName, Known>,
+        known: &BTreeMap<AppName, KnownApp>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         for (name, app) in self.seen.networks.clone() {
@@ -32,7 +32,7 @@ impl HostMachine {
     pub(in crate::logic) fn stuck_networks(&self) -> BTreeMap<String, AppName> {
         let is_stuck = |name: &str| {
             let refused = self.refused.get(&Target::Object(key(name)));
-            refused.is_some_and(|(failures, _)| *failures >= ATTEMPTS)
+            refused.is_some_and(|(failures, _)| *failures >= STUCK_THRESHOLD)
         };
         self.seen.networks.iter().filter(|(name, _)| is_stuck(name)).cloned().collect()
     }

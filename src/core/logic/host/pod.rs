@@ -8,7 +8,7 @@ use crate::model::{Container, ContainerState, ReplicaId, RestartPolicy, ServiceN
 
 impl HostMachine {
     /// Returns true if the network that a container needs exists.
-    pub(super) fn network_is_there(&self, desired: &Desired<'_>) -> bool {
+    pub(super) fn network_exists(&self, desired: &Desired<'_>) -> bool {
         self.awaited_leader(desired).is_none()
     }
 
@@ -33,7 +33,7 @@ impl HostMachine {
     }
 
     /// Returns the container that owns the network of a container: itself, or its leader.
-    pub(super) fn network_of<'s>(
+    pub(super) fn network_owner<'s>(
         &'s self,
         desired: &Desired<'_>,
         own: &'s Container,
@@ -49,7 +49,7 @@ impl HostMachine {
         own: &Container,
         all: &[Desired<'_>],
     ) -> Option<Ipv4Addr> {
-        let address = self.network_of(desired, own).addresses.values().next().copied();
+        let address = self.network_owner(desired, own).addresses.values().next().copied();
         address.or_else(|| {
             let own = &desired.assignment.replica;
             let service = desired.deployment.joins.as_ref().unwrap_or(&own.service);
@@ -62,7 +62,7 @@ impl HostMachine {
 
     /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and has
     /// to be replaced too, unless it runs to completion.
-    pub(super) fn joins_former(&self, desired: &Desired<'_>, own: &Container) -> bool {
+    pub(super) fn has_stale_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
         let leader = desired.deployment.joins.as_ref();
         let leader = leader.and_then(|leader| self.joined(desired, leader));
         let is_former =

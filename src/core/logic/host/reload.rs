@@ -2,12 +2,12 @@
 
 use super::{Desired, HostMachine, Target};
 use crate::logic::operation::{Failure, Operation, OperationId};
-use crate::logic::restart::pause;
+use crate::logic::restart::backoff;
 use crate::model::{Container, ContainerState, Moment, NewFiles};
 
 /// A container whose files could not be updated.
 #[derive(Debug, Clone, Default)]
-pub(super) struct NotReloaded {
+pub(super) struct ReloadFailure {
     failures: u32,
     /// Earliest time of the next attempt.
     next_try: Moment,
@@ -17,7 +17,7 @@ pub(super) struct NotReloaded {
 
 /// Files of another spec than the current one.
 #[derive(Debug)]
-pub(super) struct FormerFiles {
+pub(super) struct StaleFiles {
     /// Hash of that spec; empty while the files are being written.
     pub(super) spec_hash: String,
     /// Number of failed attempts to replace them.
@@ -27,7 +27,7 @@ pub(super) struct FormerFiles {
 }
 
 /// Start with a pause of several seconds, as each attempt may send a signal to the program.
-const PAUSES_SKIPPED: u32 = 5;
+const BACKOFF_STEPS_SKIPPED: u32 = 5;
 
 impl HostMachine {
     /// Starts to update a container's files if they belong to another spec. Returns true if the container must not be
@@ -59,13 +59,13 @@ impl HostMachine {
         };
         let before = self.not_reloaded.get(&container.id).cloned().unwrap_or_default();
         if before.next_try > now {
-            self.wake(before.next_try);
+            self.wake_at(before.next_try);
             return !runs;
         }
         // The operation only counts as complete once this is observed, so that the program does not receive repeated
         // signals.
-        let pauses = before.failures.saturating_add(1 + PAUSES_SKIPPED);
-        let known = NotReloaded { next_try: now + pause(pauses, &mut self.rng), ..before };
+        let pauses = before.failures.saturating_add(1 + BACKOFF_STEPS_SKIPPED);
+        let known = ReloadFailure { next_try: now + backoff(pauses, &mut self.rng), ..before };
         self.not_reloaded.insert(container.id.clone(), known);
         let files = NewFiles {
             spec: desired.deployment.container.clone(),
@@ -79,7 +79,7 @@ impl HostMachine {
     }
 
     /// Processes the result of an update.
-    pub(super) fn note_reloaded(&mut self, container: &str, result: Result<(), Failure>) {
+    pub(super) fn handle_reloaded(&mut self, container: &str, result: Result<(), Failure>) {
         let Some(known) = self.not_reloaded.get_mut(container) else { return };
         let kept = || "it still has its old files".to_owned();
         known.failures = known.failures.saturating_add(1);
@@ -87,17 +87,17 @@ impl HostMachine {
     }
 
     /// Returns the old files of a container if they do not match its spec.
-    pub(super) fn former_files(
+    pub(super) fn stale_files(
         &self,
         desired: &Desired<'_>,
         container: &Container,
-    ) -> Option<FormerFiles> {
+    ) -> Option<StaleFiles> {
         if container.files_of() == desired.assignment.spec_hash {
             return None;
         }
-        let NotReloaded { failures, reason, .. } =
+        let ReloadFailure { failures, reason, .. } =
             self.not_reloaded.get(&container.id).cloned().unwrap_or_default();
         let reason = reason.map(|reason| format!("cannot update its files: {reason}"));
-        Some(FormerFiles { spec_hash: container.files_of().to_owned(), failures, reason })
+        Some(StaleFiles { spec_hash: container.files_of().to_owned(), failures, reason })
     }
 }

@@ -3,13 +3,13 @@
 
 use super::{Desired, HostMachine, Target};
 use crate::logic::operation::{Failure, Operation, OperationId};
-use crate::logic::restart::pause;
+use crate::logic::restart::backoff;
 use crate::logic::vertical;
 use crate::model::{Container, ContainerState, Moment, Resize};
 
 /// A container whose limits could not be changed.
 #[derive(Debug, Clone)]
-pub(super) struct NotResized {
+pub(super) struct ResizeFailure {
     /// The desired limits.
     to: Resize,
     failures: u32,
@@ -50,21 +50,21 @@ impl HostMachine {
             && known.next_try > now
         {
             let next_try = known.next_try;
-            self.wake(next_try);
+            self.wake_at(next_try);
             return;
         }
         // The operation only counts as complete once this is observed. An engine that reports success without an effect
         // is not called again immediately.
         let before = self.not_resized.remove(&container.id).filter(|known| known.to == to);
         let (failures, reason) = before.map_or((1, None), |b| (b.failures + 1, b.reason));
-        let next_try = now + pause(failures.saturating_add(PAUSES_SKIPPED), &mut self.rng);
-        let known = NotResized { to, failures, next_try, reason };
+        let next_try = now + backoff(failures.saturating_add(BACKOFF_STEPS_SKIPPED), &mut self.rng);
+        let known = ResizeFailure { to, failures, next_try, reason };
         self.not_resized.insert(container.id.clone(), known);
         self.begin(target, false, Operation::Resize { container: container.id.clone(), to }, out);
     }
 
     /// Processes the result of a change.
-    pub(super) fn note_resized(&mut self, container: &str, result: Result<(), Failure>) {
+    pub(super) fn handle_resized(&mut self, container: &str, result: Result<(), Failure>) {
         let Some(known) = self.not_resized.get_mut(container) else { return };
         // If the limits are correct, the next observation will show it.
         let kept = || "the engine did not apply the new limits".to_owned();
@@ -72,10 +72,10 @@ impl HostMachine {
     }
 
     /// Returns why the limits of a container differ from the plan, once a change was attempted.
-    pub(super) fn not_resized(&self, container: &Container) -> Option<String> {
+    pub(super) fn resize_error(&self, container: &Container) -> Option<String> {
         self.not_resized.get(&container.id)?.reason.clone()
     }
 }
 
 /// Start with a pause of several seconds, as nothing depends on it.
-const PAUSES_SKIPPED: u32 = 5;
+const BACKOFF_STEPS_SKIPPED: u32 = 5;

@@ -10,8 +10,8 @@ use crate::model::{
 
 use super::super::health::Verdict;
 use super::exit_reasons;
-use super::hooks::{GREETING_FAILED, StepNow, owes_greeting};
-use super::{Desired, HostMachine, Instance, Target, key, may_run_again, starts_again};
+use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
+use super::{Desired, HostMachine, Instance, Target, key, may_rerun, should_restart};
 
 impl HostMachine {
     /// Returns the status of an app's replicas on this host.
@@ -20,7 +20,7 @@ impl HostMachine {
         wall: WallSeconds,
         desired: &[Desired<'_>],
     ) -> BTreeMap<AppName, Vec<ReplicaStatus>> {
-        self.take_over(desired);
+        self.adopt_existing(desired);
         // Removed replicas are irrelevant for decisions.
         let is_told =
             |item: &&Desired<'_>| !item.undecided || self.container(item.assignment).is_some();
@@ -50,7 +50,7 @@ impl HostMachine {
                 continue;
             };
             if present.insert(place.clone()) {
-                let since = entered(&mut self.phases, &place, phase, wall);
+                let since = phase_since(&mut self.phases, &place, phase, wall);
                 let status = unplanned_status(container, phase, reason, since);
                 // It may still finish pending work, and uses DNS with its addresses.
                 let of_app = desired.iter().find(|d| d.assignment.replica.app == place.0.app);
@@ -107,9 +107,9 @@ impl HostMachine {
     ) -> ReplicaStatus {
         let container = self.container(desired.assignment).cloned();
         let instance = self.instances.get(place).cloned().unwrap_or_default();
-        let step = self.step_now(desired).filter(|_| container.is_none());
-        let by_hand = container.as_ref().is_some_and(|own| is_stopped_by_hand(own, &instance));
-        let held = self.held_now(desired, container.as_ref());
+        let step = self.init_state(desired).filter(|_| container.is_none());
+        let by_hand = container.as_ref().is_some_and(|own| is_stopped_manually(own, &instance));
+        let held = self.current_hold(desired, container.as_ref());
         let held = held.or(by_hand.then_some(Held::Stopped));
         let phase = match held {
             Some(held) if held.is_stopped() => Phase::Pending,
@@ -130,7 +130,7 @@ impl HostMachine {
         let addresses = container.as_ref().map(|container| addresses(container, &desired.networks));
         let waits = match phase {
             Phase::Backoff => true,
-            Phase::Failed => is_tried_again(desired, container.as_ref(), &instance, step.as_ref()),
+            Phase::Failed => will_retry(desired, container.as_ref(), &instance, step.as_ref()),
             Phase::Pending
             | Phase::Pulling
             | Phase::Starting
@@ -139,10 +139,10 @@ impl HostMachine {
             | Phase::Completed => false,
         };
         let limit = desired.deployment.container.resources.memory_limit;
-        let former = container.as_ref().and_then(|own| self.former_files(desired, own));
+        let former = container.as_ref().and_then(|own| self.stale_files(desired, own));
         let not_reloaded = former.as_ref().and_then(|former| former.reason.clone());
         let again = self.instances.get_mut(place).filter(|_| waits);
-        let again = again.and_then(|instance| instance.again(self.now, wall));
+        let again = again.and_then(|instance| instance.retry_time(self.now, wall));
         ReplicaStatus {
             replica: place.0.clone(),
             generation: place.1,
@@ -160,40 +160,40 @@ impl HostMachine {
             reason: match &step {
                 _ if desired.kept_out.is_some() => desired.kept_out.map(str::to_owned),
                 _ if held.is_some() => None,
-                Some(StepNow::Runs(words)) => Some(words.clone()),
-                Some(StepNow::Failed { .. }) | None => not_reloaded
+                Some(InitState::Runs(message)) => Some(message.clone()),
+                Some(InitState::Failed { .. }) | None => not_reloaded
                     .or(answers)
                     .or_else(|| reason(phase, container.as_ref(), &instance, limit))
                     .or_else(|| {
                         let leader = self.awaited_leader(desired);
-                        let leader = leader.filter(|_| !runs && !ended(phase))?;
+                        let leader = leader.filter(|_| !runs && !is_terminal(phase))?;
                         Some(format!("waiting for `{leader}`, whose network it shares"))
                     }),
             },
             container: match &step {
-                Some(StepNow::Failed { container, .. }) => Some(container.clone()),
-                Some(StepNow::Runs(_)) | None => container.as_ref().map(|c| c.name.clone()),
+                Some(InitState::Failed { container, .. }) => Some(container.clone()),
+                Some(InitState::Runs(_)) | None => container.as_ref().map(|c| c.name.clone()),
             },
             since: {
-                let since = entered(&mut self.phases, place, phase, wall);
+                let since = phase_since(&mut self.phases, place, phase, wall);
                 let started = container.as_ref().and_then(started).filter(|_| runs);
                 // It may have been started before this agent.
                 started.map_or(since, |started| started.min(since))
             },
             again,
-            not_resized: container.as_ref().and_then(|container| self.not_resized(container)),
+            not_resized: container.as_ref().and_then(|container| self.resize_error(container)),
             exit_code: match &step {
-                Some(StepNow::Failed { exit_code, .. }) => *exit_code,
-                Some(StepNow::Runs(_)) | None => {
+                Some(InitState::Failed { exit_code, .. }) => *exit_code,
+                Some(InitState::Runs(_)) | None => {
                     container.as_ref().and_then(|c| c.state.exit_code())
                 }
             },
-            began: container.as_ref().and_then(began),
+            began: container.as_ref().and_then(last_start_time),
             held,
             request: instance.request,
-            own_data: container.is_some() && self.has_own_data(&place.0),
+            own_data: container.is_some() && self.has_anonymous_volumes(&place.0),
             past: {
-                let past = container.as_ref().map(|own| past(own, &instance, by_hand));
+                let past = container.as_ref().map(|own| container_history(own, &instance, by_hand));
                 let has_check = desired.deployment.checks.ready.is_some()
                     || container.as_ref().is_none_or(|own| own.health != Health::None);
                 let awaits_ports = health == Health::Starting && !has_check;
@@ -231,20 +231,20 @@ impl HostMachine {
 }
 
 /// Returns true if a failed replica is retried automatically: not if it has exited permanently.
-fn is_tried_again(
+fn will_retry(
     desired: &Desired<'_>,
     container: Option<&Container>,
     instance: &Instance,
-    step: Option<&StepNow>,
+    step: Option<&InitState>,
 ) -> bool {
     let has_ended = container.is_some_and(|own| matches!(own.state, ContainerState::Exited { .. }))
-        || matches!(step, Some(StepNow::Failed { .. }));
-    let may_run = may_run_again(desired.deployment.restart, instance);
+        || matches!(step, Some(InitState::Failed { .. }));
+    let may_run = may_rerun(desired.deployment.restart, instance);
     !has_ended && !desired.assignment.is_over() && may_run
 }
 
 /// Returns true if the replica will not run again.
-fn ended(phase: Phase) -> bool {
+fn is_terminal(phase: Phase) -> bool {
     match phase {
         Phase::Completed | Phase::Failed | Phase::Stopping => true,
         Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Running | Phase::Backoff => {
@@ -257,7 +257,7 @@ fn key_of(status: &ReplicaStatus) -> (ReplicaId, Generation) {
     (status.replica.clone(), status.generation)
 }
 
-fn entered(
+fn phase_since(
     phases: &mut BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
     place: &(ReplicaId, Generation),
     phase: Phase,
@@ -274,14 +274,14 @@ fn phase(
     desired: &Desired<'_>,
     container: Option<&Container>,
     instance: &Instance,
-    step: Option<&StepNow>,
+    step: Option<&InitState>,
 ) -> Phase {
     if let Some(progress) = instance.progress {
         return progress;
     }
     match step {
-        Some(StepNow::Runs(_)) => return Phase::Starting,
-        Some(StepNow::Failed { .. }) => return Phase::Failed,
+        Some(InitState::Runs(_)) => return Phase::Starting,
+        Some(InitState::Failed { .. }) => return Phase::Failed,
         None => {}
     }
     let Some(container) = container else {
@@ -295,18 +295,18 @@ fn phase(
         };
     };
     match container.state {
-        ContainerState::Running if owes_greeting(desired, instance) => Phase::Starting,
+        ContainerState::Running if needs_post_start(desired, instance) => Phase::Starting,
         ContainerState::Running | ContainerState::Paused => Phase::Running,
         ContainerState::Created | ContainerState::Changing => Phase::Starting,
         ContainerState::Dead => Phase::Failed,
         ContainerState::Lost => Phase::Backoff,
         ContainerState::Exited { code, .. } => {
-            let code = if instance.greeting_failed { GREETING_FAILED } else { code };
+            let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { code };
             if desired.assignment.done {
                 Phase::Completed
             } else if desired.assignment.failed {
                 Phase::Failed
-            } else if starts_again(desired.deployment.restart, code, instance.restarts) {
+            } else if should_restart(desired.deployment.restart, code, instance.restarts) {
                 Phase::Backoff
             } else if code == 0 {
                 Phase::Completed
@@ -323,7 +323,7 @@ fn reason(
     instance: &Instance,
     limit: Option<u64>,
 ) -> Option<String> {
-    let ended = container.and_then(|container| exit_reasons::why(&container.state, limit));
+    let ended = container.and_then(|container| exit_reasons::exit_reason(&container.state, limit));
     let unhealthy = container.is_some_and(|container| container.health == Health::Unhealthy);
     let failed = instance.reason.as_ref();
     // Events after the last exit are more informative.
@@ -355,7 +355,7 @@ fn addresses(
 }
 
 /// Returns the start time of an exited process. For a running one, the phase already implies it.
-fn began(container: &Container) -> Option<WallSeconds> {
+fn last_start_time(container: &Container) -> Option<WallSeconds> {
     container.state.exit_code()?;
     started(container)
 }
@@ -370,12 +370,12 @@ fn seconds(nanos: i64) -> Option<WallSeconds> {
     (seconds > 0).then_some(WallSeconds(seconds))
 }
 
-fn is_stopped_by_hand(container: &Container, instance: &Instance) -> bool {
+fn is_stopped_manually(container: &Container, instance: &Instance) -> bool {
     let has_ended = matches!(container.state, ContainerState::Exited { .. });
     has_ended && instance.stopped_by_hand == Some(container.started)
 }
 
-fn past(container: &Container, instance: &Instance, stopped_by_hand: bool) -> Past {
+fn container_history(container: &Container, instance: &Instance, stopped_by_hand: bool) -> Past {
     let has_ended = container.state.exit_code().is_some();
     Past {
         id: Some(container.id.clone()),
@@ -411,10 +411,10 @@ fn unplanned_status(
         again: None,
         not_resized: None,
         exit_code: container.state.exit_code(),
-        began: began(container),
+        began: last_start_time(container),
         held: None,
         request: 0,
         own_data: false,
-        past: past(container, &Instance::default(), false),
+        past: container_history(container, &Instance::default(), false),
     }
 }

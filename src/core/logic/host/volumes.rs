@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Desired, HostMachine, Known, Target};
+use super::{Desired, HostMachine, KnownApp, Target};
 use crate::logic::operation::{Operation, OperationId};
 use crate::logic::volumes::aside::Reason;
 use crate::model::{AppName, Held, Intent, Moment, ReplicaId};
@@ -27,7 +27,7 @@ impl HostMachine {
     /// Removes the volumes of apps that were removed with them, once their containers are gone.
     pub(super) fn remove_app_volumes(
         &mut self,
-        known: &BTreeMap<AppName, Known>,
+        known: &BTreeMap<AppName, KnownApp>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         let order = |app: &AppName| {
@@ -56,16 +56,16 @@ impl HostMachine {
     }
 
     /// Returns true if a replica has anonymous volumes on this host.
-    pub(super) fn has_own_data(&self, replica: &ReplicaId) -> bool {
+    pub(super) fn has_anonymous_volumes(&self, replica: &ReplicaId) -> bool {
         self.seen.own_volumes.iter().any(|(_, own)| own == replica)
     }
 
     /// Removes the anonymous volumes of replicas that have left this host. Only `rm` and `down` delete their data.
-    pub(super) fn remove_own_volumes(
+    pub(super) fn remove_anonymous_volumes(
         &mut self,
         now: Moment,
         desired: &[Desired<'_>],
-        known: &BTreeMap<AppName, Known>,
+        known: &BTreeMap<AppName, KnownApp>,
         out: &mut Vec<(OperationId, Operation)>,
     ) {
         if self.seen.own_volumes.is_empty() {

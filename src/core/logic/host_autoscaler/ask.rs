@@ -7,7 +7,7 @@ use crate::model::{Availability, HostId, HostNeed};
 
 /// A request to the provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ask {
+pub struct ProviderRequest {
     /// The operation.
     pub verb: Verb,
     /// Number of the machine; `None` for a host that the provider did not add, and for requests without a machine.
@@ -55,9 +55,9 @@ pub enum Reply {
 
 /// An action to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Follow {
+pub enum FleetAction {
     /// Run the provider's program.
-    Ask(Box<Ask>),
+    Ask(Box<ProviderRequest>),
     /// Change the desired state of a host.
     Want(HostId, Availability),
     /// Remove a host from the cluster.

@@ -13,7 +13,7 @@ use crate::model::{
 };
 
 /// The relevant state of the cluster.
-pub(super) struct Sight<'a> {
+pub(super) struct ClusterSnapshot<'a> {
     view: &'a ClusterView<'a>,
     /// Hosts added by the provider, by machine number.
     pub(super) machines: BTreeMap<u64, &'a HostId>,
@@ -39,7 +39,7 @@ pub(super) struct Sight<'a> {
     pub(super) too_few: bool,
 }
 
-impl<'a> Sight<'a> {
+impl<'a> ClusterSnapshot<'a> {
     pub(super) fn new(view: &'a ClusterView<'a>, provider: &Provider, fleet: &Fleet) -> Self {
         let machines: BTreeMap<u64, &HostId> =
             view.hosts.iter().filter_map(|(id, host)| Some((machine(host)?, *id))).collect();
@@ -61,9 +61,9 @@ impl<'a> Sight<'a> {
             machines,
         };
         for (app, plan) in &view.plans {
-            sight.look_at_waiting(app, plan, fleet);
+            sight.collect_waiting(app, plan, fleet);
         }
-        let reachable = reachable_volumes(view);
+        let reachable = remote_volumes(view);
         let candidates: Vec<&HostId> = view
             .hosts
             .iter()
@@ -75,7 +75,7 @@ impl<'a> Sight<'a> {
             })
             .map(|(id, _)| *id)
             .collect();
-        let held = sight.held();
+        let held = sight.pinned_hosts();
         for id in candidates.into_iter().filter(|id| !held.contains(*id)) {
             match (view.liveness(id), sight.machine_of(id)) {
                 (Liveness::Alive, _) if sight.is_empty(id) => sight.empty.push(id),
@@ -101,8 +101,8 @@ impl<'a> Sight<'a> {
     }
 
     /// Collects the replicas of an app that would fit onto another host.
-    fn look_at_waiting(&mut self, app: &AppName, plan: &Plan, fleet: &Fleet) {
-        let mut lack = plan.waiting.iter().filter(|(_, why)| is_for_want_of_room(why)).peekable();
+    fn collect_waiting(&mut self, app: &AppName, plan: &Plan, fleet: &Fleet) {
+        let mut lack = plan.waiting.iter().filter(|(_, why)| needs_capacity(why)).peekable();
         if lack.peek().is_none() {
             return;
         }
@@ -110,7 +110,7 @@ impl<'a> Sight<'a> {
         let targets = targets_of(self.view.state, revision, plan);
         for (name, why) in lack {
             let Some((service, index)) = service_of(name) else { continue };
-            let Some(deployment) = wanted(&targets, revision, &service) else { continue };
+            let Some(deployment) = desired_spec(&targets, revision, &service) else { continue };
             let reserved = reserved(deployment);
             let place = format!("{app}/{service}");
             let futile = fleet.futile.get(&place) == Some(revision.id());
@@ -135,7 +135,7 @@ impl<'a> Sight<'a> {
     }
 
     /// Returns hosts that have data of an app, or to which an app is bound by constraints.
-    fn held(&self) -> BTreeSet<HostId> {
+    fn pinned_hosts(&self) -> BTreeSet<HostId> {
         let mut held = BTreeSet::new();
         for (app, plan) in &self.view.plans {
             held.extend(plan.pins.values().cloned());
@@ -169,7 +169,7 @@ impl<'a> Sight<'a> {
     }
 
     /// Returns true if all replicas have left a drained host.
-    pub(super) fn has_left(&self, id: &HostId) -> bool {
+    pub(super) fn is_drained(&self, id: &HostId) -> bool {
         let planned = self.view.plans.values().any(|plan| {
             let mine = plan.assignments.iter().filter(|a| a.host == *id);
             mine.into_iter().any(|a| {
@@ -184,7 +184,7 @@ impl<'a> Sight<'a> {
 }
 
 /// Returns volumes that every host can access, which are not lost with a host.
-fn reachable_volumes(view: &ClusterView<'_>) -> BTreeSet<String> {
+fn remote_volumes(view: &ClusterView<'_>) -> BTreeSet<String> {
     let revisions = view.state.apps().filter_map(|app| view.state.winner(app));
     let names = revisions.flat_map(|revision| {
         let remote = revision.volumes.iter().filter(|(_, spec)| spec.reach() == Reach::Everywhere);
@@ -205,7 +205,7 @@ fn service_of(name: &str) -> Option<(ServiceName, u32)> {
     Some((ServiceName::new(rest.split_once('/')?.1), index.parse().ok()?))
 }
 
-fn wanted<'t>(
+fn desired_spec<'t>(
     targets: &'t Targets<'_>,
     revision: &'t SealedRevision,
     service: &ServiceName,
@@ -216,7 +216,7 @@ fn wanted<'t>(
 
 /// Returns true if a further host would solve the problem: every host that rejected the replica lacks resources.
 /// Ignores drained hosts.
-fn is_for_want_of_room(waiting: &Waiting) -> bool {
+fn needs_capacity(waiting: &Waiting) -> bool {
     let (Waiting::NoHostFits { rejected, .. } | Waiting::Gang { rejected, .. }) = waiting else {
         return false;
     };

@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Note, Question, Unit, Unplaced, key};
+use super::{LocateError, LocateInput, Note, PlacementUnit, key};
 use crate::logic::schedule;
 use crate::logic::view::HostView;
 use crate::model::{
-    Availability, Begins, DataCopy, HostId, Liveness, LocalData, ServiceName, is_within,
+    Availability, DataCopy, DataOrigin, HostId, Liveness, LocalData, ServiceName, is_within,
 };
 
 pub(super) type Hosts = BTreeSet<HostId>;
 
 /// The input for the rules.
 pub(super) struct Finder<'a> {
-    pub(super) question: Question<'a>,
-    pub(super) units: Vec<Unit<'a>>,
+    pub(super) question: LocateInput<'a>,
+    pub(super) units: Vec<PlacementUnit<'a>>,
     /// The new hosts of services whose volumes are being moved.
     pub(super) arriving: BTreeMap<ServiceName, HostId>,
     /// Where each volume and path was last used.
@@ -28,19 +28,19 @@ impl<'a> Finder<'a> {
         &self,
         services: &[&ServiceName],
         data: &BTreeSet<LocalData>,
-    ) -> Result<Option<(HostId, Option<String>)>, Unplaced> {
-        let allowed = self.allowed(services);
+    ) -> Result<Option<(HostId, Option<String>)>, LocateError> {
+        let allowed = self.allowed_hosts(services);
         // The remaining hosts, and the data that excluded the others.
         let mut left: Option<(Hosts, &LocalData)> = None;
         for one in data {
-            let Some(hosts) = self.hosts_of(one, &allowed)? else { continue };
+            let Some(hosts) = self.candidate_hosts(one, &allowed)? else { continue };
             let Some((others, other)) = left else {
                 left = Some((hosts, one));
                 continue;
             };
             let both: Hosts = hosts.intersection(&others).cloned().collect();
             if both.is_empty() {
-                return Err(Unplaced::Apart {
+                return Err(LocateError::Apart {
                     services: services.iter().map(|service| (*service).clone()).collect(),
                     one: (key(other).to_owned(), self.names_of(&others)),
                     other: (key(one).to_owned(), self.names_of(&hosts)),
@@ -51,9 +51,9 @@ impl<'a> Finder<'a> {
         }
         if let Some((hosts, reason)) = left {
             let reason = (hosts.len() == 1).then(|| key(reason).to_owned());
-            return Ok(self.best(services, data, hosts).map(|host| (host, reason)));
+            return Ok(self.best_host(services, data, hosts).map(|host| (host, reason)));
         }
-        let Some(file) = data.iter().find(|data| data.begins == Begins::Before) else {
+        let Some(file) = data.iter().find(|data| data.begins == DataOrigin::Before) else {
             return Ok(None);
         };
         // No host has the data: create it where it was before, or where `up` is run.
@@ -66,14 +66,14 @@ impl<'a> Finder<'a> {
             }
             // The user has created it there, and it is still empty.
             let has_it = self.copies(file).into_keys().filter(|host| allowed.contains(*host));
-            if let Some(host) = self.best(services, data, has_it.cloned().collect()) {
+            if let Some(host) = self.best_host(services, data, has_it.cloned().collect()) {
                 return Ok(Some((host, None)));
             }
             let (services, name) = (self.users(file), key(file).to_owned());
-            return Err(Unplaced::Nowhere { services, name });
+            return Err(LocateError::Nowhere { services, name });
         };
         let hosts = if allowed.contains(host) { [host.clone()].into() } else { allowed };
-        Ok(self.best(services, data, hosts).map(|host| (host, None)))
+        Ok(self.best_host(services, data, hosts).map(|host| (host, None)))
     }
 
     /// Returns the hosts that mounted a path from a file server when the app was last changed.
@@ -84,7 +84,11 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the possible hosts for a group because of one volume or path, or `None` if it does not restrict them.
-    fn hosts_of(&self, data: &LocalData, allowed: &Hosts) -> Result<Option<Hosts>, Unplaced> {
+    fn candidate_hosts(
+        &self,
+        data: &LocalData,
+        allowed: &Hosts,
+    ) -> Result<Option<Hosts>, LocateError> {
         let copies = self.copies(data);
         let (services, name) = (self.users(data), key(data).to_owned());
         if let Some(host) = services.iter().find_map(|service| self.arriving.get(service)) {
@@ -95,19 +99,23 @@ impl<'a> Finder<'a> {
         }
         let is_path = data.path.is_some();
         // The user specified unreachable hosts, so assume that the data is there.
-        let is_vouched_for = data.begins == Begins::Before
+        let is_vouched_for = data.begins == DataOrigin::Before
             && !allowed.iter().any(|host| self.question.found.contains_key(host));
         let (hosts, is_decided) = match self.current_copy(data, &copies) {
-            Current::Equal(hosts) => (hosts, true),
-            Current::Open(hosts) => (hosts, false),
-            Current::None if self.question.found.is_empty() => return Ok(None),
-            Current::None if data.begins == Begins::Before && !is_path => {
+            CurrentCopy::Equal(hosts) => (hosts, true),
+            CurrentCopy::Open(hosts) => (hosts, false),
+            CurrentCopy::None if self.question.found.is_empty() => return Ok(None),
+            CurrentCopy::None if data.begins == DataOrigin::Before && !is_path => {
                 if is_vouched_for {
                     return Ok(Some(allowed.clone()));
                 }
-                return Err(Unplaced::Missing { services, name, silent: self.silent() });
+                return Err(LocateError::Missing {
+                    services,
+                    name,
+                    silent: self.unreachable_hosts(),
+                });
             }
-            Current::None => return Ok(None),
+            CurrentCopy::None => return Ok(None),
         };
         let mut fit: Hosts = hosts.intersection(allowed).cloned().collect();
         if fit.is_empty() {
@@ -119,7 +127,7 @@ impl<'a> Finder<'a> {
         }
         if fit.is_empty() {
             let hosts = self.names_of(&hosts);
-            return Err(Unplaced::Excluded { services, name, hosts });
+            return Err(LocateError::Excluded { services, name, hosts });
         }
         if is_decided || fit.len() == 1 {
             return Ok(Some(fit));
@@ -130,12 +138,12 @@ impl<'a> Finder<'a> {
         // The hint suggests the last one: the copy that was used, or else the newest.
         let copies: BTreeSet<_> = copies.collect();
         let copies = copies.into_iter().map(|(_, changed, host)| (host, changed)).collect();
-        Err(Unplaced::Several { services, name, copies })
+        Err(LocateError::Several { services, name, copies })
     }
 
     /// Returns the copy to use, ignoring constraints.
-    pub(super) fn current_copy(&self, data: &LocalData, copies: &Copies<'_>) -> Current {
-        let Question { view, here, found, .. } = self.question;
+    pub(super) fn current_copy(&self, data: &LocalData, copies: &Copies<'_>) -> CurrentCopy {
+        let LocateInput { view, here, found, .. } = self.question;
         let hosts = |hosts: &mut dyn Iterator<Item = &HostId>| hosts.cloned().collect::<Hosts>();
         // All hosts that mount the file server have the copy that was last used.
         let mut shared = self.shared_before(key(data)).into_iter().flatten();
@@ -145,7 +153,7 @@ impl<'a> Finder<'a> {
             // A host with an older version cannot report that it has the data.
             let known = last.into_iter().chain(here);
             let alive = known.filter(|host| view.liveness(host) == Liveness::Alive);
-            return Current::Equal(hosts(&mut copies.keys().copied().chain(alive)));
+            return CurrentCopy::Equal(hosts(&mut copies.keys().copied().chain(alive)));
         }
         let filled: Copies<'_> =
             copies.iter().filter(|(_, copy)| !copy.empty).map(|(a, b)| (*a, *b)).collect();
@@ -156,39 +164,40 @@ impl<'a> Finder<'a> {
         let typed_on = here;
         let here = here.filter(|here| data.path.is_some() && filled.contains_key(*here));
         let used = last.and_then(|last| copies.get(last).copied());
-        let travels = self.travels(data) && !used.is_some_and(|copy| self.has_changed(copy));
+        let travels =
+            self.is_project_file(data) && !used.is_some_and(|copy| self.has_changed(copy));
         if let Some(here) = here.filter(|_| travels || !self.is_written(data)) {
-            return Current::Equal(hosts(
+            return CurrentCopy::Equal(hosts(
                 &mut filled.keys().copied().filter(|host| same(here, host)),
             ));
         }
         if let Some(last) = last.filter(|last| !found.contains_key(*last)) {
-            return Current::Equal([last.clone()].into());
+            return CurrentCopy::Equal([last.clone()].into());
         }
         let last = last.filter(|last| filled.contains_key(*last));
-        let is_made_there = data.begins == Begins::Before && last.is_none();
+        let is_made_there = data.begins == DataOrigin::Before && last.is_none();
         if let Some(here) = typed_on.filter(|here| is_made_there && !found.contains_key(*here)) {
-            return Current::Equal([here.clone()].into());
+            return CurrentCopy::Equal([here.clone()].into());
         }
         let Some(first) = filled.keys().next() else {
-            let must_exist = data.begins == Begins::Before && data.path.is_none();
+            let must_exist = data.begins == DataOrigin::Before && data.path.is_none();
             return match must_exist && !copies.is_empty() {
-                true => Current::Equal(hosts(&mut copies.keys().copied())),
-                false => Current::None,
+                true => CurrentCopy::Equal(hosts(&mut copies.keys().copied())),
+                false => CurrentCopy::None,
             };
         };
         if filled.keys().all(|host| same(first, host)) {
-            return Current::Equal(hosts(&mut filled.keys().copied()));
+            return CurrentCopy::Equal(hosts(&mut filled.keys().copied()));
         }
         match last.filter(|last| here.is_none_or(|here| same(here, last))) {
-            Some(last) => Current::Equal([last.clone()].into()),
-            None => Current::Open(hosts(&mut filled.keys().copied())),
+            Some(last) => CurrentCopy::Equal([last.clone()].into()),
+            None => CurrentCopy::Open(hosts(&mut filled.keys().copied())),
         }
     }
 
     /// Returns the best host: preferably one that can run all services, then their previous one, then the one where
     /// `up` is run.
-    fn best(
+    fn best_host(
         &self,
         services: &[&ServiceName],
         data: &BTreeSet<LocalData>,
@@ -203,7 +212,7 @@ impl<'a> Finder<'a> {
                     && view.availability() == Availability::Active
                     && self
                         .units_of(services)
-                        .all(|one| schedule::unsuited(&one.deployment, host, view).is_none())
+                        .all(|one| schedule::reject_static(&one.deployment, host, view).is_none())
             });
             (!takes, !last.contains(host), self.question.here != Some(host))
         };
@@ -211,11 +220,11 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns the hosts that satisfy the constraints of all services, or every host if there is none.
-    pub(super) fn allowed(&self, services: &[&ServiceName]) -> Hosts {
+    pub(super) fn allowed_hosts(&self, services: &[&ServiceName]) -> Hosts {
         let hosts = &self.question.view.hosts;
         let holds = |(host, view): &(&&HostId, &HostView<'_>)| {
             self.units_of(services)
-                .all(|one| schedule::constraints_hold(&one.deployment, host, view))
+                .all(|one| schedule::meets_constraints(&one.deployment, host, view))
         };
         let allowed: Hosts = hosts.iter().filter(holds).map(|(host, _)| (*host).clone()).collect();
         match allowed.is_empty() {
@@ -224,7 +233,7 @@ impl<'a> Finder<'a> {
         }
     }
 
-    fn units_of(&self, services: &[&ServiceName]) -> impl Iterator<Item = &Unit<'a>> {
+    fn units_of(&self, services: &[&ServiceName]) -> impl Iterator<Item = &PlacementUnit<'a>> {
         self.units.iter().filter(move |unit| services.contains(&unit.name))
     }
 
@@ -241,7 +250,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns true if it belongs to the project, so the copy where `up` is run is used.
-    fn travels(&self, data: &LocalData) -> bool {
+    fn is_project_file(&self, data: &LocalData) -> bool {
         let both = data.path.as_ref().zip(self.question.folder);
         both.is_some_and(|(path, folder)| is_within(path, folder))
     }
@@ -253,7 +262,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns a note if another copy was used before, which stays behind.
-    pub(super) fn left_copy(&self, data: &LocalData, host: &HostId) -> Option<Note> {
+    pub(super) fn stale_copy_note(&self, data: &LocalData, host: &HostId) -> Option<Note> {
         let last =
             self.last.get(&data.name).filter(|last| *last != host && self.is_written(data))?;
         let copies = self.copies(data);
@@ -280,13 +289,13 @@ impl<'a> Finder<'a> {
     }
 
     /// Returns true if a host is considered down.
-    pub(super) fn is_away(&self, host: &HostId) -> bool {
-        let Question { view, found, .. } = self.question;
+    pub(super) fn is_down(&self, host: &HostId) -> bool {
+        let LocateInput { view, found, .. } = self.question;
         !found.is_empty() && !found.contains_key(host) && view.liveness(host) != Liveness::Alive
     }
 
     /// Returns the names of hosts that did not respond.
-    pub(super) fn silent(&self) -> BTreeSet<String> {
+    pub(super) fn unreachable_hosts(&self) -> BTreeSet<String> {
         let hosts = self.question.view.hosts.keys();
         let silent = hosts.filter(|host| !self.question.found.contains_key(**host));
         silent.map(|host| self.name_of(host)).collect()
@@ -305,7 +314,7 @@ impl<'a> Finder<'a> {
 pub(super) type Copies<'a> = BTreeMap<&'a HostId, &'a DataCopy>;
 
 /// The copy to use.
-pub(super) enum Current {
+pub(super) enum CurrentCopy {
     /// There is no copy.
     None,
     /// Any of these hosts, as their copies are equal.

@@ -7,21 +7,21 @@ use super::{Finder, Note, key};
 use crate::logic::view::ClusterView;
 use crate::logic::volumes::last_run;
 use crate::model::{
-    AppName, Begins, HostId, LocalData, MountSource, SealedRevision, ServiceName, clean_path,
+    AppName, DataOrigin, HostId, LocalData, MountSource, SealedRevision, ServiceName, clean_path,
 };
 
 /// Returns the names to look for on hosts to detect such data.
 pub(super) fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<String> {
     let before = last_run(view, &revision.app).into_iter().flat_map(mounts);
     let before = before.map(|mount| key(&mount.data).to_owned());
-    let others = namesake(view, revision).into_iter().flat_map(|(_, volumes)| volumes);
+    let others = similar_app(view, revision).into_iter().flat_map(|(_, volumes)| volumes);
     before.chain(others.map(|(theirs, _)| theirs)).collect()
 }
 
 pub(super) fn notes(finder: &Finder<'_>) -> Vec<Note> {
     let (view, revision) = (finder.question.view, finder.question.revision);
     let Some(before) = last_run(view, &revision.app) else {
-        return renamed(finder).into_iter().collect();
+        return rename_note(finder).into_iter().collect();
     };
     let now = mounts(revision);
     let mut notes = Vec::new();
@@ -50,14 +50,14 @@ pub(super) fn notes(finder: &Finder<'_>) -> Vec<Note> {
 }
 
 /// A volume or path mounted by a service.
-struct Mounted<'a> {
+struct MountedData<'a> {
     service: &'a ServiceName,
     target: &'a str,
     read_only: bool,
     data: LocalData,
 }
 
-fn mounts(revision: &SealedRevision) -> Vec<Mounted<'_>> {
+fn mounts(revision: &SealedRevision) -> Vec<MountedData<'_>> {
     let mut mounts = Vec::new();
     for (service, deployment) in revision.all_deployments() {
         let local = revision.local_data(deployment);
@@ -70,8 +70,8 @@ fn mounts(revision: &SealedRevision) -> Vec<Mounted<'_>> {
                 MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
             };
             let data = local.iter().find(|data| Some(&data.name) == name.as_ref());
-            mounts.extend(data.filter(|data| data.begins != Begins::InMemory).map(|data| {
-                Mounted {
+            mounts.extend(data.filter(|data| data.begins != DataOrigin::InMemory).map(|data| {
+                MountedData {
                     service,
                     target: &mount.target,
                     read_only: mount.read_only,
@@ -93,10 +93,10 @@ fn hosts(finder: &Finder<'_>, data: &LocalData) -> BTreeSet<String> {
 }
 
 /// Returns a note for a new app if it is probably a renamed one with existing data.
-fn renamed(finder: &Finder<'_>) -> Option<Note> {
-    let (from, volumes) = namesake(finder.question.view, finder.question.revision)?;
+fn rename_note(finder: &Finder<'_>) -> Option<Note> {
+    let (from, volumes) = similar_app(finder.question.view, finder.question.revision)?;
     volumes.into_iter().find_map(|(theirs, ours)| {
-        let local = |name| LocalData { name, path: None, begins: Begins::Anywhere };
+        let local = |name| LocalData { name, path: None, begins: DataOrigin::Anywhere };
         let (theirs, ours) = (local(theirs), local(ours));
         let hosts = hosts(finder, &theirs);
         let is_meant = finder.is_new(&ours) && !hosts.is_empty();
@@ -106,7 +106,7 @@ fn renamed(finder: &Finder<'_>) -> Option<Note> {
 
 /// Returns the only other app with the same services, and the volumes whose names differ just by the name of the app:
 /// the old and the new one. If several apps match, they are copies of one Compose file, and none is returned.
-fn namesake(
+fn similar_app(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
 ) -> Option<(AppName, Vec<(String, String)>)> {

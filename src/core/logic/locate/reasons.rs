@@ -75,7 +75,7 @@ impl fmt::Display for Note {
                 write!(
                     f,
                     "{} {verb} for `{host}`, which has `{name}` but does not respond",
-                    named(services)
+                    format_services(services)
                 )
             }
             Self::OtherCopy { name, host, before } => write!(
@@ -107,7 +107,7 @@ impl Note {
         match self {
             Self::MayBeElsewhere { .. } | Self::LeftBehind { successor: None, .. } => None,
             Self::Waits { name, .. } => {
-                let create = create(name);
+                let create = create_command(name);
                 Some(format!(
                     "to continue without this data, create it empty on another host ({create}) and \
                      select that host: {}",
@@ -133,7 +133,7 @@ impl Note {
 
 /// Why the host for services is ambiguous or unavailable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Unplaced {
+pub enum LocateError {
     /// Several hosts have different versions of the data.
     Several {
         /// Services that mount it.
@@ -179,7 +179,7 @@ pub enum Unplaced {
     },
 }
 
-impl fmt::Display for Unplaced {
+impl fmt::Display for LocateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Several { services, name, copies } => {
@@ -187,14 +187,18 @@ impl fmt::Display for Unplaced {
                     Some(date) => format!("`{host}` (last change {date})"),
                     None => format!("`{host}`"),
                 });
-                let copies = listed(copies.collect());
-                write!(f, "{} `{name}`, whose content differs between {copies}", mount(services))
+                let copies = format_list(copies.collect());
+                write!(
+                    f,
+                    "{} `{name}`, whose content differs between {copies}",
+                    mount_phrase(services)
+                )
             }
             Self::Missing { services, name, silent } => {
                 write!(
                     f,
                     "{} the external volume `{name}`, which does not exist on any host",
-                    mount(services)
+                    mount_phrase(services)
                 )?;
                 match silent.is_empty() {
                     true => Ok(()),
@@ -206,16 +210,16 @@ impl fmt::Display for Unplaced {
                 }
             }
             Self::Nowhere { services, name } => {
-                write!(f, "{} `{name}`, which does not exist on any host", mount(services))
+                write!(f, "{} `{name}`, which does not exist on any host", mount_phrase(services))
             }
             Self::Apart { services, one: (one, on), other: (other, elsewhere) } => {
                 let (on, elsewhere) = (quoted(on), quoted(elsewhere));
                 match services.as_slice() {
-                    [_] => write!(f, "{}", mount(services))?,
+                    [_] => write!(f, "{}", mount_phrase(services))?,
                     _ => write!(
                         f,
                         "{} share data and have to run on one host, but need",
-                        named(services)
+                        format_services(services)
                     )?,
                 }
                 write!(f, " `{one}`, which is on {on}, and `{other}`, which is on {elsewhere}")
@@ -223,14 +227,14 @@ impl fmt::Display for Unplaced {
             Self::Excluded { services, name, hosts } => write!(
                 f,
                 "{} `{name}`, which is on {}, but placement constraints exclude this location",
-                mount(services),
+                mount_phrase(services),
                 quoted(hosts)
             ),
         }
     }
 }
 
-impl Unplaced {
+impl LocateError {
     /// Returns the services that mount it.
     pub fn services(&self) -> &[ServiceName] {
         match self {
@@ -261,7 +265,7 @@ impl Unplaced {
                 }
             }
             Self::Missing { name, silent, .. } => {
-                let create = create(name);
+                let create = create_command(name);
                 match silent.first() {
                     Some(host) => format!(
                         "if it is on `{host}`, select that host: {}; otherwise, create it on \
@@ -272,7 +276,7 @@ impl Unplaced {
                 }
             }
             Self::Nowhere { name, .. } => {
-                format!("create it on the host where the data should be: {}", create(name))
+                format!("create it on the host where the data should be: {}", create_command(name))
             }
             Self::Apart { one: (one, _), other: (_, hosts), .. } => {
                 let host = hosts.first().map_or("", String::as_str);
@@ -288,7 +292,7 @@ impl Unplaced {
                 format!(
                     "change the constraints{moves}, or create it empty on an allowed host to start \
                      without the existing data: {}",
-                    create(name)
+                    create_command(name)
                 )
             }
         }
@@ -296,7 +300,7 @@ impl Unplaced {
 }
 
 /// Returns the command that creates a volume or folder.
-fn create(name: &str) -> String {
+fn create_command(name: &str) -> String {
     match name.starts_with('/') {
         true => format!("`mkdir -p {name}`"),
         false => format!("`docker volume create {name}`"),
@@ -313,22 +317,25 @@ fn date(changed: WallSeconds) -> Option<Timestamp> {
 }
 
 /// Formats `service `db` mounts` or `services `app` and `db` mount`.
-fn mount(services: &[ServiceName]) -> String {
+fn mount_phrase(services: &[ServiceName]) -> String {
     let verb = if services.len() == 1 { "mounts" } else { "mount" };
-    format!("{} {verb}", named(services))
+    format!("{} {verb}", format_services(services))
 }
 
-fn named(services: &[ServiceName]) -> String {
+fn format_services(services: &[ServiceName]) -> String {
     let noun = if services.len() == 1 { "service" } else { "services" };
-    format!("{noun} {}", listed(services.iter().map(|service| format!("`{service}`")).collect()))
+    format!(
+        "{noun} {}",
+        format_list(services.iter().map(|service| format!("`{service}`")).collect())
+    )
 }
 
 fn quoted(names: &BTreeSet<String>) -> String {
-    listed(names.iter().map(|name| format!("`{name}`")).collect())
+    format_list(names.iter().map(|name| format!("`{name}`")).collect())
 }
 
 /// Formats `a`, `a and b`, or `a, b and c`.
-fn listed(words: Vec<String>) -> String {
+fn format_list(words: Vec<String>) -> String {
     match words.as_slice() {
         [] => String::new(),
         [one] => one.clone(),

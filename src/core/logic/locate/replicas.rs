@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finder, Located, Note, Question, Unit, key, pods};
+use super::{Finder, LocateInput, Located, Note, PlacementUnit, key, pods};
 use crate::model::{
-    Begins, HostId, LocalData, Placement, ReplicaData, ReplicaId, Replicas, Revision,
+    DataOrigin, HostId, LocalData, Placement, ReplicaData, ReplicaId, Replicas, Revision,
     SealedRevision, ServiceName, is_of_any_host,
 };
 
 /// Returns every replica that has data of its own. Global services have separate data on each host.
-pub(super) fn units(revision: &SealedRevision) -> Vec<Unit<'_>> {
+pub(super) fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
     let mut units = Vec::new();
     for (name, deployment) in pods(revision) {
         let Replicas::Count(count) = deployment.replicas else { continue };
@@ -20,10 +20,10 @@ pub(super) fn units(revision: &SealedRevision) -> Vec<Unit<'_>> {
         for index in 1..=count {
             let mut data = revision.replica_data(&deployment, index);
             // The names of volumes that depend on the host are only known there.
-            data.retain(|one| one.begins != Begins::InMemory && !is_of_any_host(&one.name));
+            data.retain(|one| one.begins != DataOrigin::InMemory && !is_of_any_host(&one.name));
             if !data.is_empty() {
                 let deployment = Cow::clone(&deployment);
-                units.push(Unit { name, deployment, index: Some(index), data });
+                units.push(PlacementUnit { name, deployment, index: Some(index), data });
             }
         }
     }
@@ -66,7 +66,7 @@ pub fn own_data_of(revision: &SealedRevision, volume: &str) -> Option<OwnData> {
 /// Locates the data of each replica, and returns what no host has yet.
 pub(super) fn locate(
     finder: &Finder<'_>,
-    replicas: &[Unit<'_>],
+    replicas: &[PlacementUnit<'_>],
     located: &mut Located,
 ) -> BTreeSet<String> {
     let mut fresh = BTreeSet::new();
@@ -75,7 +75,7 @@ pub(super) fn locate(
             Some(place) => Some(place),
             None => match finder.place(&[unit.name], &unit.data) {
                 Ok(found) => found.map(|(host, reason)| {
-                    let name = reason.filter(|_| finder.is_away(&host));
+                    let name = reason.filter(|_| finder.is_down(&host));
                     located.notes.extend(name.map(|name| Note::Waits {
                         services: vec![hostname(finder, unit).as_str().into()],
                         name,
@@ -103,15 +103,15 @@ pub(super) fn locate(
 }
 
 /// Returns the name of a replica for users, such as `db-2`.
-fn hostname(finder: &Finder<'_>, unit: &Unit<'_>) -> String {
+fn hostname(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> String {
     let app = finder.question.revision.app.clone();
     ReplicaId { app, service: unit.name.clone(), index: unit.index.unwrap_or_default() }.hostname()
 }
 
 /// Returns the hosts between which the data of a replica moves: as requested by this revision, or by an earlier one
 /// whose move is not complete.
-fn moving(finder: &Finder<'_>, unit: &Unit<'_>) -> Option<ReplicaData> {
-    let Question { view, revision, .. } = finder.question;
+fn moving(finder: &Finder<'_>, unit: &PlacementUnit<'_>) -> Option<ReplicaData> {
+    let LocateInput { view, revision, .. } = finder.question;
     let place = |all: &BTreeMap<String, ReplicaData>| {
         let mut places = unit.data.iter().filter_map(|data| all.get(&data.name).cloned());
         places.find(|place| place.from.is_some())
@@ -121,12 +121,16 @@ fn moving(finder: &Finder<'_>, unit: &Unit<'_>) -> Option<ReplicaData> {
     }
     let before = view.state.winner(&revision.app)?.deployment(unit.name)?;
     let before = place(&before.placement.replica_data)?;
-    super::is_under_way(&finder.question, &unit.data, &before.host).then_some(before)
+    super::is_in_flight(&finder.question, &unit.data, &before.host).then_some(before)
 }
 
 /// Adds the locations to a revision, and paths on file servers. Omits locations that follow from the plan.
-pub(super) fn settle(located: &Located, question: Question<'_>, revision: &mut Revision) {
-    let Question { view, .. } = question;
+pub(super) fn apply_locations(
+    located: &Located,
+    question: LocateInput<'_>,
+    revision: &mut Revision,
+) {
+    let LocateInput { view, .. } = question;
     let winner = view.state.winner(&revision.app);
     let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
     for deployment in revision.deployments.values_mut() {

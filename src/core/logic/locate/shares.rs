@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::finder::{Current, Finder, Hosts};
+use super::finder::{CurrentCopy, Finder, Hosts};
 use super::key;
 use crate::logic::shares::host_path;
 use crate::model::{HostId, Intent, LocalData, SealedRevision};
@@ -15,7 +15,7 @@ impl<'a> Finder<'a> {
         let path = data.path.as_deref()?;
         let (view, found) = (self.question.view, self.question.found);
         let (copies, users) = (self.copies(data), self.users(data));
-        let allowed = self.allowed(&users.iter().collect::<Vec<_>>());
+        let allowed = self.allowed_hosts(&users.iter().collect::<Vec<_>>());
         let share_of = |host: &HostId| copies.get(host).copied().filter(|copy| copy.shared);
         // All hosts with the share of this one.
         let like = |host: &HostId| -> Option<Hosts> {
@@ -30,8 +30,8 @@ impl<'a> Finder<'a> {
             )
         };
         let mut chosen: Hosts = match self.current_copy(data, &copies) {
-            Current::Equal(hosts) | Current::Open(hosts) => &hosts & &allowed,
-            Current::None => Hosts::new(),
+            CurrentCopy::Equal(hosts) | CurrentCopy::Open(hosts) => &hosts & &allowed,
+            CurrentCopy::None => Hosts::new(),
         };
         if chosen.is_empty() {
             chosen = copies.keys().copied().filter(|one| allowed.contains(*one)).cloned().collect();

@@ -33,7 +33,7 @@ mod tests {
     use crate::logic::testing::{deployment, revision, volume};
 
     #[test]
-    fn services_move_with_all_volumes_that_they_share() {
+    fn services_move_with_all_shared_volumes() {
         let with = |volumes: &[&str]| {
             let mut one = deployment("a", 1);
             one.container.mounts = volumes.iter().map(|name| volume(name)).collect();

@@ -5,7 +5,7 @@ use crate::logic::testing::{Cluster, bind, deployment, host, revision, volume};
 use crate::model::{Constraint, DataCopy, Mount, Placement, Templates, VolumeSpec, WallSeconds};
 
 /// The host on which `up` is run, unless a case specifies another one.
-const HERE: usize = 1;
+const LOCAL_HOST: usize = 1;
 
 /// Data on three hosts: `1:a 3:` means content `a` on host 1 and an empty folder on host 3. A host with `?` does not
 /// respond.
@@ -40,17 +40,17 @@ fn app(mounts: &[Mount]) -> Revision {
     revision
 }
 
-fn look(
+fn run_locate(
     cluster: &Cluster,
     revision: &Revision,
     here: Option<usize>,
     found: &BTreeMap<HostId, DataCopies>,
 ) -> (Located, Revision) {
-    look_from(None, cluster, revision, here, found)
+    run_locate_in(None, cluster, revision, here, found)
 }
 
 /// The same for a project in this folder.
-fn look_from(
+fn run_locate_in(
     folder: Option<&str>,
     cluster: &Cluster,
     revision: &Revision,
@@ -59,7 +59,7 @@ fn look_from(
 ) -> (Located, Revision) {
     let (sealed, here) = (SealedRevision::new(revision.clone()), here.map(host));
     cluster.look(|view| {
-        let question = Question { view, revision: &sealed, here: here.as_ref(), folder, found };
+        let question = LocateInput { view, revision: &sealed, here: here.as_ref(), folder, found };
         let located = locate(question);
         let settled = located.settle(question, revision.clone());
         (located, settled)
@@ -93,18 +93,19 @@ fn check_from(
             cluster.settle();
         }
         let name = asked.volumes.values().next().map_or("/srv/notes", |spec| spec.name.as_str());
-        let (located, _) = look_from(folder, &cluster, &asked, Some(HERE), &found(name, text));
-        let words = match (located.unplaced.first(), located.data.values().next()) {
+        let (located, _) =
+            run_locate_in(folder, &cluster, &asked, Some(LOCAL_HOST), &found(name, text));
+        let message = match (located.unplaced.first(), located.data.values().next()) {
             (Some(unplaced), _) => unplaced.to_string(),
             (None, Some(host)) => host.to_string(),
             (None, None) => "any".to_owned(),
         };
-        assert!(words.contains(expected), "{text}, last on {last:?}: {words}, not {expected}");
+        assert!(message.contains(expected), "{text}, last on {last:?}: {message}, not {expected}");
     }
 }
 
 #[test]
-fn a_path_that_is_written_stays_where_its_content_is() {
+fn writable_path_stays_on_the_host_with_its_content() {
     let cases = [
         ("", None, "h1"),
         ("3:a", None, "h3"),
@@ -132,7 +133,7 @@ fn a_path_that_is_written_stays_where_its_content_is() {
 }
 
 #[test]
-fn a_path_on_a_file_server_is_used_on_all_hosts_that_mount_it() {
+fn shared_path_is_usable_on_all_hosts_that_mount_it() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/mnt/nas")]);
     for (text, expected) in [
@@ -142,7 +143,7 @@ fn a_path_on_a_file_server_is_used_on_all_hosts_that_mount_it() {
         ("1:nas 2:a 3?", &[1, 3]),
     ] {
         let found = found("/mnt/nas", text);
-        let (located, settled) = look(&cluster, &asked, Some(HERE), &found);
+        let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &found);
         let hosts: Vec<HostId> = expected.iter().map(|n| host(*n)).collect();
         let shared: Vec<HostId> = located.shared.into_values().flatten().collect();
         assert_eq!(shared, hosts, "{text}");
@@ -157,7 +158,7 @@ fn a_path_on_a_file_server_is_used_on_all_hosts_that_mount_it() {
 }
 
 #[test]
-fn a_share_that_is_not_mounted_is_only_forgotten_for_local_files_after_down() {
+fn unmounted_share_falls_back_to_local_files_only_after_down() {
     let asked = app(&[bind("/mnt/nas")]);
     for (is_down, text, is_shared) in [
         (false, "", true),
@@ -168,13 +169,15 @@ fn a_share_that_is_not_mounted_is_only_forgotten_for_local_files_after_down() {
         (true, "1:a", false),
     ] {
         let mut cluster = Cluster::new(3);
-        let (_, settled) = look(&cluster, &asked, Some(HERE), &found("/mnt/nas", "1:nas"));
+        let (_, settled) =
+            run_locate(&cluster, &asked, Some(LOCAL_HOST), &found("/mnt/nas", "1:nas"));
         cluster.submit(settled);
         cluster.settle();
         if is_down {
             cluster.submit(Revision { intent: Intent::Remove, ..revision(2, &[]) });
         }
-        let (located, settled) = look(&cluster, &asked, Some(HERE), &found("/mnt/nas", text));
+        let (located, settled) =
+            run_locate(&cluster, &asked, Some(LOCAL_HOST), &found("/mnt/nas", text));
         assert_eq!(located.unplaced, [], "{text}");
         let hosts =
             settled.deployments.values().find_map(|one| one.placement.shared.get("/mnt/nas"));
@@ -187,7 +190,7 @@ fn a_share_that_is_not_mounted_is_only_forgotten_for_local_files_after_down() {
 }
 
 #[test]
-fn a_path_that_is_only_read_is_the_one_where_up_is_run() {
+fn read_only_path_uses_the_submitting_host() {
     let cases = [
         ("", None, "h1"),
         ("3:a", None, "h3"),
@@ -200,7 +203,7 @@ fn a_path_that_is_only_read_is_the_one_where_up_is_run() {
 }
 
 #[test]
-fn what_is_in_the_folder_of_the_project_is_the_copy_where_up_is_run() {
+fn project_files_use_the_submitting_host() {
     let cases = [
         ("", None, "h1"),
         ("1:a 3:b", None, "h1"),
@@ -220,7 +223,7 @@ fn what_is_in_the_folder_of_the_project_is_the_copy_where_up_is_run() {
 }
 
 #[test]
-fn a_folder_of_the_project_that_is_written_to_is_data() {
+fn modified_project_folder_counts_as_data() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes")]);
     let mut before = asked.clone();
@@ -231,14 +234,14 @@ fn a_folder_of_the_project_that_is_written_to_is_data() {
         let mut all = found("/srv/notes", "1:a 3:b");
         let copy = all.get_mut(&host(3)).unwrap().get_mut("/srv/notes").unwrap();
         copy.changed = Some(WallSeconds(changed));
-        let (located, _) = look_from(Some("/srv"), &cluster, &asked, Some(HERE), &all);
+        let (located, _) = run_locate_in(Some("/srv"), &cluster, &asked, Some(LOCAL_HOST), &all);
         assert_eq!(located.data.values().next(), expected.as_ref(), "changed at {changed}");
         assert_eq!(located.unplaced.is_empty(), expected.is_some(), "changed at {changed}");
     }
 }
 
 #[test]
-fn a_copy_that_is_no_longer_used_is_named() {
+fn abandoned_copy_is_reported() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes")]);
     let mut before = asked.clone();
@@ -247,7 +250,7 @@ fn a_copy_that_is_no_longer_used_is_named() {
     cluster.settle();
     let notes = |text: &str| {
         let all = found("/srv/notes", text);
-        let (located, _) = look_from(Some("/srv"), &cluster, &asked, Some(HERE), &all);
+        let (located, _) = run_locate_in(Some("/srv"), &cluster, &asked, Some(LOCAL_HOST), &all);
         located.notes.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let expected = "`/srv/notes` will be used on `name1`; the copy on `name3`, which was used \
@@ -259,7 +262,7 @@ fn a_copy_that_is_no_longer_used_is_named() {
 }
 
 #[test]
-fn an_external_volume_has_to_be_somewhere() {
+fn external_volume_must_exist() {
     let cases = [
         ("", None, "`shop_data`, which does not exist on any host"),
         ("3?", None, "`name3` did not respond and may have it"),
@@ -275,7 +278,7 @@ fn an_external_volume_has_to_be_somewhere() {
 }
 
 #[test]
-fn a_volume_that_is_nowhere_may_be_created_anywhere() {
+fn new_volume_may_be_created_on_any_host() {
     let cases = [
         ("", None, "any"),
         ("2:", None, "any"),
@@ -294,7 +297,7 @@ fn on(value: &str) -> Placement {
 }
 
 #[test]
-fn people_choose_a_host_by_a_constraint() {
+fn constraint_selects_the_host() {
     let cases = [
         ("1:a 3:b", "h3"),
         (
@@ -310,21 +313,22 @@ fn people_choose_a_host_by_a_constraint() {
     for (text, expected) in cases {
         let mut asked = app(&[bind("/srv/notes")]);
         asked.deployments.get_mut(&"notes".into()).unwrap().placement = on("name3");
-        let (located, _) = look(&Cluster::new(3), &asked, Some(HERE), &found("/srv/notes", text));
-        let words = match located.unplaced.first() {
+        let (located, _) =
+            run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &found("/srv/notes", text));
+        let message = match located.unplaced.first() {
             Some(unplaced) => unplaced.to_string(),
             None => located.data.values().next().unwrap().to_string(),
         };
-        assert!(words.contains(expected), "{text}: {words}, not {expected}");
+        assert!(message.contains(expected), "{text}: {message}, not {expected}");
     }
 }
 
 #[test]
-fn people_may_name_a_host_that_cannot_be_asked() {
+fn constraint_may_select_an_unreachable_host() {
     let mut asked = app(&[volume("data")]);
     asked.volumes.values_mut().for_each(|spec| spec.external = true);
     let all = found("shop_data", "3?");
-    let place = |asked: &Revision| look(&Cluster::new(3), asked, Some(HERE), &all).0;
+    let place = |asked: &Revision| run_locate(&Cluster::new(3), asked, Some(LOCAL_HOST), &all).0;
     let expected = "if it is on `name3`, select that host: `deploy: {placement: {constraints: \
                     [node.hostname == name3]}}`; otherwise, create it on another one: `docker \
                     volume create shop_data`";
@@ -335,7 +339,7 @@ fn people_may_name_a_host_that_cannot_be_asked() {
 }
 
 #[test]
-fn services_that_share_data_are_placed_together_or_people_are_told() {
+fn services_sharing_data_are_colocated_or_rejected() {
     let with = |mounts: &[Mount]| {
         let mut deployment = deployment("a", 1);
         deployment.container.mounts.extend(mounts.iter().cloned());
@@ -350,7 +354,7 @@ fn services_that_share_data_are_placed_together_or_people_are_told() {
     );
     let asked = Revision { origin: app(&[]).origin, ..asked };
     let mut all = found("/root/shop/proxy.py", "1:a 3:a");
-    let (located, settled) = look(&Cluster::new(3), &asked, Some(HERE), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
     assert!(located.data.values().all(|on| *on == host(1)), "{located:?}");
     let said = |settled: &Revision, service: &str| {
         settled.deployments[&service.into()].placement.data_host.clone()
@@ -358,11 +362,11 @@ fn services_that_share_data_are_placed_together_or_people_are_told() {
     assert_eq!((&settled.origin.host, said(&settled, "app")), (&host(1), None));
     let copy = DataCopy::default();
     all.get_mut(&host(3)).unwrap().insert("shop_static".to_owned(), copy.clone());
-    let (located, settled) = look(&Cluster::new(3), &asked, Some(HERE), &all);
+    let (located, settled) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
     assert_eq!(located.bound[&"app".into()], "shop_static");
     assert_eq!((&settled.origin.host, said(&settled, "app")), (&host(3), Some(host(3))));
     all.get_mut(&host(3)).unwrap().remove("/root/shop/proxy.py");
-    let (located, _) = look(&Cluster::new(3), &asked, Some(HERE), &all);
+    let (located, _) = run_locate(&Cluster::new(3), &asked, Some(LOCAL_HOST), &all);
     let expected = "services `app` and `proxy` share data and have to run on one host, but need \
                     `/root/shop/proxy.py`, which is on `name1`, and `shop_static`, which is on \
                     `name3`";
@@ -370,18 +374,18 @@ fn services_that_share_data_are_placed_together_or_people_are_told() {
 }
 
 #[test]
-fn a_revision_that_changes_nothing_about_data_stays_the_same() {
+fn revision_without_data_changes_is_unmodified() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("/srv/notes", "3:a");
-    let (_, mut first) = look(&cluster, &asked, Some(HERE), &all);
+    let (_, mut first) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
     assert_eq!(first.origin.host, host(3));
-    first.origin.asked = Some(host(HERE));
+    first.origin.asked = Some(host(LOCAL_HOST));
     cluster.submit(first.clone());
     let plan = cluster.settle();
     assert!(plan.assignments.iter().all(|one| one.host == host(3)), "{plan:?}");
     for here in [Some(1), Some(2), Some(3), None] {
-        let (located, again) = look(&cluster, &asked, here, &all);
+        let (located, again) = run_locate(&cluster, &asked, here, &all);
         assert_eq!(
             (&again.origin.host, &again.deployments),
             (&host(3), &first.deployments),
@@ -392,10 +396,10 @@ fn a_revision_that_changes_nothing_about_data_stays_the_same() {
 }
 
 #[test]
-fn a_volume_that_docker_compose_made_is_used_where_it_is() {
+fn compose_volume_is_used_in_place() {
     let mut cluster = Cluster::new(3);
     let (_, settled) =
-        look(&cluster, &app(&[volume("data")]), Some(HERE), &found("shop_data", "3:a"));
+        run_locate(&cluster, &app(&[volume("data")]), Some(LOCAL_HOST), &found("shop_data", "3:a"));
     cluster.submit(settled);
     let plan = cluster.settle();
     assert_eq!(plan.pins["shop_data"], host(3));
@@ -403,7 +407,7 @@ fn a_volume_that_docker_compose_made_is_used_where_it_is() {
 }
 
 #[test]
-fn volumes_of_single_replicas_are_used_where_they_are() {
+fn per_replica_volumes_are_used_in_place() {
     let mut cluster = Cluster::new(3);
     let mut asked = app(&[volume("data")]);
     asked.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
@@ -417,7 +421,7 @@ fn volumes_of_single_replicas_are_used_where_they_are() {
         let places = &revision.deployments[&"notes".into()].placement.replica_data;
         places.iter().map(|(name, place)| (name.clone(), place.host.clone())).collect::<Vec<_>>()
     };
-    let (located, settled) = look(&cluster, &asked, Some(HERE), &all);
+    let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
     assert_eq!(located.unplaced, []);
     let expected = [("data-1".to_owned(), host(3)), ("data-2".to_owned(), host(1))];
     assert_eq!(places(&settled), expected);
@@ -429,11 +433,11 @@ fn volumes_of_single_replicas_are_used_where_they_are() {
         assert_eq!((&replica.host, &plan.pins[&name]), (&place, &place));
     }
     // Another `up` changes nothing.
-    assert_eq!(places(&look(&cluster, &asked, Some(HERE), &all).1).len(), 2);
+    assert_eq!(places(&run_locate(&cluster, &asked, Some(LOCAL_HOST), &all).1).len(), 2);
     // A silent host may have the third volume.
     cluster.kill(3);
     let silent = found("data-1", "3?");
-    let notes = notes_of(&look(&cluster, &asked, Some(HERE), &silent).0);
+    let notes = notes_of(&run_locate(&cluster, &asked, Some(LOCAL_HOST), &silent).0);
     assert!(
         notes.iter().any(|note| note.contains("service `notes-1` waits for `name3`")),
         "{notes:?}"
@@ -445,37 +449,37 @@ fn notes_of(located: &Located) -> Vec<String> {
 }
 
 #[test]
-fn without_a_host_of_its_own_the_command_needs_files_that_exist() {
+fn remote_client_requires_existing_files() {
     let cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes")]);
     for copies in ["2:a", "2:", "1: 2:a"] {
-        let (located, _) = look(&cluster, &asked, None, &found("/srv/notes", copies));
+        let (located, _) = run_locate(&cluster, &asked, None, &found("/srv/notes", copies));
         assert_eq!(located.data.values().next(), Some(&host(2)), "{copies}");
     }
-    let (located, _) = look(&cluster, &asked, None, &found("/srv/notes", ""));
+    let (located, _) = run_locate(&cluster, &asked, None, &found("/srv/notes", ""));
     let expected = "service `notes` mounts `/srv/notes`, which does not exist on any host";
     assert_eq!(located.unplaced[0].to_string(), expected);
     // Hosts may not be queried on behalf of a viewer.
-    let (located, _) = look(&cluster, &asked, None, &BTreeMap::new());
+    let (located, _) = run_locate(&cluster, &asked, None, &BTreeMap::new());
     assert_eq!(located, Located::default());
 }
 
 #[test]
-fn hosts_that_cannot_be_asked_are_named_once() {
+fn unreachable_hosts_are_reported_once() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes"), volume("data")]);
     let all = found("", "3?");
-    let (located, settled) = look(&cluster, &asked, Some(HERE), &all);
+    let (located, settled) = run_locate(&cluster, &asked, Some(LOCAL_HOST), &all);
     let expected = "`/srv/notes` and `shop_data` are not on any host that responded, and start \
                     empty; `name3` did not respond, and it may have the data";
     assert_eq!(located.notes.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
     cluster.submit(settled);
     cluster.settle();
-    assert_eq!(look(&cluster, &asked, Some(HERE), &all).0.notes, []);
+    assert_eq!(run_locate(&cluster, &asked, Some(LOCAL_HOST), &all).0.notes, []);
 }
 
 #[test]
-fn a_service_waits_for_a_dead_host_with_its_data() {
+fn service_waits_for_a_dead_host_with_its_data() {
     let mut cluster = Cluster::new(3);
     let asked = app(&[bind("/srv/notes")]);
     let mut before = asked.clone();
@@ -490,7 +494,8 @@ fn a_service_waits_for_a_dead_host_with_its_data() {
     assert_eq!(notes(&cluster, &asked, &found("", "3?")), [expected]);
     let mut decided = asked;
     decided.deployments.get_mut(&"notes".into()).unwrap().placement = on("name1");
-    let (located, settled) = look(&cluster, &decided, Some(HERE), &found("/srv/notes", "1: 3?"));
+    let (located, settled) =
+        run_locate(&cluster, &decided, Some(LOCAL_HOST), &found("/srv/notes", "1: 3?"));
     assert_eq!(located.unplaced, []);
     cluster.submit(Revision { sequence: 2, ..settled });
     let plan = cluster.settle();
@@ -498,13 +503,13 @@ fn a_service_waits_for_a_dead_host_with_its_data() {
 }
 
 fn notes(cluster: &Cluster, asked: &Revision, found: &BTreeMap<HostId, DataCopies>) -> Vec<String> {
-    let (located, _) = look(cluster, asked, Some(HERE), found);
+    let (located, _) = run_locate(cluster, asked, Some(LOCAL_HOST), found);
     let notes = located.notes.iter();
     notes.map(|note| format!("{note}: {}", note.hint().unwrap_or_default())).collect()
 }
 
 #[test]
-fn data_that_a_change_leaves_behind_is_named() {
+fn data_orphaned_by_a_change_is_reported() {
     let mut cluster = Cluster::new(3);
     let at = |mut mount: Mount| {
         mount.target = "/data".to_owned();
@@ -531,7 +536,7 @@ fn data_that_a_change_leaves_behind_is_named() {
 }
 
 #[test]
-fn the_data_of_a_project_with_another_name_is_named() {
+fn data_of_a_renamed_project_is_reported() {
     let mut cluster = Cluster::new(3);
     cluster.submit(app(&[volume("data")]));
     cluster.settle();

@@ -12,9 +12,10 @@ use crate::model::Moment;
 
 /// Interval between tests of a silent member's kernel. Short enough to notice a host that returns just before the
 /// timeout. A false timeout takes a dozen lost tests in a row.
-const KNOCK_EVERY: Duration = Duration::from_millis(250);
+const TCP_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between tests of a live member: if it responds, and if it is not known to.
-const KNOCK_AGAIN: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10));
+const LIVE_PROBE_INTERVALS: (Duration, Duration) =
+    (Duration::from_secs(60), Duration::from_secs(10));
 
 /// Silence of one member. While the member is alive, only `answered` is relevant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub(super) struct Silence {
 
 impl Silence {
     /// Creates the state for a member that has not been heard from yet.
-    pub(super) fn unheard(now: Moment, timing: &Timing) -> Self {
+    pub(super) fn never_seen(now: Moment, timing: &Timing) -> Self {
         Self { since: now, patience: timing.first_eviction, answered: None, next_knock: now }
     }
 
@@ -40,13 +41,13 @@ impl Silence {
     }
 
     /// This host was paused for this long, which does not count as silence.
-    pub(super) fn excuse(&mut self, now: Moment, late: Duration) {
+    pub(super) fn discount_stall(&mut self, now: Moment, late: Duration) {
         self.since = (self.since + late).min(now);
         self.answered = self.answered.map(|answered| (answered + late).min(now));
     }
 
     /// Processes the result of a test.
-    pub(super) fn handle_knock(&mut self, now: Moment, answered: bool, alive: bool) {
+    pub(super) fn handle_tcp_probe(&mut self, now: Moment, answered: bool, alive: bool) {
         if answered {
             self.answered = Some(now);
         } else if alive {
@@ -70,20 +71,20 @@ impl Silence {
     }
 
     /// Returns the time of the next test of a silent member, or `None` if its kernel is not known to respond.
-    pub(super) fn next_knock(&self) -> Option<Moment> {
+    pub(super) fn next_tcp_probe(&self) -> Option<Moment> {
         self.answered.map(|_| self.next_knock)
     }
 
     /// Returns true if a test is due now, and schedules the next one.
-    pub(super) fn knocks(&mut self, now: Moment, alive: bool) -> bool {
+    pub(super) fn poll_tcp_probe(&mut self, now: Moment, alive: bool) -> bool {
         // A missing response is only meaningful if the kernel responded before.
         if now < self.next_knock || (!alive && self.answered.is_none()) {
             return false;
         }
-        let (answers, unknown) = KNOCK_AGAIN;
+        let (answers, unknown) = LIVE_PROBE_INTERVALS;
         self.next_knock = now
             + match (alive, self.answered) {
-                (false, _) => KNOCK_EVERY,
+                (false, _) => TCP_PROBE_INTERVAL,
                 (true, Some(_)) => answers,
                 (true, None) => unknown,
             };

@@ -8,14 +8,14 @@ use crate::model::HostId;
 /// Updates to send with probes (SWIM 4.1). Those sent least often come first. Selecting a few must not require sorting
 /// all of them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Spread {
+pub(super) struct GossipQueue {
     /// How often each update still has to be sent.
     rides: BTreeMap<HostId, u32>,
     /// The same in sending order.
     order: BTreeSet<(Reverse<u32>, HostId)>,
 }
 
-impl Spread {
+impl GossipQueue {
     /// Schedules an update about `host` to be sent this many times.
     pub(super) fn insert(&mut self, host: &HostId, rides: u32) {
         self.remove(host);
@@ -64,8 +64,8 @@ mod tests {
     }
 
     #[test]
-    fn the_receiver_comes_first_then_what_was_told_least_often() {
-        let mut spread = Spread::default();
+    fn recipient_comes_first_then_least_sent_updates() {
+        let mut spread = GossipQueue::default();
         for (name, rides) in [("a", 1), ("b", 3), ("c", 2), ("d", 2)] {
             spread.insert(&host(name), rides);
         }
@@ -78,8 +78,8 @@ mod tests {
     }
 
     #[test]
-    fn something_newer_is_told_as_often_as_if_it_were_the_first() {
-        let mut spread = Spread::default();
+    fn newer_update_resets_the_transmit_count() {
+        let mut spread = GossipQueue::default();
         spread.insert(&host("a"), 1);
         spread.insert(&host("a"), 2);
         spread.insert(&host("b"), 2);

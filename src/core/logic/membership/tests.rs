@@ -13,7 +13,7 @@ fn number(host: &HostId) -> usize {
     host.as_str()[1..].parse().unwrap()
 }
 
-fn asks(outgoing: &Outgoing, whom: usize) -> bool {
+fn is_probe_to(outgoing: &Outgoing, whom: usize) -> bool {
     matches!(outgoing, Outgoing::Probe { to, .. } if number(to) == whom)
 }
 
@@ -66,7 +66,7 @@ impl Net {
             let (to, probe) = match outgoing {
                 Outgoing::Probe { to, probe, .. } => (number(&to), probe),
                 Outgoing::Knock { to, .. } => {
-                    let answered = self.answers(from, number(&to));
+                    let answered = self.is_reachable(from, number(&to));
                     let member = self.members.get_mut(&from).unwrap();
                     member.handle_knock(self.now, &to, answered);
                     continue;
@@ -83,7 +83,7 @@ impl Net {
         }
     }
 
-    fn answers(&self, from: usize, to: usize) -> bool {
+    fn is_reachable(&self, from: usize, to: usize) -> bool {
         let there = self.members.contains_key(&to) || self.stopped.contains_key(&to);
         there
             && !self.firewalled
@@ -128,14 +128,14 @@ impl Net {
         }
     }
 
-    fn seen(&self, by: usize, of: usize) -> Liveness {
+    fn liveness(&self, by: usize, of: usize) -> Liveness {
         self.members[&by].liveness(&id(of))
     }
 
     #[track_caller]
-    fn all_see(&self, of: usize, expected: Liveness) {
+    fn assert_liveness(&self, of: usize, expected: Liveness) {
         for by in self.members.keys().filter(|by| **by != of) {
-            assert_eq!(self.seen(*by, of), expected, "m{by} of m{of} at {:?}", self.now);
+            assert_eq!(self.liveness(*by, of), expected, "m{by} of m{of} at {:?}", self.now);
         }
     }
 
@@ -145,7 +145,7 @@ impl Net {
 }
 
 /// Member 2 reports it.
-fn tell(member: &mut Membership, now: Moment, news: &MemberNews) -> Vec<Outgoing> {
+fn gossip(member: &mut Membership, now: Moment, news: &MemberUpdate) -> Vec<Outgoing> {
     let mut out = Vec::new();
     member.hear_from(now, &id(2), address(2));
     member.handle_members(now, &id(2), address(2), std::slice::from_ref(news), &mut out);
@@ -156,24 +156,24 @@ fn tell(member: &mut Membership, now: Moment, news: &MemberNews) -> Vec<Outgoing
 fn members_find_each_other() {
     let net = Net::new(5);
     for of in 1..=5 {
-        net.all_see(of, Liveness::Alive);
+        net.assert_liveness(of, Liveness::Alive);
     }
 }
 
 #[test]
-fn a_host_without_power_is_dead_for_all_in_four_seconds_and_soon_given_up() {
+fn powered_off_host_is_dead_in_four_seconds_then_gone() {
     let mut net = Net::new(5);
     net.members.remove(&3);
     net.run(3_250);
     assert!(net.nobody_gave_up(3), "after 3.25 s");
     net.run(750);
-    net.all_see(3, Liveness::Dead);
+    net.assert_liveness(3, Liveness::Dead);
     net.run(500);
     assert!(net.all_gave_up(3), "after 4.5 s");
 }
 
 #[test]
-fn a_stopped_agent_whose_kernel_answers_is_given_up_after_eight_seconds() {
+fn stopped_agent_with_live_kernel_is_gone_after_eight_seconds() {
     for firewalled in [false, true] {
         let mut net = Net::with_firewall(5, firewalled);
         net.stop(3);
@@ -185,7 +185,7 @@ fn a_stopped_agent_whose_kernel_answers_is_given_up_after_eight_seconds() {
 }
 
 #[test]
-fn a_host_that_loses_power_while_its_agent_is_stopped_is_given_up_soon() {
+fn power_loss_with_a_stopped_agent_is_detected_quickly() {
     let mut net = Net::new(3);
     net.stop(3);
     net.run(2_000);
@@ -197,7 +197,7 @@ fn a_host_that_loses_power_while_its_agent_is_stopped_is_given_up_soon() {
 }
 
 #[test]
-fn a_cable_out_for_three_seconds_moves_nothing() {
+fn three_second_outage_causes_no_failover() {
     // At any moment of a round.
     for offset in (0..500).step_by(50) {
         let mut net = Net::new(3);
@@ -212,70 +212,70 @@ fn a_cable_out_for_three_seconds_moves_nothing() {
             net.run(50);
             assert!((1..=3).all(|of| net.nobody_gave_up(of)), "{elapsed} ms after {offset} ms");
         }
-        net.all_see(3, Liveness::Alive);
+        net.assert_liveness(3, Liveness::Alive);
     }
 }
 
 #[test]
-fn a_false_suspicion_is_refuted() {
+fn false_suspicion_is_refuted() {
     let mut net = Net::new(3);
     let before = net.incarnation(1, 3);
-    let news = MemberNews {
+    let news = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: before,
         liveness: Liveness::Suspect,
     };
     let now = net.now;
-    tell(net.members.get_mut(&1).unwrap(), now, &news);
-    assert_eq!(net.seen(1, 3), Liveness::Suspect);
+    gossip(net.members.get_mut(&1).unwrap(), now, &news);
+    assert_eq!(net.liveness(1, 3), Liveness::Suspect);
     net.run(1_500);
-    net.all_see(3, Liveness::Alive);
+    net.assert_liveness(3, Liveness::Alive);
     let told = net.members.get_mut(&3).unwrap();
-    let said = tell(told, now, &news);
-    let me = |news: &MemberNews| news.host == id(3) && news.incarnation > before;
+    let said = gossip(told, now, &news);
+    let me = |news: &MemberUpdate| news.host == id(3) && news.incarnation > before;
     let objects =
         |o: &Outgoing| matches!(o, Outgoing::Probe { probe, .. } if probe.news.iter().any(me));
-    assert!(said.iter().any(|o| asks(o, 2) && objects(o)), "it contradicts at once");
+    assert!(said.iter().any(|o| is_probe_to(o, 2) && objects(o)), "it contradicts at once");
     net.deliver(3, said);
     net.run(4_000);
     assert!(net.incarnation(1, 3) > before, "it contradicts with a higher incarnation");
 }
 
 #[test]
-fn that_others_call_a_member_dead_is_no_proof() {
+fn gossip_alone_does_not_mark_a_member_dead() {
     let mut net = Net::new(3);
-    let news = MemberNews {
+    let news = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: net.incarnation(1, 3),
         liveness: Liveness::Dead,
     };
     let now = net.now;
-    tell(net.members.get_mut(&1).unwrap(), now, &news);
-    assert_eq!(net.seen(1, 3), Liveness::Suspect);
+    gossip(net.members.get_mut(&1).unwrap(), now, &news);
+    assert_eq!(net.liveness(1, 3), Liveness::Suspect);
     net.run(1_000);
-    net.all_see(3, Liveness::Alive);
+    net.assert_liveness(3, Liveness::Alive);
 }
 
 #[test]
-fn a_suspect_is_asked_again_and_again_before_it_is_called_dead() {
+fn suspect_is_probed_repeatedly_before_it_is_declared_dead() {
     let mut net = Net::new(2);
     net.members.remove(&2);
     let mut n_asked = 0;
-    while net.seen(1, 2) != Liveness::Dead {
+    while net.liveness(1, 2) != Liveness::Dead {
         net.now = net.now + Duration::from_millis(50);
         let mut out = Vec::new();
-        let suspected = net.seen(1, 2) == Liveness::Suspect;
+        let suspected = net.liveness(1, 2) == Liveness::Suspect;
         net.members.get_mut(&1).unwrap().handle_timer(net.now, &mut out);
-        n_asked += out.iter().filter(|o| suspected && asks(o, 2)).count();
+        n_asked += out.iter().filter(|o| suspected && is_probe_to(o, 2)).count();
         assert!(net.now < Moment(20_000));
     }
     assert!(n_asked >= 5, "asked {n_asked} times");
 }
 
 #[test]
-fn a_cut_between_two_kills_nobody_when_a_third_sees_both() {
+fn indirect_probes_mask_a_partial_partition() {
     for both_ways in [false, true] {
         let mut net = Net::new(3);
         net.cut.insert((1, 2));
@@ -284,8 +284,8 @@ fn a_cut_between_two_kills_nobody_when_a_third_sees_both() {
         }
         for _ in 0..200 {
             net.run(100);
-            assert_ne!(net.seen(1, 2), Liveness::Dead, "both ways: {both_ways}");
-            assert_ne!(net.seen(2, 1), Liveness::Dead, "both ways: {both_ways}");
+            assert_ne!(net.liveness(1, 2), Liveness::Dead, "both ways: {both_ways}");
+            assert_ne!(net.liveness(2, 1), Liveness::Dead, "both ways: {both_ways}");
         }
         let reaches = |net: &Net| {
             [(1, 2), (2, 1), (1, 3), (3, 2)].map(|(by, of)| net.members[&by].reaches(&id(of)))
@@ -298,24 +298,24 @@ fn a_cut_between_two_kills_nobody_when_a_third_sees_both() {
 }
 
 #[test]
-fn a_member_comes_back_after_any_absence_with_a_new_incarnation() {
+fn member_rejoins_with_a_new_incarnation() {
     let mut net = Net::new(3);
     let before = net.incarnation(1, 3);
     net.members.remove(&3);
     net.run(20_000);
     net.now = net.now + Duration::from_secs(5 * 365 * 24 * 3600);
     net.run(3_000);
-    net.all_see(3, Liveness::Dead);
+    net.assert_liveness(3, Liveness::Dead);
     net.start(3, vec![1]);
     net.run(4_000);
-    net.all_see(3, Liveness::Alive);
+    net.assert_liveness(3, Liveness::Alive);
     assert!(net.incarnation(1, 3) > before);
     assert!(!net.members[&1].is_gone(&id(3)));
-    assert_eq!(net.seen(3, 2), Liveness::Alive, "it learns of those it did not know");
+    assert_eq!(net.liveness(3, 2), Liveness::Alive, "it learns of those it did not know");
 }
 
 #[test]
-fn a_removed_member_stays_removed() {
+fn removed_member_stays_removed() {
     let mut net = Net::new(3);
     net.members.get_mut(&1).unwrap().remove(&id(3));
     net.run(5_000);
@@ -328,57 +328,57 @@ fn a_removed_member_stays_removed() {
 }
 
 #[test]
-fn a_member_that_was_paused_blames_itself() {
+fn paused_member_does_not_suspect_others() {
     let mut net = Net::new(3);
     // Member 1 was paused for half a minute just after it started to suspect another one.
     let now = net.now;
-    let news = MemberNews {
+    let news = MemberUpdate {
         host: id(3),
         address: address(3),
         incarnation: net.incarnation(1, 3),
         liveness: Liveness::Suspect,
     };
     let member = net.members.get_mut(&1).unwrap();
-    tell(member, now, &news);
+    gossip(member, now, &news);
     net.now = now + Duration::from_secs(30);
     let mut out = Vec::new();
     net.members.get_mut(&1).unwrap().handle_timer(net.now, &mut out);
-    assert_ne!(net.seen(1, 3), Liveness::Dead);
+    assert_ne!(net.liveness(1, 3), Liveness::Dead);
     net.deliver(1, out);
-    assert_eq!(net.seen(1, 3), Liveness::Alive);
+    assert_eq!(net.liveness(1, 3), Liveness::Alive);
 }
 
 #[test]
-fn two_parts_that_called_each_other_dead_meet_again() {
+fn partition_heals_after_both_sides_are_declared_dead() {
     let mut net = Net::new(4);
     for (a, b) in [(1, 3), (1, 4), (2, 3), (2, 4)] {
         net.cut.insert((a, b));
         net.cut.insert((b, a));
     }
     net.run(30_000);
-    assert_eq!((net.seen(1, 3), net.seen(1, 2)), (Liveness::Dead, Liveness::Alive));
+    assert_eq!((net.liveness(1, 3), net.liveness(1, 2)), (Liveness::Dead, Liveness::Alive));
     net.cut.clear();
     net.run(4_000);
     for of in 1..=4 {
-        net.all_see(of, Liveness::Alive);
+        net.assert_liveness(of, Liveness::Alive);
     }
 }
 
 #[test]
-fn only_suspects_and_the_dead_are_news_once_all_others_know_who_lives() {
+fn only_suspect_and_dead_members_are_gossiped_after_convergence() {
     let mut member = Membership::new(id(1), address(1), Timing::default(), Rng::new(1));
     let news =
-        |n, liveness| MemberNews { host: id(n), address: address(n), incarnation: 1, liveness };
+        |n, liveness| MemberUpdate { host: id(n), address: address(n), incarnation: 1, liveness };
     for n in 2..9 {
-        tell(&mut member, Moment(1), &news(n, Liveness::Alive));
+        gossip(&mut member, Moment(1), &news(n, Liveness::Alive));
     }
-    tell(&mut member, Moment(1), &news(9, Liveness::Suspect));
-    let told = |member: &Membership| member.clone().pick_news(&id(9));
+    gossip(&mut member, Moment(1), &news(9, Liveness::Suspect));
+    let told = |member: &Membership| member.clone().pick_updates(&id(9));
     let summary = member.summary();
     // The second one has different information, so the count starts again.
     for (n, known) in [summary, !summary, summary, summary].into_iter().enumerate() {
         member.handle_agreement(known);
-        assert_eq!(told(&member).len(), NEWS_MAX, "after {} members", n + 1);
+        assert_eq!(told(&member).len(), UPDATES_MAX, "after {} members", n + 1);
     }
     member.handle_agreement(summary);
     assert_eq!(told(&member), [news(9, Liveness::Suspect)]);

@@ -45,7 +45,7 @@ pub fn host_form(name: &str) -> Option<String> {
 }
 
 /// Returns a service's name for use in derived names: unchanged if it is valid in DNS.
-pub(super) fn spoken(service: &ServiceName) -> Cow<'_, str> {
+pub(super) fn dns_safe_name(service: &ServiceName) -> Cow<'_, str> {
     match unresolvable(service.as_str()) {
         None => Cow::Borrowed(service.as_str()),
         Some(_) => host_form(service.as_str()).unwrap_or_default().into(),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_found_as_it_is_or_has_another_form() {
+    fn name_resolves_unchanged_or_has_a_hostname_form() {
         check("web", true, None);
         check("Web-1", true, None);
         check("my_service", true, Some("my-service"));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_that_begin_alike_stay_apart() {
+    fn long_names_with_a_common_prefix_stay_distinct() {
         let [one, two] = ["1", "2"].map(|end| host_form(&("x".repeat(80) + end)).unwrap());
         assert_eq!((one.len(), unresolvable(&one)), (63, None));
         assert_ne!(one, two);

@@ -57,7 +57,7 @@ fn default_scope() -> Scope {
 }
 
 #[test]
-fn a_port_is_found_by_its_number_at_every_ready_replica() {
+fn srv_records_list_every_ready_replica() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.networks = BTreeMap::from([(NetworkName::from("default"), Attachment::default())]);
@@ -84,7 +84,7 @@ fn a_port_is_found_by_its_number_at_every_ready_replica() {
 }
 
 #[test]
-fn every_form_of_a_name_is_answered() {
+fn every_form_of_a_name_resolves() {
     let cluster = cluster();
     let stable = cluster.current().addresses[0].address;
     let (one, two) = (address(&cluster, 1), address(&cluster, 2));
@@ -109,7 +109,7 @@ fn every_form_of_a_name_is_answered() {
 }
 
 #[test]
-fn only_containers_of_this_host_ask() {
+fn only_local_containers_are_clients() {
     let cluster = cluster();
     let here = cluster.current().assignments.iter().find(|a| a.host == host(1)).cloned().unwrap();
     let table = names(&cluster);
@@ -118,7 +118,7 @@ fn only_containers_of_this_host_ask() {
 }
 
 #[test]
-fn an_asker_sees_only_the_networks_it_is_on() {
+fn client_sees_only_its_networks() {
     let mut cluster = Cluster::new(1);
     let on = |networks: &[&str]| {
         let mut deployment = deployment("a", 1);
@@ -147,7 +147,7 @@ fn an_asker_sees_only_the_networks_it_is_on() {
 }
 
 #[test]
-fn without_a_service_address_the_name_answers_with_the_replicas() {
+fn headless_service_resolves_to_its_replicas() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.endpoint_mode = EndpointMode::Dnsrr;
@@ -159,7 +159,7 @@ fn without_a_service_address_the_name_answers_with_the_replicas() {
 }
 
 #[test]
-fn clients_stay_with_a_replica_of_those_services_that_ask_for_it() {
+fn client_affinity_applies_only_where_configured() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 2);
     web.affinity = Affinity::Client;
@@ -172,7 +172,7 @@ fn clients_stay_with_a_replica_of_those_services_that_ask_for_it() {
 }
 
 #[test]
-fn a_suspected_host_leaves_names_and_addresses_at_once_and_comes_back() {
+fn suspect_host_leaves_dns_and_endpoints_until_it_recovers() {
     let mut cluster = cluster();
     let there = cluster.current().assignments.iter().find(|a| a.host == host(2)).cloned().unwrap();
     let stable = cluster.current().addresses[0].address;
@@ -189,7 +189,7 @@ fn a_suspected_host_leaves_names_and_addresses_at_once_and_comes_back() {
 }
 
 #[test]
-fn connections_wait_for_a_silent_host_if_nobody_else_serves() {
+fn silent_host_keeps_its_endpoints_if_no_others_exist() {
     let mut cluster = cluster();
     let stable = cluster.current().addresses[0].address;
     let there = cluster.current().assignments.iter().find(|a| a.host == host(2)).cloned().unwrap();
@@ -204,7 +204,7 @@ fn connections_wait_for_a_silent_host_if_nobody_else_serves() {
 }
 
 #[test]
-fn what_is_not_ready_is_sent_nothing() {
+fn unready_replica_gets_no_traffic() {
     let mut cluster = cluster();
     cluster.report(|status| status.ready = status.replica.index == 2);
     let stable = cluster.current().addresses[0].address;
@@ -214,7 +214,7 @@ fn what_is_not_ready_is_sent_nothing() {
 }
 
 #[test]
-fn a_single_container_is_found_by_its_names_as_soon_as_it_runs() {
+fn container_names_resolve_as_soon_as_it_runs() {
     let mut cluster = cluster();
     cluster.report(|status| status.ready = false);
     let at = |cluster: &Cluster, name: &str| {
@@ -231,7 +231,7 @@ fn a_single_container_is_found_by_its_names_as_soon_as_it_runs() {
 }
 
 #[test]
-fn a_name_of_the_file_comes_before_that_of_a_container() {
+fn compose_name_takes_precedence_over_container_name() {
     let mut cluster = Cluster::new(1);
     cluster.submit(revision(1, &[("web", deployment("a", 1)), ("web-1", deployment("a", 1))]));
     cluster.settle();
@@ -242,7 +242,7 @@ fn a_name_of_the_file_comes_before_that_of_a_container() {
 }
 
 #[test]
-fn an_alias_is_found_on_the_network_that_has_it() {
+fn alias_resolves_only_on_its_network() {
     let mut cluster = Cluster::new(1);
     let on = |aliases: [&[&str]; 2]| {
         let mut deployment = deployment("a", 1);
@@ -271,7 +271,7 @@ fn an_alias_is_found_on_the_network_that_has_it() {
 }
 
 #[test]
-fn a_published_port_leads_to_all_replicas_or_to_those_of_its_host() {
+fn published_port_targets_all_or_only_local_replicas() {
     let cluster = cluster();
     let intent = network(&cluster);
     let endpoints = |port| {
@@ -326,7 +326,7 @@ fn neighbours() -> Cluster {
 }
 
 #[test]
-fn apps_on_a_common_network_know_each_other_there() {
+fn apps_on_a_shared_network_resolve_each_other() {
     let cluster = neighbours();
     let table = names(&cluster);
     let in_front = |app: &str| {
@@ -351,7 +351,7 @@ fn apps_on_a_common_network_know_each_other_there() {
 }
 
 #[test]
-fn packets_pass_within_a_common_network_and_no_other() {
+fn traffic_between_apps_needs_a_shared_network() {
     let networks = network(&neighbours()).networks;
     let set = |blocks: &[&str]| blocks.iter().map(|block| block.parse().unwrap()).collect();
     let expected: BTreeSet<BTreeSet<Ipv4Net>> = BTreeSet::from([
@@ -363,7 +363,7 @@ fn packets_pass_within_a_common_network_and_no_other() {
 }
 
 #[test]
-fn names_that_are_no_host_names_are_found_and_have_one_that_is() {
+fn invalid_hostnames_resolve_and_get_a_valid_alias() {
     let mut cluster = Cluster::new(1);
     let long = "x".repeat(70);
     let services = ["my_web", "api.v1", "a_b", "a.b", "c_d", "c-d", long.as_str()];
@@ -397,7 +397,7 @@ fn names_that_are_no_host_names_are_found_and_have_one_that_is() {
 }
 
 /// `web` with a static address, and `asker` with its own DNS servers.
-fn fixed() -> Cluster {
+fn with_static_address() -> Cluster {
     let mut cluster = cluster();
     let mut web = deployment("a", 1);
     let mut asker = deployment("a", 2);
@@ -416,8 +416,8 @@ fn fixed() -> Cluster {
 }
 
 #[test]
-fn an_address_of_the_file_leads_where_the_services_own_does() {
-    let cluster = fixed();
+fn static_address_routes_like_the_service_address() {
+    let cluster = with_static_address();
     let stable = cluster.current().addresses;
     let web = stable.iter().find(|item| item.service.as_str() == "web").unwrap();
     let here: Ipv4Net = "10.208.16.64/26".parse().unwrap();
@@ -426,8 +426,8 @@ fn an_address_of_the_file_leads_where_the_services_own_does() {
 }
 
 #[test]
-fn an_asker_has_its_own_name_servers_as_this_host_reaches_them() {
-    let cluster = fixed();
+fn custom_dns_servers_map_to_reachable_addresses() {
+    let cluster = with_static_address();
     let plan = cluster.current();
     let web = plan.addresses.iter().find(|item| item.service.as_str() == "web").unwrap();
     let expected: Vec<IpAddr> = vec![web.address.into(), "9.9.9.9".parse().unwrap()];
@@ -437,7 +437,7 @@ fn an_asker_has_its_own_name_servers_as_this_host_reaches_them() {
 }
 
 #[test]
-fn what_the_plan_has_no_more_asks_for_names_until_it_is_stopped() {
+fn terminating_replica_can_resolve_names_until_stopped() {
     let mut cluster = cluster();
     let mut plan = cluster.current();
     let at = plan.assignments.iter().position(|a| a.host == host(1)).unwrap();

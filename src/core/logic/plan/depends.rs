@@ -40,7 +40,7 @@ impl<'a> Planner<'a> {
         let status = |a: &Assignment| self.view.last_status(a);
         let phase = |a: &Assignment| status(a).map(|status| status.phase);
         let completed = |a: &Assignment| {
-            (a.done || phase(a) == Some(Phase::Completed)) && !self.runs_again(service, a)
+            (a.done || phase(a) == Some(Phase::Completed)) && !self.has_pending_rerun(service, a)
         };
         let is_current =
             |a: &Assignment| self.targets.get(service).is_none_or(|to| to.spec_hash == a.spec_hash);
@@ -63,7 +63,7 @@ impl<'a> Planner<'a> {
         let has_failed = !none && replicas().all(failed);
         let is_ill = !none && replicas().all(|a| failed(a) || ill(a));
         // An optional dependency may have failed, be unhealthy, or be unschedulable.
-        let excused = has_failed || is_ill || none && self.finds_no_place(service);
+        let excused = has_failed || is_ill || none && self.is_unschedulable(service);
         let until = match dependency.condition {
             _ if has_failed => format!("{until}; it failed"),
             Condition::Healthy if is_ill => format!("{until}; its health check fails"),
@@ -75,7 +75,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if the replicas of a service need action by a user.
-    fn finds_no_place(&self, service: &ServiceName) -> bool {
+    fn is_unschedulable(&self, service: &ServiceName) -> bool {
         let before = self.previous.iter().flat_map(|plan| &plan.waiting);
         let prefix = format!("{}/{service}/", self.app);
         let mut waiting = before.chain(&self.waiting).filter(|(name, _)| name.starts_with(&prefix));
@@ -83,7 +83,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the specs of dependencies with `restart: true` whose replicas all have the current spec.
-    pub(super) fn follows(&self, deployment: &Deployment) -> BTreeMap<ServiceName, String> {
+    pub(super) fn dependency_specs(
+        &self,
+        deployment: &Deployment,
+    ) -> BTreeMap<ServiceName, String> {
         let followed = deployment.depends_on.iter().filter(|(_, dependency)| dependency.restart);
         let specs =
             followed.filter_map(|(service, _)| Some((service.clone(), self.spec_of(service)?)));
@@ -109,7 +112,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the first dependency that the update of a deployment waits for: one that has to complete, such as a new
     /// migration, or one with `restart: true` that is being updated, so that the deployment is only replaced once.
-    pub(super) fn updated_before(&self, deployment: &Deployment) -> Option<Waiting> {
+    pub(super) fn blocking_dependency(&self, deployment: &Deployment) -> Option<Waiting> {
         let mut completing = deployment.depends_on.clone();
         completing.retain(|service, dependency| {
             dependency.condition == Condition::CompletedSuccessfully
@@ -126,9 +129,9 @@ impl<'a> Planner<'a> {
     }
 
     /// Marks the replicas of a service that were started with another spec of such a dependency.
-    pub(super) fn note_followed(&mut self, service: &ServiceName) {
+    pub(super) fn mark_outdated(&mut self, service: &ServiceName) {
         let Some(target) = self.targets.get(service) else { return };
-        let specs = self.follows(&target.deployment);
+        let specs = self.dependency_specs(&target.deployment);
         if specs.is_empty() {
             return;
         }
@@ -152,7 +155,7 @@ impl<'a> Planner<'a> {
         if going.is_empty() {
             return;
         }
-        let left = self.left_over();
+        let left = self.leftover_services();
         for assignment in going {
             let service = &assignment.replica.service;
             let status = self.view.status(assignment);
@@ -179,7 +182,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns removed services that still have containers on a host.
-    fn left_over(&self) -> BTreeSet<&'a ServiceName> {
+    fn leftover_services(&self) -> BTreeSet<&'a ServiceName> {
         let is_left = |status: &ReplicaStatus| {
             status.replica.app == *self.app
                 && status.container.is_some()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use super::brake::mass_failure;
-use super::first::{self, FirstSteps};
+use super::first::{self, OneTimeInit};
 use super::gang::gang_of;
 use crate::logic::schedule::{self, Request};
 use crate::logic::targets::Target;
@@ -99,12 +99,12 @@ impl<'a> Planner<'a> {
                 self.waiting.insert(replica.to_string(), waiting);
                 return;
             }
-            if self.first_steps(&replica, target) == FirstSteps::Wait {
+            if self.one_time_init(&replica, target) == OneTimeInit::Wait {
                 self.waiting.insert(replica.to_string(), first::waiting(service));
                 return;
             }
             taken.insert(index);
-            self.put(&replica, target, host.clone());
+            self.assign_to(&replica, target, host.clone());
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::model::{Assignment, Phase, ReplicaId, ServiceName, Waiting};
 
 /// State of the one-time init containers for a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FirstSteps {
+pub(super) enum OneTimeInit {
     /// There are none, or they have completed.
     Done,
     /// This replica runs them.
@@ -24,7 +24,7 @@ pub(super) fn waiting(service: &ServiceName) -> Waiting {
 
 impl Planner<'_> {
     /// Returns the state for a replica that is about to be placed with a spec.
-    pub(super) fn first_steps(&self, replica: &ReplicaId, target: &Target<'_>) -> FirstSteps {
+    pub(super) fn one_time_init(&self, replica: &ReplicaId, target: &Target<'_>) -> OneTimeInit {
         // Companions run theirs on the same host as their leader.
         let companions = target.revision.companions(&replica.service).iter();
         let mut pod = companions.chain([&replica.service]);
@@ -33,7 +33,7 @@ impl Planner<'_> {
             deployment.is_some_and(|one| one.container.hooks.has_common_steps())
         };
         if !pod.any(has_common_steps) {
-            return FirstSteps::Done;
+            return OneTimeInit::Done;
         }
         let others = self.of_service(&replica.service);
         let others =
@@ -41,11 +41,11 @@ impl Planner<'_> {
         let others: Vec<&Assignment> = others.collect();
         let is_led = others.iter().any(|other| other.leads);
         if others.iter().any(|other| self.has_started(other)) {
-            FirstSteps::Done
+            OneTimeInit::Done
         } else if is_led {
-            FirstSteps::Wait
+            OneTimeInit::Wait
         } else {
-            FirstSteps::Lead
+            OneTimeInit::Lead
         }
     }
 

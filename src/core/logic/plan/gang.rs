@@ -15,10 +15,10 @@ use crate::model::{
 };
 
 /// Number of failed attempts to create a container after which a member counts as failed; takes about half a minute.
-const TRIES: u32 = 8;
+const CREATE_ATTEMPTS_MAX: u32 = 8;
 
 /// Index under which a gang's waiting time is recorded. No replica has this number.
-pub(in crate::logic) const WHOLE: u32 = 0;
+pub(in crate::logic) const GANG_INDEX: u32 = 0;
 
 /// Returns the gang of a deployment and its number of members.
 pub fn gang_of(deployment: &Deployment) -> Option<(&Gang, u32)> {
@@ -51,7 +51,7 @@ pub fn environment(
 }
 
 /// State of a member.
-enum Fate {
+enum MemberState {
     Well,
     Over,
     /// It has failed, with the reason.
@@ -99,26 +99,27 @@ impl Planner<'_> {
                     self.keep_member(member, target);
                 }
             }
-            GangStage::Running => self.watch_gang(&mut state, members, target),
+            GangStage::Running => self.check_gang(&mut state, members, target),
         }
         state
     }
 
     /// Checks the members of a running gang.
-    fn watch_gang(&mut self, state: &mut GangState, members: Vec<Assignment>, target: &Target<'_>) {
-        let fates: Vec<Fate> = members.iter().map(|member| self.fate(member)).collect();
+    fn check_gang(&mut self, state: &mut GangState, members: Vec<Assignment>, target: &Target<'_>) {
+        let fates: Vec<MemberState> =
+            members.iter().map(|member| self.member_state(member)).collect();
         let failed = fates.iter().find_map(|fate| match fate {
-            Fate::Failed(words) => Some(words.clone()),
-            Fate::Well | Fate::Over | Fate::Lost(_) => None,
+            MemberState::Failed(message) => Some(message.clone()),
+            MemberState::Well | MemberState::Over | MemberState::Lost(_) => None,
         });
         let lost = fates.iter().find_map(|fate| match fate {
-            Fate::Lost(words) => Some(words.clone()),
-            Fate::Well | Fate::Over | Fate::Failed(_) => None,
+            MemberState::Lost(message) => Some(message.clone()),
+            MemberState::Well | MemberState::Over | MemberState::Failed(_) => None,
         });
-        let n_over = fates.iter().filter(|fate| matches!(fate, Fate::Over)).count();
-        if let Some(words) = failed {
+        let n_over = fates.iter().filter(|fate| matches!(fate, MemberState::Over)).count();
+        if let Some(message) = failed {
             state.failures += 1;
-            state.reason = Some(words);
+            state.reason = Some(message);
             let most = match target.deployment.restart {
                 RestartPolicy::OnFailure { max_attempts } => max_attempts,
                 RestartPolicy::Never => Some(0),
@@ -131,15 +132,16 @@ impl Planner<'_> {
             state.stage = GangStage::Failed;
             for (member, fate) in members.into_iter().zip(&fates) {
                 // A completed member is kept for its logs; the others cannot continue without it.
-                let (done, failed) = (matches!(fate, Fate::Over), matches!(fate, Fate::Failed(_)));
+                let (done, failed) =
+                    (matches!(fate, MemberState::Over), matches!(fate, MemberState::Failed(_)));
                 if done || failed {
                     self.keep_member(Assignment { done, failed, ..member }, target);
                 }
             }
             return;
         }
-        if let Some(words) = lost {
-            (state.stage, state.reason) = (GangStage::Waiting, Some(words));
+        if let Some(message) = lost {
+            (state.stage, state.reason) = (GangStage::Waiting, Some(message));
             return;
         }
         let is_done = n_over == members.len();
@@ -152,30 +154,32 @@ impl Planner<'_> {
         }
     }
 
-    fn fate(&self, member: &Assignment) -> Fate {
+    fn member_state(&self, member: &Assignment) -> MemberState {
         let name = format!("rank {}", member.replica.index.saturating_sub(1));
         let status = self.view.last_status(member);
         if member.done || status.is_some_and(|status| status.phase == Phase::Completed) {
-            return Fate::Over;
+            return MemberState::Over;
         }
         let words = |status: &ReplicaStatus, otherwise: &str| {
             let why = status.reason.as_deref().unwrap_or(otherwise);
             format!("{name} failed: {why}")
         };
         if let Some(status) = status {
-            let cannot = status.failures >= TRIES;
+            let cannot = status.failures >= CREATE_ATTEMPTS_MAX;
             if status.phase == Phase::Failed && (status.exit_code.is_some() || cannot) {
-                return Fate::Failed(words(status, "it ended"));
+                return MemberState::Failed(words(status, "it ended"));
             }
         }
         if self.view.is_gone(&member.host) {
-            return Fate::Lost(format!("the host of {name} is dead"));
+            return MemberState::Lost(format!("the host of {name} is dead"));
         }
         let highest = self.highest.get(&member.replica).copied().unwrap_or_default();
         if highest > member.generation {
-            return Fate::Lost(format!("{name} was started on the other side of a partition"));
+            return MemberState::Lost(format!(
+                "{name} was started on the other side of a partition"
+            ));
         }
-        Fate::Well
+        MemberState::Well
     }
 
     fn keep_member(&mut self, mut member: Assignment, target: &Target<'_>) {
@@ -195,21 +199,21 @@ impl Planner<'_> {
             GangStage::Running | GangStage::Done => return,
             GangStage::Failed => {
                 let reason = state.reason.clone().unwrap_or_default();
-                self.all_wait(&replicas, &Waiting::GangFailed { reason });
+                self.mark_all_waiting(&replicas, &Waiting::GangFailed { reason });
                 return;
             }
             GangStage::Waiting | GangStage::TimedOut => {}
         }
         let unmet = self.unmet(&target.deployment.depends_on, None);
         if let Some(waiting) = unmet.or_else(|| self.over_limit(&replicas, target)) {
-            return self.all_wait(&replicas, &waiting);
+            return self.mark_all_waiting(&replicas, &waiting);
         }
         let mut statuses = self.view.statuses();
         let is_left = statuses.any(|(_, status)| {
             status.replica.app == *self.app && status.replica.service == *service
         });
         if is_left {
-            return self.all_wait(&replicas, &Waiting::GangLeaves);
+            return self.mark_all_waiting(&replicas, &Waiting::GangLeaves);
         }
         let waiting = match state.stage {
             GangStage::TimedOut => Err((0, BTreeMap::new())),
@@ -227,24 +231,24 @@ impl Planner<'_> {
         };
         let limit = gang_of(&target.deployment).and_then(|(gang, _)| gang.timeout_ms);
         if let Some(limit) = limit.map(Duration::from_millis) {
-            let whole = self.replica(service, WHOLE);
+            let whole = self.replica(service, GANG_INDEX);
             let left = limit.saturating_sub(self.view.waited_for(&whole));
             if left.is_zero() {
                 state.stage = GangStage::TimedOut;
             } else {
-                self.look_again(left);
+                self.replan_after(left);
             }
             if state.stage == GangStage::TimedOut {
                 let seconds = limit.as_secs();
-                self.all_wait(&replicas, &Waiting::GangTimedOut { seconds });
+                self.mark_all_waiting(&replicas, &Waiting::GangTimedOut { seconds });
                 self.gangs.insert(service.clone(), state);
                 return;
             }
         }
-        self.all_wait(&replicas, &Waiting::Gang { fit, of: size, rejected });
+        self.mark_all_waiting(&replicas, &Waiting::Gang { fit, of: size, rejected });
     }
 
-    fn all_wait(&mut self, replicas: &[ReplicaId], waiting: &Waiting) {
+    fn mark_all_waiting(&mut self, replicas: &[ReplicaId], waiting: &Waiting) {
         for replica in replicas.iter().filter(|one| !self.assignments.contains_key(*one)) {
             self.waiting.insert(replica.to_string(), waiting.clone());
         }

@@ -12,13 +12,13 @@ use crate::model::{Assignment, Deployment, Liveness, Phase, Replicas, RestartPol
 
 /// How long the engine of a live host may be unavailable before its stopped replicas move to other hosts: the same as
 /// for a hanging agent.
-const ENGINE_AWAY_MAX: Duration = Duration::from_secs(8);
+const ENGINE_DOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Planner<'_> {
     /// Keeps replicas on their host if they may stay there.
     pub(super) fn keep(&mut self) {
-        self.recall_setbacks();
-        let stays = self.give_up_moves();
+        self.load_move_backoffs();
+        let stays = self.cancel_failed_moves();
         let survivors = self.survivors();
         for assignment in self.previous.map(|plan| plan.assignments.as_slice()).unwrap_or_default()
         {
@@ -32,7 +32,7 @@ impl Planner<'_> {
             {
                 continue;
             }
-            let assignment = match self.is_overtaken(assignment, target) {
+            let assignment = match self.is_superseded(assignment, target) {
                 false => assignment,
                 true => match self.successor_of(assignment, target) {
                     Some(successor) => successor,
@@ -55,9 +55,9 @@ impl Planner<'_> {
             let back = back.map(|back| Assignment { outgoing: false, ..back });
             let assignment = back.as_ref().unwrap_or(assignment);
             let survivor = survivors.get(&assignment.replica).copied();
-            let mut kept = self.settle_conflict(assignment, survivor, target);
-            self.note_end(&mut kept, target);
-            if self.must_leave(&kept, target) {
+            let mut kept = self.resolve_conflict(assignment, survivor, target);
+            self.record_exit(&mut kept, target);
+            if self.must_evict(&kept, target) {
                 self.away.push(kept);
                 continue;
             }
@@ -73,19 +73,19 @@ impl Planner<'_> {
             self.load.add(&kept.host, &kept.replica, &target.deployment, &kept.devices);
             self.assignments.insert(kept.replica.clone(), kept);
         }
-        self.welcome_back(&survivors);
-        self.note_away(&survivors);
+        self.restore_survivors(&survivors);
+        self.record_unreachable(&survivors);
     }
 
     /// Records that a replica has exited permanently, so that it does not run again whatever happens to its host, and
     /// whether a user requests a retry.
-    fn note_end(&mut self, kept: &mut Assignment, target: &Target<'_>) {
+    fn record_exit(&mut self, kept: &mut Assignment, target: &Target<'_>) {
         if target.deployment.restart == RestartPolicy::Always {
             (kept.done, kept.failed) = (false, false);
             return;
         }
         let last = self.view.last_status(kept);
-        if self.is_asked_again(kept, last) {
+        if self.has_pending_restart(kept, last) {
             return;
         }
         kept.done |= last.is_some_and(|status| status.phase == Phase::Completed);
@@ -106,14 +106,14 @@ impl Planner<'_> {
     /// its other side. If our copy serves with the current spec, it stays, and the other one is removed. Otherwise, the
     /// other one takes precedence if it has the current spec, or the replica is replaced with an even higher
     /// generation.
-    fn settle_conflict(
+    fn resolve_conflict(
         &mut self,
         ours: &Assignment,
         survivor: Option<&Assignment>,
         target: &Target<'_>,
     ) -> Assignment {
         if let Some(survivor) = survivor.filter(|survivor| self.replaces(survivor, ours, target)) {
-            self.give_up_later(survivor);
+            self.drop_newer_copies(survivor);
             return survivor.clone();
         }
         let theirs = self
@@ -124,7 +124,7 @@ impl Planner<'_> {
             .max_by_key(|theirs| theirs.generation);
         let highest = self.highest.get(&ours.replica).copied().unwrap_or_default();
         if ours.spec_hash == target.spec_hash && self.view.is_up(ours) && !ours.is_over() {
-            self.give_up_later(ours);
+            self.drop_newer_copies(ours);
             return ours.clone();
         }
         if let Some(theirs) = theirs.filter(|theirs| theirs.generation > ours.generation) {
@@ -141,7 +141,7 @@ impl Planner<'_> {
                 && theirs.host == ours.host
                 && theirs.spec_hash != ours.spec_hash
         });
-        if highest > ours.generation.max(self.given_up_of(&ours.replica)) || clash {
+        if highest > ours.generation.max(self.cancelled_generation(&ours.replica)) || clash {
             self.stale.insert(ours.replica.clone());
         }
         ours.clone()
@@ -149,7 +149,7 @@ impl Planner<'_> {
 
     /// Returns true if a replica has to leave its host immediately: the host is dead, no data ties the replica to it,
     /// and it cannot become a second writer. Leaving a drained host works like an update instead.
-    fn must_leave(&mut self, assignment: &Assignment, target: &Target<'_>) -> bool {
+    fn must_evict(&mut self, assignment: &Assignment, target: &Target<'_>) -> bool {
         let deployment = &target.deployment;
         let host = self.view.hosts.get(&assignment.host);
         // A completed one-shot is not run again because its host died. For global services, other hosts have replicas
@@ -160,7 +160,7 @@ impl Planner<'_> {
         let dead = self.view.liveness(&assignment.host) == Liveness::Dead;
         let unfit = |host| schedule::unfit(deployment, &assignment.host, host).is_some();
         let unwanted = host.is_some_and(unfit);
-        let cramped = !dead && !unwanted && self.is_better_off(assignment, deployment);
+        let cramped = !dead && !unwanted && self.should_relocate(assignment, deployment);
         let stranded = !dead && self.is_stranded(assignment, deployment);
         if !dead && !unwanted && !cramped && !stranded {
             return false;
@@ -201,24 +201,28 @@ impl Planner<'_> {
         if !host.facts.engine_version.is_empty() || phase == Some(Phase::Running) {
             return false;
         }
-        let left = ENGINE_AWAY_MAX.saturating_sub(self.view.engine_away_for(&assignment.host));
+        let left = ENGINE_DOWN_TIMEOUT.saturating_sub(self.view.engine_away_for(&assignment.host));
         if !left.is_zero() {
-            self.look_again(left);
+            self.replan_after(left);
             return false;
         }
-        schedule::has_room_elsewhere(own_place(assignment, deployment), self.view, &self.load)
+        schedule::has_room_elsewhere(
+            in_place_request(assignment, deployment),
+            self.view,
+            &self.load,
+        )
     }
 
     /// Returns true if another host is suitable, and the replica's own has a full disk or a port conflict, or is
     /// shutting down.
-    fn is_better_off(&self, assignment: &Assignment, deployment: &Deployment) -> bool {
+    fn should_relocate(&self, assignment: &Assignment, deployment: &Deployment) -> bool {
         let host = self.view.hosts.get(&assignment.host);
         let full = host.is_some_and(|host| host.facts.disk_full);
         let lost = host.is_some_and(|host| schedule::lost_port(deployment, host).is_some());
         let fails = self.view.status(assignment).is_some_and(|status| {
             status.failures > 0 && !matches!(status.phase, Phase::Running | Phase::Completed)
         });
-        let request = own_place(assignment, deployment);
+        let request = in_place_request(assignment, deployment);
         let is_evicted = host.is_some_and(|host| host.facts.boot.shutting_down)
             && shutdown::may_move(self.view, assignment, deployment);
         (full && fails || lost || is_evicted)
@@ -227,7 +231,7 @@ impl Planner<'_> {
 }
 
 /// Returns a request for the replica's current host.
-fn own_place<'a>(assignment: &'a Assignment, deployment: &'a Deployment) -> Request<'a> {
+fn in_place_request<'a>(assignment: &'a Assignment, deployment: &'a Deployment) -> Request<'a> {
     let (replica, current) = (&assignment.replica, Some(&assignment.host));
     Request { replica, deployment, pinned: None, current }
 }

@@ -10,7 +10,7 @@ use crate::model::{ReplicaId, SealedRevision, ServiceName, Size, Sizing, Waiting
 
 /// Tracks each replica's usage of the project's limits.
 #[derive(Debug, Clone)]
-pub(super) struct Ledger {
+pub(super) struct QuotaUsage {
     quota: Quota,
     sizes: BTreeMap<ServiceName, Size>,
     /// Cost of each replica with its companions. During an update, the higher of the old and new cost.
@@ -18,7 +18,7 @@ pub(super) struct Ledger {
     total: Cost,
 }
 
-impl Ledger {
+impl QuotaUsage {
     /// Returns the cost of a replica of a service with its companions, or `None` if there is no such service.
     fn pod(&self, revision: &SealedRevision, service: &ServiceName) -> Option<Cost> {
         let members = revision.companions(service).iter().chain([service]);
@@ -36,13 +36,13 @@ impl Ledger {
 
     /// Returns how much the total grows if `replica` is started or replaced with the given `cost`.
     fn growth(&self, replica: &ReplicaId, cost: Cost) -> Cost {
-        cost.with(self.costs.get(replica).copied().unwrap_or_default(), u64::saturating_sub)
+        cost.zip_with(self.costs.get(replica).copied().unwrap_or_default(), u64::saturating_sub)
     }
 
     fn add(&mut self, replica: &ReplicaId, cost: Cost) {
-        self.total = self.total.with(self.growth(replica, cost), u64::saturating_add);
+        self.total = self.total.zip_with(self.growth(replica, cost), u64::saturating_add);
         let known = self.costs.entry(replica.clone()).or_default();
-        *known = known.with(cost, u64::max);
+        *known = known.zip_with(cost, u64::max);
     }
 
     /// Counts a replica that was placed.
@@ -53,11 +53,12 @@ impl Ledger {
 
 impl Planner<'_> {
     /// Counts the replicas that stay, those that were lost with their host, and unfinished runs.
-    pub(super) fn open_ledger(&mut self, sizes: &BTreeMap<ServiceName, Sizing>) {
+    pub(super) fn init_quota_usage(&mut self, sizes: &BTreeMap<ServiceName, Sizing>) {
         let state = self.view.state;
         let Some(quota) = Quota::of(state, self.app) else { return };
         let sizes = sizes.iter().map(|(service, sizing)| (service.clone(), sizing.size)).collect();
-        let mut ledger = Ledger { quota, sizes, costs: BTreeMap::new(), total: Cost::default() };
+        let mut ledger =
+            QuotaUsage { quota, sizes, costs: BTreeMap::new(), total: Cost::default() };
         for copy in self.assignments.values().chain(&self.outgoing).chain(&self.away) {
             let service = &copy.replica.service;
             let revision = state.revision(self.app, &copy.revision);

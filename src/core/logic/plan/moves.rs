@@ -9,16 +9,16 @@ use super::Planner;
 use super::rollout_health::failure;
 use crate::logic::targets::Target;
 use crate::model::{
-    Assignment, Generation, HostId, Liveness, ReplicaId, ServiceName, Setback, Waiting,
+    Assignment, Generation, HostId, Liveness, MoveBackoff, ReplicaId, ServiceName, Waiting,
 };
 
 /// Time limit for a move: the same as the progress deadline of a Kubernetes Deployment.
-const MOVE_MAX: Duration = Duration::from_secs(600);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl<'a> Planner<'a> {
     /// Loads failed moves from the previous plan. Drops those that no longer apply: the service runs there now, has
     /// another spec, or the host is gone.
-    pub(super) fn recall_setbacks(&mut self) {
+    pub(super) fn load_move_backoffs(&mut self) {
         let Some(previous) = self.previous else { return };
         for (service, hosts) in &previous.setbacks {
             let Some(target) = self.targets.get(service) else { continue };
@@ -39,7 +39,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Removes the copies of failed moves. Returns their replicas.
-    pub(super) fn give_up_moves(&mut self) -> BTreeSet<&'a ReplicaId> {
+    pub(super) fn cancel_failed_moves(&mut self) -> BTreeSet<&'a ReplicaId> {
         let mut given_up = BTreeSet::new();
         for (new, old) in self.previous.into_iter().flat_map(|plan| plan.moves()) {
             let is_alone = self.previous.is_some_and(|p| p.of_replica(&new.replica).len() == 2);
@@ -47,7 +47,7 @@ impl<'a> Planner<'a> {
             if !is_alone || !serves || self.view.is_up(new) {
                 continue;
             }
-            let Some(reason) = self.why_failed(new) else { continue };
+            let Some(reason) = self.move_failure(new) else { continue };
             let companions: Vec<Assignment> = self.view.companions(new).collect();
             for one in companions.iter().chain([new]) {
                 let of_service = self.given_up.entry(one.replica.service.clone()).or_default();
@@ -55,7 +55,7 @@ impl<'a> Planner<'a> {
             }
             let hosts = self.setbacks.entry(new.replica.service.clone()).or_default();
             let before = hosts.get(&new.host).map_or(0, |setback| setback.times);
-            let setback = Setback {
+            let setback = MoveBackoff {
                 index: new.replica.index,
                 spec_hash: new.spec_hash.clone(),
                 times: before.saturating_add(1),
@@ -64,12 +64,12 @@ impl<'a> Planner<'a> {
             hosts.insert(new.host.clone(), setback);
             given_up.insert(&new.replica);
         }
-        self.shun();
+        self.apply_move_backoffs();
         given_up
     }
 
     /// Returns why a moved replica or a companion has failed, or `None` if it may still become ready.
-    fn why_failed(&mut self, new: &Assignment) -> Option<String> {
+    fn move_failure(&mut self, new: &Assignment) -> Option<String> {
         // Failures of a dead host do not count, as its replicas move anyway.
         if self.view.liveness(&new.host) == Liveness::Dead {
             return None;
@@ -80,16 +80,16 @@ impl<'a> Planner<'a> {
         if let Some(reason) = statuses.find_map(failure) {
             return Some(reason);
         }
-        let left = MOVE_MAX.saturating_sub(self.view.moving_for(new));
+        let left = MOVE_TIMEOUT.saturating_sub(self.view.moving_for(new));
         if left.is_zero() {
-            return Some(format!("was not ready after {} min", MOVE_MAX.as_secs() / 60));
+            return Some(format!("was not ready after {} min", MOVE_TIMEOUT.as_secs() / 60));
         }
-        self.look_again(left);
+        self.replan_after(left);
         None
     }
 
     /// Makes hosts with a failed move the last choice for the duration of their pause.
-    fn shun(&mut self) {
+    fn apply_move_backoffs(&mut self) {
         let mut soonest: Option<Duration> = None;
         for (service, hosts) in &self.setbacks {
             for (host, setback) in hosts {
@@ -103,22 +103,22 @@ impl<'a> Planner<'a> {
             }
         }
         if let Some(left) = soonest {
-            self.look_again(left);
+            self.replan_after(left);
         }
     }
 
     /// Returns true if a service may currently not move to a host.
-    pub(super) fn is_shunned(&self, service: &ServiceName, host: &HostId) -> bool {
+    pub(super) fn in_move_backoff(&self, service: &ServiceName, host: &HostId) -> bool {
         self.load.shuns(&self.replica(service, 0), host)
     }
 
     /// Reverts the assignment of a replica to a host if it is healthy elsewhere and failed to start on that host
     /// before. Returns whether it did.
-    pub(super) fn is_not_to_move(&mut self, old: &Assignment, target: &Target<'_>) -> bool {
+    pub(super) fn revert_blocked_move(&mut self, old: &Assignment, target: &Target<'_>) -> bool {
         let Some(new) = self.assignments.get(&old.replica) else { return false };
         let service = &old.replica.service;
         let is_move = new.spec_hash == old.spec_hash && new.host != old.host;
-        if !is_move || !self.is_shunned(service, &new.host) {
+        if !is_move || !self.in_move_backoff(service, &new.host) {
             return false;
         }
         let new = new.clone();
@@ -133,7 +133,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the generation of a cancelled move if it is higher than the current one.
-    pub(super) fn given_up_of(&self, replica: &ReplicaId) -> Generation {
+    pub(super) fn cancelled_generation(&self, replica: &ReplicaId) -> Generation {
         let of_service = self.given_up.get(&replica.service);
         let generation = of_service.and_then(|of_service| of_service.get(&replica.index));
         generation.copied().unwrap_or_default()
@@ -141,7 +141,7 @@ impl<'a> Planner<'a> {
 }
 
 /// Drops the generations of cancelled moves once their replicas have higher ones or were removed.
-pub(super) fn forget_given_up(
+pub(super) fn prune_cancelled(
     given_up: &mut BTreeMap<ServiceName, BTreeMap<u32, Generation>>,
     there: &[Assignment],
 ) {

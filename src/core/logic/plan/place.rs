@@ -1,7 +1,7 @@
 //! Assigns a replica to the best host, with a new generation.
 
 use super::Planner;
-use super::first::{self, FirstSteps};
+use super::first::{self, OneTimeInit};
 use crate::logic::schedule::{self, Ranking, Rejections, Request};
 use crate::logic::targets::Target;
 use crate::model::{
@@ -18,7 +18,7 @@ impl<'a> Planner<'a> {
         current: Option<&HostId>,
     ) -> bool {
         let deployment = &*target.deployment;
-        if self.first_steps(replica, target) == FirstSteps::Wait {
+        if self.one_time_init(replica, target) == OneTimeInit::Wait {
             self.waiting.insert(replica.to_string(), first::waiting(&replica.service));
             return false;
         }
@@ -32,8 +32,8 @@ impl<'a> Planner<'a> {
             (Replicas::Global, None) => Vec::new(),
             (Replicas::Count(_), current) => {
                 let pins = self.pins_for(replica, target);
-                let stays =
-                    current.filter(|host| pins.is_empty() && self.stays(replica, target, host));
+                let stays = current
+                    .filter(|host| pins.is_empty() && self.stays_on_host(replica, target, host));
                 stays.map_or(pins, |host| vec![(String::new(), host.clone())])
             }
         };
@@ -60,7 +60,7 @@ impl<'a> Planner<'a> {
         match placed {
             Ok(host) => {
                 self.pin_replica_data(replica.index, target, host);
-                self.put(replica, target, host.clone());
+                self.assign_to(replica, target, host.clone());
                 true
             }
             Err(rejections) => {
@@ -71,7 +71,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a replica has anonymous volumes on a host, and its successor can run there.
-    fn stays(&self, replica: &ReplicaId, target: &Target<'_>, host: &HostId) -> bool {
+    fn stays_on_host(&self, replica: &ReplicaId, target: &Target<'_>, host: &HostId) -> bool {
         let mut there = self.view.statuses_of(host).filter(|status| status.replica == *replica);
         let deployment = &*target.deployment;
         let request = Request { replica, deployment, pinned: Some(host), current: Some(host) };
@@ -84,7 +84,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a replica has anonymous volumes. Only a successor on the same host gets their data.
-    pub(super) fn has_own_data(&self, assignment: &Assignment) -> bool {
+    pub(super) fn has_anonymous_volumes(&self, assignment: &Assignment) -> bool {
         self.view.status(assignment).is_some_and(|status| status.own_data)
     }
 
@@ -110,7 +110,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Assigns a replica to a suitable host.
-    pub(super) fn put(&mut self, replica: &ReplicaId, target: &Target<'_>, host: HostId) {
+    pub(super) fn assign_to(&mut self, replica: &ReplicaId, target: &Target<'_>, host: HostId) {
         self.n_placed += 1;
         if let Some(ledger) = &mut self.ledger {
             ledger.count(replica, target);
@@ -129,8 +129,8 @@ impl<'a> Planner<'a> {
             outgoing: false,
             done: false,
             devices,
-            leads: self.first_steps(replica, target) == FirstSteps::Lead,
-            follows: self.follows(&target.deployment),
+            leads: self.one_time_init(replica, target) == OneTimeInit::Lead,
+            follows: self.dependency_specs(&target.deployment),
             failed: false,
             reload: None,
         };

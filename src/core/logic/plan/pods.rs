@@ -39,7 +39,7 @@ impl Planner<'_> {
                 own.done =
                     before.is_some_and(|before| before.done) || last == Some(Phase::Completed);
                 if before.is_none()
-                    && let Some(waiting) = self.waits(leader, &own)
+                    && let Some(waiting) = self.wait_reason(leader, &own)
                 {
                     self.waiting.insert(own.replica.to_string(), waiting);
                     continue;
@@ -77,7 +77,7 @@ impl Planner<'_> {
 
     /// Returns why a new companion has to wait. Dependencies within its pod are checked every time, because they are
     /// new as well, and others only the first time.
-    fn waits(&self, leader: &Assignment, own: &Assignment) -> Option<Waiting> {
+    fn wait_reason(&self, leader: &Assignment, own: &Assignment) -> Option<Waiting> {
         let revision = self.view.state.revision(self.app, &own.revision)?;
         let mut depends_on = revision.deployments.get(&own.replica.service)?.depends_on.clone();
         let ran_before = self.highest.contains_key(&own.replica);
@@ -96,15 +96,15 @@ impl Planner<'_> {
         service: &ServiceName,
         pod: Option<&'s Assignment>,
     ) -> Vec<Cow<'s, Assignment>> {
-        if let Some(own) = pod.and_then(|leader| self.copy(leader, service)) {
+        if let Some(own) = pod.and_then(|leader| self.pod_replica(leader, service)) {
             return vec![own];
         }
         let leader = self.revision.leader(service);
-        self.of_service(leader).filter_map(|leader| self.copy(leader, service)).collect()
+        self.of_service(leader).filter_map(|leader| self.pod_replica(leader, service)).collect()
     }
 
     /// Returns the replica of a service in the pod of `leader`.
-    fn copy<'s>(
+    fn pod_replica<'s>(
         &self,
         leader: &'s Assignment,
         service: &ServiceName,

@@ -18,13 +18,13 @@ use crate::model::{Assignment, HostId, Liveness, ReplicaId, Replicas, ServiceNam
 
 /// How long everything of an app must be ready before a move, and again before the next one, as a new host may
 /// disappear again.
-const SETTLE: Duration = Duration::from_secs(60);
+const SETTLE_PERIOD: Duration = Duration::from_secs(60);
 /// The same if all replicas of a deployment are on one host, which is then a single point of failure.
-const SETTLE_EXPOSED: Duration = Duration::from_secs(5);
+const SINGLE_HOST_SETTLE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum difference in reservations between two hosts, in thousandths of their resources.
-const GAP: u64 = 250;
+const IMBALANCE_MIN: u64 = 250;
 /// A replica that moves for this reason uses at most this fraction of the difference.
-const PART: u64 = 4;
+const IMBALANCE_DIVISOR: u64 = 4;
 
 /// A move.
 struct Move<'a> {
@@ -38,27 +38,27 @@ struct Move<'a> {
 impl<'a> Planner<'a> {
     /// Moves at most one replica, if no other change is in progress.
     pub(super) fn rebalance(&mut self) {
-        if !self.is_calm() {
+        if !self.is_stable() {
             return;
         }
-        let found = self.uneven().or_else(|| self.lopsided());
+        let found = self.move_for_spread().or_else(|| self.move_for_load());
         let Some(Move { replica, target, to, settle }) = found else { return };
         let ready = self.assignments.values().filter(|assignment| !assignment.done);
         let ready = ready.map(|assignment| self.view.ready_for(assignment)).min();
         let left = settle.saturating_sub(ready.unwrap_or(Duration::MAX));
         if !left.is_zero() {
-            return self.look_again(left);
+            return self.replan_after(left);
         }
         let Some(old) = self.assignments.remove(&replica) else { return };
         let deployment = &*target.deployment;
         self.load.remove(&old.host, &replica, deployment, &old.devices);
         self.load.hold(&old.host, &old.devices);
-        self.put(&replica, target, to);
+        self.assign_to(&replica, target, to);
         self.outgoing.push(Assignment { outgoing: true, ..old });
     }
 
     /// Returns true if this app and all hosts are stable.
-    fn is_calm(&self) -> bool {
+    fn is_stable(&self) -> bool {
         let moving = self.rollouts.values().any(|rollout| rollout.stage.is_moving());
         let hosts = self.view.hosts.iter();
         let mut doubtful = hosts.filter(|(id, host)| match host.liveness {
@@ -88,13 +88,13 @@ impl<'a> Planner<'a> {
                 && self.pins_of(target).is_empty()
                 && !target.is_single_writer(1)
                 && target.revision.replica_data(&target.deployment, 1).is_empty()
-                && !self.of_service(service).any(|one| one.done || self.has_own_data(one))
+                && !self.of_service(service).any(|one| one.done || self.has_anonymous_volumes(one))
         });
         targets.collect()
     }
 
     /// Returns a replica of a deployment that is distributed unevenly. Deployments on a single host come first.
-    fn uneven(&mut self) -> Option<Move<'a>> {
+    fn move_for_spread(&mut self) -> Option<Move<'a>> {
         let mut found = None;
         let live = self.view.hosts.values().filter(|host| host.liveness == Liveness::Alive);
         let n_live = live.count();
@@ -126,9 +126,9 @@ impl<'a> Planner<'a> {
             let best = best.filter(|best| ranking.evenness(best) < ranking.evenness(from));
             self.load.release(from, &devices);
             self.load.add(from, replica, deployment, &devices);
-            let best = best.filter(|best| !self.is_shunned(service, best));
-            if let Some(to) = best.filter(|best| self.may_take_more(best)) {
-                let settle = if is_exposed { SETTLE_EXPOSED } else { SETTLE };
+            let best = best.filter(|best| !self.in_move_backoff(service, best));
+            if let Some(to) = best.filter(|best| self.accepts_moves(best)) {
+                let settle = if is_exposed { SINGLE_HOST_SETTLE_PERIOD } else { SETTLE_PERIOD };
                 found = Some(Move { replica: replica.clone(), target, to: to.clone(), settle });
                 if is_exposed {
                     break;
@@ -139,8 +139,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns a small replica on a host that has much more reserved than the least used one.
-    fn lopsided(&mut self) -> Option<Move<'a>> {
-        let hosts = self.view.hosts.keys().filter(|host| self.may_take_more(host));
+    fn move_for_load(&mut self) -> Option<Move<'a>> {
+        let hosts = self.view.hosts.keys().filter(|host| self.accepts_moves(host));
         let to = hosts.min_by_key(|host| (self.share(host), **host)).copied()?;
         let least = self.share(to);
         let crowded: BTreeSet<&HostId> = self
@@ -148,20 +148,21 @@ impl<'a> Planner<'a> {
             .hosts
             .keys()
             .copied()
-            .filter(|host| self.share(host) >= least.saturating_add(GAP))
+            .filter(|host| self.share(host) >= least.saturating_add(IMBALANCE_MIN))
             .collect();
         if crowded.is_empty() {
             return None;
         }
         for (service, target) in self.movable() {
-            if self.is_shunned(service, to) {
+            if self.in_move_backoff(service, to) {
                 continue;
             }
             let deployment = &*target.deployment;
             for assignment in self.of_service(service).filter(|a| crowded.contains(&a.host)) {
                 let gap = self.share(&assignment.host).saturating_sub(least);
                 let sizes = [&assignment.host, to].map(|host| self.share_of(host, target));
-                let is_small = sizes.iter().all(|size| size.saturating_mul(PART) <= gap);
+                let is_small =
+                    sizes.iter().all(|size| size.saturating_mul(IMBALANCE_DIVISOR) <= gap);
                 // Moving a replica without reservations changes nothing.
                 if !is_small || sizes[0] == 0 || !deployment.placement.spread.is_empty() {
                     continue;
@@ -175,7 +176,7 @@ impl<'a> Planner<'a> {
                         replica: replica.clone(),
                         target,
                         to: to.clone(),
-                        settle: SETTLE,
+                        settle: SETTLE_PERIOD,
                     });
                 }
             }
@@ -184,7 +185,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a host may receive replicas from others.
-    fn may_take_more(&self, host: &HostId) -> bool {
+    fn accepts_moves(&self, host: &HostId) -> bool {
         self.view.hosts.get(host).is_some_and(|view| {
             view.liveness == Liveness::Alive
                 && view.is_schedulable()
@@ -198,20 +199,20 @@ impl<'a> Planner<'a> {
     fn share(&self, host: &HostId) -> u64 {
         let Some(view) = self.view.hosts.get(host) else { return 0 };
         let (all, reserved) = (view.facts.capacity, self.load.reserved(host));
-        let cpu = thousandths(reserved.cpu_millis, all.cpu_millis);
-        cpu.max(thousandths(reserved.memory, all.memory))
+        let cpu = permille(reserved.cpu_millis, all.cpu_millis);
+        cpu.max(permille(reserved.memory, all.memory))
     }
 
     /// Returns the same for the reservation of one replica.
     fn share_of(&self, host: &HostId, target: &Target<'_>) -> u64 {
         let Some(view) = self.view.hosts.get(host) else { return 0 };
         let (all, wanted) = (view.facts.capacity, &target.deployment.container.resources);
-        let cpu = thousandths(wanted.cpu_reserved_millis, all.cpu_millis);
-        cpu.max(thousandths(wanted.memory_reserved, all.memory))
+        let cpu = permille(wanted.cpu_reserved_millis, all.cpu_millis);
+        cpu.max(permille(wanted.memory_reserved, all.memory))
     }
 }
 
-fn thousandths(part: u64, all: u64) -> u64 {
+fn permille(part: u64, all: u64) -> u64 {
     part.saturating_mul(1000) / all.max(1)
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::Planner;
-use super::rollout::MONITOR;
+use super::rollout::MONITOR_PERIOD;
 use crate::logic::targets::Target;
 use crate::logic::view::ClusterView;
 use crate::model::{
@@ -16,7 +16,7 @@ use crate::model::{
 const INTERVAL_MS: u64 = 30_000;
 const RETRIES: u32 = 3;
 /// Maximum time for which a reloaded replica is observed. A slow health check must not delay an update for hours.
-const WATCH_MAX: Duration = Duration::from_secs(120);
+const MONITOR_PERIOD_MAX: Duration = Duration::from_secs(120);
 
 impl<'a> Planner<'a> {
     /// Assigns another spec to a replica and keeps its container. Returns false if it has to be replaced.
@@ -90,13 +90,13 @@ fn without_content(deployment: &Deployment) -> ContainerSpec {
 }
 
 /// Returns false while a reloaded replica still has its old files.
-pub(super) fn has_its_files(assignment: &Assignment, status: &ReplicaStatus) -> bool {
+pub(super) fn has_current_files(assignment: &Assignment, status: &ReplicaStatus) -> bool {
     assignment.reload.is_none() || status.spec_hash == assignment.spec_hash
 }
 
 /// Returns how long a replica has to stay ready after a reload: until its health check would have detected a failure.
 /// Unlike a new container, it starts as healthy. Zero for a replica that was not reloaded.
-pub(super) fn watch_reloaded(
+pub(super) fn reload_monitor_period(
     view: &ClusterView<'_>,
     assignment: &Assignment,
     status: &ReplicaStatus,
@@ -106,12 +106,13 @@ pub(super) fn watch_reloaded(
     }
     let revision = view.state.revision(&assignment.replica.app, &assignment.revision);
     let deployment = revision.and_then(|all| all.deployments.get(&assignment.replica.service));
-    let checks = deployment.filter(|_| status.health != Health::None).map_or(MONITOR, noticed);
-    checks.clamp(MONITOR, WATCH_MAX)
+    let checks =
+        deployment.filter(|_| status.health != Health::None).map_or(MONITOR_PERIOD, detection_time);
+    checks.clamp(MONITOR_PERIOD, MONITOR_PERIOD_MAX)
 }
 
 /// Returns the time after which the checks of a deployment have detected a failure.
-fn noticed(deployment: &Deployment) -> Duration {
+fn detection_time(deployment: &Deployment) -> Duration {
     let Deployment { checks, container, .. } = deployment;
     let asked = checks.ready.iter().chain(&checks.live);
     let asked = asked.map(|Check { interval_ms, retries, .. }| (*interval_ms, *retries));

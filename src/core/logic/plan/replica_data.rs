@@ -8,7 +8,7 @@ use super::gang::gang_of;
 use super::volume_affinity::data_of;
 use crate::logic::schedule::Request;
 use crate::logic::targets::Target;
-use crate::model::{Begins, Deployment, HostId, Liveness, ReplicaId, Replicas, Revision};
+use crate::model::{DataOrigin, Deployment, HostId, Liveness, ReplicaId, Replicas, Revision};
 
 impl Planner<'_> {
     /// Returns all data of a replica with the host of each volume and path: what it shares with others, and its own.
@@ -41,7 +41,7 @@ impl Planner<'_> {
             return;
         }
         let common = target.revision.local_data(deployment).into_iter();
-        let common = common.filter(|data| data.begins == Begins::Anywhere);
+        let common = common.filter(|data| data.begins == DataOrigin::Anywhere);
         for data in target.revision.replica_data(deployment, index).into_iter().chain(common) {
             self.pins.entry(data.name).or_insert_with(|| host.clone());
         }
@@ -71,7 +71,7 @@ impl Planner<'_> {
                 let Some(host) = known.or_else(|| self.pin_new(&replica, target)) else { continue };
                 let view = self.view.hosts.get(&host).copied();
                 if let Some(view) = view.filter(|view| view.liveness == Liveness::Alive) {
-                    self.promise(&replica, (&host, &view), deployment, &mut promised);
+                    self.reserve(&replica, (&host, &view), deployment, &mut promised);
                 }
             }
         }

@@ -12,7 +12,7 @@ use crate::model::{
 impl Planner<'_> {
     /// Determines which services are stopped or paused now. Services stop after their dependents, and start after their
     /// dependencies.
-    pub(super) fn hold(&mut self) {
+    pub(super) fn apply_holds(&mut self) {
         for (service, deployment) in &self.revision.deployments {
             let before = self.previous.and_then(|plan| plan.held.get(service)).copied();
             let was_stopped = before.is_some_and(|before| before.state.is_stopped());
@@ -66,16 +66,16 @@ impl Planner<'_> {
     }
 
     /// Determines which replicas may carry out the last request to their service now.
-    pub(super) fn pass_requests(&mut self) {
+    pub(super) fn dispatch_requests(&mut self) {
         for (service, deployment) in &self.revision.deployments {
             if let Some(request) = &deployment.request {
-                let progress = self.pass(service, deployment, request);
+                let progress = self.dispatch_request(service, deployment, request);
                 self.requests.insert(service.clone(), progress);
             }
         }
     }
 
-    fn pass(
+    fn dispatch_request(
         &mut self,
         service: &ServiceName,
         deployment: &Deployment,
@@ -101,7 +101,7 @@ impl Planner<'_> {
         let all_at_once = !request.action.restarts() || deployment.gang.is_some();
         let (asked, left): (Vec<_>, Vec<_>) =
             copies.iter().partition(|copy| progress.due.contains(&copy.replica.index));
-        let under_way = asked.iter().filter(|copy| !self.has_carried_out(copy, request)).count();
+        let under_way = asked.iter().filter(|copy| !self.has_executed(copy, request)).count();
         let (up, down): (Vec<_>, Vec<_>) =
             left.into_iter().partition(|copy| !copy.is_over() && self.view.is_up(copy));
         let budget = match deployment.update.parallelism {
@@ -133,7 +133,7 @@ impl Planner<'_> {
     }
 
     /// Returns true if a replica has carried out a request and is ready again.
-    fn has_carried_out(&self, copy: &Assignment, request: &ContainerRequest) -> bool {
+    fn has_executed(&self, copy: &Assignment, request: &ContainerRequest) -> bool {
         let status = self.view.status(copy).filter(|status| status.request >= request.number);
         status.is_some_and(|status| {
             !request.action.restarts() || status.ready || status.phase == Phase::Completed
@@ -141,7 +141,7 @@ impl Planner<'_> {
     }
 
     /// Returns true if a replica of a service still has to run again on request, so that its last result is outdated.
-    pub(super) fn runs_again(&self, service: &ServiceName, copy: &Assignment) -> bool {
+    pub(super) fn has_pending_rerun(&self, service: &ServiceName, copy: &Assignment) -> bool {
         let request = self.revision.deployments.get(service).and_then(|one| one.request.as_ref());
         let Some(request) = request.filter(|request| request.action.restarts()) else {
             return false;
@@ -153,7 +153,11 @@ impl Planner<'_> {
     }
 
     /// Returns true if an exited replica still has to carry out a request to restart.
-    pub(super) fn is_asked_again(&self, kept: &Assignment, last: Option<&ReplicaStatus>) -> bool {
+    pub(super) fn has_pending_restart(
+        &self,
+        kept: &Assignment,
+        last: Option<&ReplicaStatus>,
+    ) -> bool {
         let requests = self.previous.map(|plan| &plan.requests);
         let progress = requests.and_then(|requests| requests.get(&kept.replica.service));
         progress.is_some_and(|progress| {

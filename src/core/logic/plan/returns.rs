@@ -13,20 +13,20 @@ use crate::model::{Assignment, Generation, HostId, Liveness, ReplicaId, Replicas
 
 /// How long a host has to report a surviving replica as ready before its replacement is removed. Right after a reboot,
 /// it may still report the old status.
-const CONFIRMED: Duration = Duration::from_secs(3);
+const CONFIRM_PERIOD: Duration = Duration::from_secs(3);
 
 impl<'a> Planner<'a> {
     /// Returns the oldest ready copy of each replica on a returned host or from another side of a healed partition.
     pub(super) fn survivors(&self) -> BTreeMap<&'a ReplicaId, &'a Assignment> {
         let mut oldest: BTreeMap<&ReplicaId, &Assignment> = BTreeMap::new();
-        for copy in self.elsewhere() {
+        for copy in self.unplanned_copies() {
             let Some(target) = self.targets.get(&copy.replica.service) else { continue };
             let host = self.view.hosts.get(&copy.host);
             let fits = host.is_some_and(|host| {
                 host.liveness == Liveness::Alive
                     && schedule::unfit(&target.deployment, &copy.host, host).is_none()
             });
-            if !fits || !self.is_wanted(copy, target) || !self.view.is_up(copy) {
+            if !fits || !self.is_desired(copy, target) || !self.view.is_up(copy) {
                 continue;
             }
             let known = oldest.entry(&copy.replica).or_insert(copy);
@@ -39,14 +39,14 @@ impl<'a> Planner<'a> {
 
     /// Returns copies that the previous plan does not contain: on hosts that were dead, or planned on another side of a
     /// partition.
-    fn elsewhere(&self) -> impl Iterator<Item = &'a Assignment> {
+    fn unplanned_copies(&self) -> impl Iterator<Item = &'a Assignment> {
         let left = self.previous.into_iter().flat_map(|plan| &plan.away);
         let theirs = self.rivals.iter().flat_map(|plan| plan.assignments.iter().chain(&plan.away));
         left.chain(theirs).filter(|copy| !copy.outgoing)
     }
 
     /// Returns true if the deployment wants this copy, and it may run on another host.
-    fn is_wanted(&self, copy: &Assignment, target: &Target<'_>) -> bool {
+    fn is_desired(&self, copy: &Assignment, target: &Target<'_>) -> bool {
         let deployment = &target.deployment;
         let is_counted = match deployment.replicas {
             Replicas::Count(count) => {
@@ -78,15 +78,18 @@ impl<'a> Planner<'a> {
         if survivor.generation >= ours.generation {
             return false;
         }
-        let left = CONFIRMED.saturating_sub(self.view.ready_for(survivor));
+        let left = CONFIRM_PERIOD.saturating_sub(self.view.ready_for(survivor));
         if !left.is_zero() {
-            self.look_again(left);
+            self.replan_after(left);
         }
         left.is_zero()
     }
 
     /// Restores surviving copies of replicas that run nowhere else.
-    pub(super) fn welcome_back(&mut self, survivors: &BTreeMap<&'a ReplicaId, &'a Assignment>) {
+    pub(super) fn restore_survivors(
+        &mut self,
+        survivors: &BTreeMap<&'a ReplicaId, &'a Assignment>,
+    ) {
         for (replica, survivor) in survivors {
             let Some(target) = self.targets.get(&replica.service) else { continue };
             let is_covered = target.deployment.replicas == Replicas::Global
@@ -94,7 +97,7 @@ impl<'a> Planner<'a> {
             if is_covered || self.assignments.contains_key(*replica) {
                 continue;
             }
-            self.give_up_later(survivor);
+            self.drop_newer_copies(survivor);
             let revision = target.revision.id().clone();
             let survivor = Assignment { revision, ..(*survivor).clone() };
             self.load.add(&survivor.host, replica, &target.deployment, &survivor.devices);
@@ -103,11 +106,11 @@ impl<'a> Planner<'a> {
     }
 
     /// Removes the copies of a replica that were started after one that stays.
-    pub(super) fn give_up_later(&mut self, stays: &Assignment) {
+    pub(super) fn drop_newer_copies(&mut self, stays: &Assignment) {
         let companions: Vec<Assignment> = self.view.companions(stays).collect();
         for one in companions.iter().chain([stays]) {
             let highest = self.highest.get(&one.replica).copied().unwrap_or_default();
-            if highest > one.generation.max(self.given_up_of(&one.replica)) {
+            if highest > one.generation.max(self.cancelled_generation(&one.replica)) {
                 let of_service = self.given_up.entry(one.replica.service.clone()).or_default();
                 of_service.insert(one.replica.index, highest);
             }
@@ -115,9 +118,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Records which copies may still be running on dead hosts, or on returned ones that have not confirmed them.
-    pub(super) fn note_away(&mut self, survivors: &BTreeMap<&'a ReplicaId, &'a Assignment>) {
+    pub(super) fn record_unreachable(
+        &mut self,
+        survivors: &BTreeMap<&'a ReplicaId, &'a Assignment>,
+    ) {
         let mut away = std::mem::take(&mut self.away);
-        away.extend(self.elsewhere().cloned());
+        away.extend(self.unplanned_copies().cloned());
         away.retain_mut(|copy| {
             let Some(target) = self.targets.get(&copy.replica.service) else { return false };
             let Some(host) = self.view.hosts.get(&copy.host) else { return false };
@@ -126,17 +132,17 @@ impl<'a> Planner<'a> {
                 .is_some_and(|one| one.host == copy.host && one.generation >= copy.generation);
             // It replaces the later copy once it is confirmed.
             let is_awaited = counts.is_some_and(|one| copy.generation < one.generation)
-                && survivors.get(&copy.replica).is_some_and(|one| place(one) == place(copy));
+                && survivors.get(&copy.replica).is_some_and(|one| copy_key(one) == copy_key(copy));
             let may_run = host.liveness != Liveness::Alive || is_awaited;
             copy.revision = target.revision.id().clone();
-            !is_there && may_run && self.is_wanted(copy, target)
+            !is_there && may_run && self.is_desired(copy, target)
         });
-        away.sort_by(|a, b| place(a).cmp(&place(b)));
-        away.dedup_by(|a, b| place(a) == place(b));
+        away.sort_by(|a, b| copy_key(a).cmp(&copy_key(b)));
+        away.dedup_by(|a, b| copy_key(a) == copy_key(b));
         self.away = away;
     }
 }
 
-fn place(copy: &Assignment) -> (&ReplicaId, Generation, &HostId) {
+fn copy_key(copy: &Assignment) -> (&ReplicaId, Generation, &HostId) {
     (&copy.replica, copy.generation, &copy.host)
 }

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Planner;
-use super::reload::{has_its_files, watch_reloaded};
+use super::reload::{has_current_files, reload_monitor_period};
 use super::rollout_health::cap;
-use crate::logic::restart::STEADY;
+use crate::logic::restart::STABLE_PERIOD;
 use crate::logic::targets::Target;
 use crate::model::{
     Assignment, Deployment, Health, Liveness, Phase, PortMode, ReplicaId, Replicas, ServiceName,
@@ -20,13 +20,13 @@ use crate::model::{
 };
 
 /// How long a replica without a health check has to run. Most misconfigured programs exit sooner.
-pub(super) const MONITOR: Duration = Duration::from_secs(3);
+pub(super) const MONITOR_PERIOD: Duration = Duration::from_secs(3);
 
 impl<'a> Planner<'a> {
     /// Replaces replicas with an outdated spec, a few at a time.
     pub(super) fn update(&mut self) {
         for (service, target) in self.targets {
-            self.note_followed(service);
+            self.mark_outdated(service);
             let mine = self.of_service(service);
             let (current, old): (Vec<Assignment>, Vec<Assignment>) = mine
                 .cloned()
@@ -36,20 +36,20 @@ impl<'a> Planner<'a> {
             if old.is_empty() || is_held && self.rollouts.contains_key(*service) {
                 continue;
             }
-            if let Some(waiting) = self.updated_before(&target.deployment) {
+            if let Some(waiting) = self.blocking_dependency(&target.deployment) {
                 let names = old.iter().map(|old| old.replica.to_string());
                 self.waiting.extend(names.map(|name| (name, waiting.clone())));
                 continue;
             }
             // Replicas that are allowed to fail do not delay others.
-            let awaited: Vec<_> = current.iter().filter(|a| !self.may_fail(a)).collect();
+            let awaited: Vec<_> = current.iter().filter(|a| !self.tolerates_failure(a)).collect();
             let delay = target.policy.delay();
             let unready = awaited.into_iter().filter(|a| !self.is_proven(a, delay)).count();
             let mut budget = match target.policy.parallelism {
                 0 => usize::MAX,
                 parallelism => (parallelism as usize).saturating_sub(unready),
             };
-            let mut room = self.room(service, current.len() + old.len(), current.len());
+            let mut room = self.update_budget(service, current.len() + old.len(), current.len());
             let (up, down): (Vec<_>, Vec<_>) = old.into_iter().partition(|a| self.view.is_up(a));
             // Replicas that do not serve are replaced immediately; those that serve wait for them.
             budget = budget.saturating_sub(down.len());
@@ -60,14 +60,14 @@ impl<'a> Planner<'a> {
                 let is_unreported = self.view.status(&assignment).is_none()
                     && target.is_single_writer(assignment.replica.index);
                 if is_alive && !is_unreported {
-                    self.go(&assignment, target, &mut room);
+                    self.try_replace(&assignment, target, &mut room);
                 } else {
                     let name = assignment.replica.to_string();
                     self.waiting.entry(name).or_insert(Waiting::RollingUpdate);
                 }
             }
             for assignment in up {
-                if budget > 0 && self.go(&assignment, target, &mut room) {
+                if budget > 0 && self.try_replace(&assignment, target, &mut room) {
                     budget -= 1;
                 } else {
                     self.waiting.insert(assignment.replica.to_string(), Waiting::RollingUpdate);
@@ -78,7 +78,7 @@ impl<'a> Planner<'a> {
 
     /// Replaces a replica if another one with the new spec is allowed. A replica that only moves keeps its spec.
     /// Returns whether it was replaced.
-    fn go(&mut self, old: &Assignment, target: &'a Target<'a>, room: &mut usize) -> bool {
+    fn try_replace(&mut self, old: &Assignment, target: &'a Target<'a>, room: &mut usize) -> bool {
         if self.stale.contains(&old.replica)
             && let Some(kept) = self.target_for(&old.replica)
             && kept.spec_hash == old.spec_hash
@@ -98,7 +98,7 @@ impl<'a> Planner<'a> {
 
     /// Returns how many more replicas may get the new spec: limited for a canary, and none while a decision by a user
     /// is pending.
-    fn room(&self, service: &ServiceName, total: usize, current: usize) -> usize {
+    fn update_budget(&self, service: &ServiceName, total: usize, current: usize) -> usize {
         let Some(rollout) = self.rollouts.get(service) else { return usize::MAX };
         match rollout.stage {
             Stage::Canary | Stage::Paused | Stage::RollbackPaused => 0,
@@ -121,23 +121,23 @@ impl<'a> Planner<'a> {
         let was_new = before.any(|a| a.spec_hash == target.spec_hash);
         let is_open = rollout.stage == Stage::Rolling
             && !rollout.passed.is_empty()
-            && self.is_chosen(replica, target);
+            && self.may_update(replica, target);
         Some(if was_new || is_open { target } else { former })
     }
 
     /// Returns true if another replica may get the new spec.
-    fn is_chosen(&self, replica: &ReplicaId, target: &Target<'_>) -> bool {
+    fn may_update(&self, replica: &ReplicaId, target: &Target<'_>) -> bool {
         let mine = self.of_service(&replica.service);
         let (mut total, mut current) = (1, 0);
         for assignment in mine.filter(|a| a.replica != *replica) {
             total += 1;
             current += usize::from(assignment.spec_hash == target.spec_hash);
         }
-        self.room(&replica.service, total, current) > 0
+        self.update_budget(&replica.service, total, current) > 0
     }
 
     /// Returns true if a failed replica is within the allowed number of failures, so that others do not wait for it.
-    fn may_fail(&self, assignment: &Assignment) -> bool {
+    fn tolerates_failure(&self, assignment: &Assignment) -> bool {
         let rollout = self.rollouts.get(&assignment.replica.service);
         rollout.is_some_and(|rollout| rollout.failed.contains_key(&assignment.replica.index))
     }
@@ -167,11 +167,11 @@ impl<'a> Planner<'a> {
                 self.waiting.remove(&old.replica.to_string());
             }
         }
-        placed = placed && !(start_first && self.is_not_to_move(old, target));
+        placed = placed && !(start_first && self.revert_blocked_move(old, target));
         // The new copy gets the data of the old one, and has to be the only writer.
         let new = self.assignments.get(&old.replica);
-        let start_first =
-            start_first && !(new.is_some_and(|new| new.host == old.host) && self.has_own_data(old));
+        let start_first = start_first
+            && !(new.is_some_and(|new| new.host == old.host) && self.has_anonymous_volumes(old));
         if !placed {
             self.load.add(&old.host, &old.replica, deployment, &old.devices);
             self.assignments.insert(old.replica.clone(), old.clone());
@@ -200,8 +200,8 @@ impl<'a> Planner<'a> {
             None => true,
             Some(new) => {
                 let spec = (new.replica.service.clone(), new.spec_hash.clone());
-                let trouble = !self.may_fail(&new)
-                    && *in_trouble.entry(spec).or_insert_with(|| self.is_in_trouble(&new));
+                let trouble = !self.tolerates_failure(&new)
+                    && *in_trouble.entry(spec).or_insert_with(|| self.is_unstable(&new));
                 let needed = !self.is_proven(&new, Duration::ZERO) || trouble;
                 new.generation > old.generation && needed
             }
@@ -210,10 +210,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns true if a replica with this spec exited and has not been stable since.
-    fn is_in_trouble(&mut self, of: &Assignment) -> bool {
+    fn is_unstable(&mut self, of: &Assignment) -> bool {
         let siblings = self.of_service(&of.replica.service);
         let siblings = siblings.filter(|a| a.spec_hash == of.spec_hash && !a.done);
-        let siblings = siblings.filter(|a| !self.may_fail(a));
+        let siblings = siblings.filter(|a| !self.tolerates_failure(a));
         let pods = siblings.flat_map(|a| {
             std::iter::once(Cow::Borrowed(a)).chain(self.view.companions(a).map(Cow::Owned))
         });
@@ -221,7 +221,7 @@ impl<'a> Planner<'a> {
         let unsteady = statuses.filter_map(|(status, assignment)| match status.phase {
             Phase::Failed | Phase::Backoff => Some(None),
             Phase::Running | Phase::Starting if status.restarts > 0 => {
-                let left = STEADY.saturating_sub(self.view.ready_for(&assignment));
+                let left = STABLE_PERIOD.saturating_sub(self.view.ready_for(&assignment));
                 (!left.is_zero()).then_some(Some(left))
             }
             Phase::Running
@@ -234,23 +234,23 @@ impl<'a> Planner<'a> {
         let unsteady: Vec<Option<Duration>> = unsteady.collect();
         // A failure changes the state, but becoming stable does not.
         if let Some(left) = unsteady.iter().flatten().max() {
-            self.look_again(*left);
+            self.replan_after(*left);
         }
         !unsteady.is_empty()
     }
 
-    pub(super) fn look_again(&mut self, left: Duration) {
+    pub(super) fn replan_after(&mut self, left: Duration) {
         self.again = Some(self.again.map_or(left, |again| again.min(left)));
     }
 
     /// Returns true if a new replica and its companions have been healthy for at least `delay`.
     fn is_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
         let companions = self.view.companions(assignment);
-        self.is_one_proven(assignment, delay)
-            && companions.into_iter().all(|one| self.is_one_proven(&one, delay))
+        self.is_replica_proven(assignment, delay)
+            && companions.into_iter().all(|one| self.is_replica_proven(&one, delay))
     }
 
-    fn is_one_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
+    fn is_replica_proven(&mut self, assignment: &Assignment, delay: Duration) -> bool {
         if assignment.done {
             return true;
         }
@@ -258,20 +258,20 @@ impl<'a> Planner<'a> {
         if status.phase == Phase::Completed {
             return true;
         }
-        if !status.ready || !has_its_files(assignment, status) {
+        if !status.ready || !has_current_files(assignment, status) {
             return false;
         }
         let needed = match (status.restarts, status.health) {
             (0, Health::Healthy) => Duration::ZERO,
-            (0, Health::None | Health::Starting | Health::Unhealthy) => MONITOR,
-            (1.., _) => STEADY,
+            (0, Health::None | Health::Starting | Health::Unhealthy) => MONITOR_PERIOD,
+            (1.., _) => STABLE_PERIOD,
         };
-        let needed = needed.max(watch_reloaded(self.view, assignment, status));
+        let needed = needed.max(reload_monitor_period(self.view, assignment, status));
         let left = needed.max(delay).saturating_sub(self.view.ready_for(assignment));
         if left.is_zero() {
             return true;
         }
-        self.look_again(left);
+        self.replan_after(left);
         false
     }
 }

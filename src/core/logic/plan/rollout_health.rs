@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::reload::{has_its_files, watch_reloaded};
-use crate::logic::restart::watch;
+use super::reload::{has_current_files, reload_monitor_period};
+use crate::logic::restart::stable_period;
 use crate::logic::view::ClusterView;
 use crate::model::{
     Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, ReplicaStatus,
@@ -17,14 +17,14 @@ use crate::model::{
 
 /// Number of exits before a stable run after which a replica counts as failed. A single exit may be caused by a power
 /// failure or an unavailable database.
-const ENDS: u32 = 2;
+const EXIT_THRESHOLD: u32 = 2;
 /// Number of failed attempts to create a container after which it counts as failed: its image does not exist, or the
 /// host rejects it. The first attempts may fail because the hosts with the image are not known yet.
-const TRIES: u32 = 5;
+const CREATE_ATTEMPTS_MAX: u32 = 5;
 
 /// The results.
 #[derive(Debug, Default)]
-pub(super) struct Judged {
+pub(super) struct Evaluation {
     /// State of each rollout in progress.
     pub(super) rollouts: BTreeMap<ServiceName, Rollout>,
     /// Time after which the result may change without any other event.
@@ -32,15 +32,15 @@ pub(super) struct Judged {
 }
 
 /// Evaluates every rollout for `revision`, and starts the necessary ones.
-pub(super) fn judge(
+pub(super) fn evaluate(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     previous: Option<&Plan>,
     rivals: &[&Plan],
-) -> Judged {
-    let mut judge = Judge { view, revision, again: None };
+) -> Evaluation {
+    let mut judge = Evaluator { view, revision, again: None };
     let mut rollouts = BTreeMap::new();
-    let Some(previous) = previous else { return Judged::default() };
+    let Some(previous) = previous else { return Evaluation::default() };
     for (service, deployment) in &revision.deployments {
         // Companions are updated and rolled back with their leader.
         if revision.leader(service) != service {
@@ -49,9 +49,9 @@ pub(super) fn judge(
         let Some(wanted) = revision.container_hash(service) else { continue };
         let mut known = previous.rollouts.get(service).cloned();
         for rival in rivals.iter().filter_map(|plan| plan.rollouts.get(service)) {
-            known = known.map(|known| of_both(known, rival));
+            known = known.map(|known| merge_rollouts(known, rival));
         }
-        let scene = Scene { deployment, wanted, service, plan: previous };
+        let scene = RolloutContext { deployment, wanted, service, plan: previous };
         let is_known = |r: &Rollout| r.spec_hash == *wanted && r.attempt == deployment.attempt;
         let rollout = match known {
             // Stopped replicas say nothing about the new spec.
@@ -60,16 +60,16 @@ pub(super) fn judge(
                 continue;
             }
             Some(known) if is_known(&known) => Some(known),
-            before => scene.begun(before),
+            before => scene.start_rollout(before),
         };
         let rollout = rollout.and_then(|rollout| judge.next(&scene, rollout));
         rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
     }
-    Judged { rollouts, again: judge.again }
+    Evaluation { rollouts, again: judge.again }
 }
 
 /// Merges the results of two coordinators that did not know about each other.
-fn of_both(ours: Rollout, theirs: &Rollout) -> Rollout {
+fn merge_rollouts(ours: Rollout, theirs: &Rollout) -> Rollout {
     let same = ours.spec_hash == theirs.spec_hash && ours.attempt == theirs.attempt;
     if !same || ours.stage > theirs.stage {
         return ours;
@@ -86,7 +86,7 @@ fn of_both(ours: Rollout, theirs: &Rollout) -> Rollout {
 }
 
 /// A deployment and its part of the last plan.
-struct Scene<'a> {
+struct RolloutContext<'a> {
     service: &'a ServiceName,
     deployment: &'a Deployment,
     /// Hash of the desired spec.
@@ -94,24 +94,24 @@ struct Scene<'a> {
     plan: &'a Plan,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> RolloutContext<'a> {
     fn all(&self) -> impl Iterator<Item = &'a Assignment> {
         self.plan.of_service(self.service).iter()
     }
 
     /// Returns its assignments, except for outgoing ones.
-    fn mine(&self) -> impl Iterator<Item = &'a Assignment> {
+    fn assignments(&self) -> impl Iterator<Item = &'a Assignment> {
         self.all().filter(|assignment| !assignment.outgoing)
     }
 
     /// Returns the rollout for a new spec, or `None` if all replicas already have it. If another rollout was in
     /// progress, its spec is not proven, so a rollback restores the one before it.
-    fn begun(&self, before: Option<Rollout>) -> Option<Rollout> {
+    fn start_rollout(&self, before: Option<Rollout>) -> Option<Rollout> {
         // A completed one-shot cannot be restored, as it would run again.
         if self.deployment.is_one_shot() {
             return None;
         }
-        let mut old = self.mine().filter(|a| a.spec_hash != *self.wanted && !a.done);
+        let mut old = self.assignments().filter(|a| a.spec_hash != *self.wanted && !a.done);
         let oldest = old.next()?;
         let from = before.map(|before| before.from).unwrap_or_else(|| Former {
             revision: oldest.revision.clone(),
@@ -130,12 +130,12 @@ impl<'a> Scene<'a> {
 
     /// Returns how many replicas may have the new spec; `None` means all.
     fn cap(&self) -> Option<usize> {
-        cap(self.deployment, self.mine().count())
+        cap(self.deployment, self.assignments().count())
     }
 }
 
 /// Returns the hash of the spec that all replicas should have.
-fn aim(rollout: &Rollout) -> &str {
+fn target_hash(rollout: &Rollout) -> &str {
     if rollout.stage.is_back() { &rollout.from.spec_hash } else { &rollout.spec_hash }
 }
 
@@ -152,23 +152,23 @@ enum Verdict {
     Open,
 }
 
-struct Judge<'a> {
+struct Evaluator<'a> {
     view: &'a ClusterView<'a>,
     revision: &'a SealedRevision,
     again: Option<Duration>,
 }
 
-impl Judge<'_> {
+impl Evaluator<'_> {
     /// Returns the next state, or `None` if the rollout is complete.
-    fn next(&mut self, scene: &Scene<'_>, mut rollout: Rollout) -> Option<Rollout> {
-        self.obey(scene, &mut rollout);
+    fn next(&mut self, scene: &RolloutContext<'_>, mut rollout: Rollout) -> Option<Rollout> {
+        self.apply_command(scene, &mut rollout);
         let policy = match rollout.stage {
             Stage::Rolling | Stage::Canary => scene.deployment.update,
             Stage::RollingBack => scene.deployment.rollback_policy(),
             Stage::Paused | Stage::RollbackPaused | Stage::RolledBack => return Some(rollout),
         };
-        let aim = aim(&rollout).to_owned();
-        for assignment in scene.mine().filter(|a| a.spec_hash == aim) {
+        let aim = target_hash(&rollout).to_owned();
+        for assignment in scene.assignments().filter(|a| a.spec_hash == aim) {
             let index = assignment.replica.index;
             if rollout.passed.contains(&index) {
                 continue;
@@ -184,21 +184,21 @@ impl Judge<'_> {
                 Verdict::Open => {}
             }
         }
-        let total = scene.mine().count().max(1);
+        let total = scene.assignments().count().max(1);
         if rollout.failed.len() as f64 / total as f64 > policy.max_failure_ratio {
-            self.act(scene, &policy, &mut rollout);
+            self.handle_failure(scene, &policy, &mut rollout);
         }
-        self.end(scene, rollout)
+        self.check_completion(scene, rollout)
     }
 
     /// Applies a decision by a user.
-    fn obey(&self, scene: &Scene<'_>, rollout: &mut Rollout) {
+    fn apply_command(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout) {
         let order = scene.deployment.order;
         let waits = matches!(rollout.stage, Stage::Canary | Stage::Paused);
         match order {
             Some(RolloutOrder::Abort) if !rollout.stage.is_back() => {
-                let words = "it was aborted with `muster rollout abort`";
-                self.go_back(scene, rollout, words.to_owned());
+                let message = "it was aborted with `muster rollout abort`";
+                self.roll_back(scene, rollout, message.to_owned());
             }
             Some(RolloutOrder::Promote) if rollout.stage == Stage::Canary => {
                 rollout.stage = Stage::Rolling;
@@ -215,32 +215,37 @@ impl Judge<'_> {
     }
 
     /// Handles more failures than allowed.
-    fn act(&self, scene: &Scene<'_>, policy: &UpdatePolicy, rollout: &mut Rollout) {
+    fn handle_failure(
+        &self,
+        scene: &RolloutContext<'_>,
+        policy: &UpdatePolicy,
+        rollout: &mut Rollout,
+    ) {
         let failed = rollout.failed.iter().next();
         let Some((index, reason)) = failed else { return };
         let others = match rollout.failed.len() {
             1 => String::new(),
             count => format!(" ({} more failed)", count - 1),
         };
-        let words = format!("replica `{}/{index}` {reason}{others}", scene.service);
+        let message = format!("replica `{}/{index}` {reason}{others}", scene.service);
         let forced = scene.deployment.order == Some(RolloutOrder::Force);
         match (rollout.stage.is_back(), policy.failure_action) {
             (_, FailureAction::Continue) => {}
             (false, _) if forced => {}
-            (false, FailureAction::Rollback) => self.go_back(scene, rollout, words),
+            (false, FailureAction::Rollback) => self.roll_back(scene, rollout, message),
             (false, FailureAction::Pause) => {
                 rollout.stage = Stage::Paused;
-                rollout.reason = Some(words);
+                rollout.reason = Some(message);
             }
             (true, FailureAction::Rollback | FailureAction::Pause) => {
                 let why = rollout.reason.take().unwrap_or_default();
                 rollout.stage = Stage::RollbackPaused;
-                rollout.reason = Some(format!("{words}; rolled back as {why}"));
+                rollout.reason = Some(format!("{message}; rolled back as {why}"));
             }
         }
     }
 
-    fn go_back(&self, scene: &Scene<'_>, rollout: &mut Rollout, reason: String) {
+    fn roll_back(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout, reason: String) {
         let from = self.view.state.revision(&self.revision.app, &rollout.from.revision);
         let is_there = from.is_some_and(|from| from.deployments.contains_key(scene.service));
         // There is nothing to roll back to if the desired spec is the last healthy one.
@@ -254,13 +259,17 @@ impl Judge<'_> {
     }
 
     /// Checks whether the rollout is complete, or needs a decision by a user.
-    fn end(&self, scene: &Scene<'_>, mut rollout: Rollout) -> Option<Rollout> {
-        let aim = aim(&rollout).to_owned();
+    fn check_completion(
+        &self,
+        scene: &RolloutContext<'_>,
+        mut rollout: Rollout,
+    ) -> Option<Rollout> {
+        let aim = target_hash(&rollout).to_owned();
         let has_passed = |a: &&Assignment| {
             rollout.passed.contains(&a.replica.index)
                 || self.view.liveness(&a.host) == Liveness::Dead
         };
-        let at_aim: Vec<&Assignment> = scene.mine().filter(|a| a.spec_hash == aim).collect();
+        let at_aim: Vec<&Assignment> = scene.assignments().filter(|a| a.spec_hash == aim).collect();
         let all_passed = at_aim.iter().all(has_passed);
         let is_left = scene.all().any(|a| a.outgoing || a.spec_hash != aim);
         match rollout.stage {
@@ -285,9 +294,9 @@ impl Judge<'_> {
 
     /// Returns the combined result of a replica and its companions.
     fn verdict(&mut self, assignment: &Assignment, monitor: Duration) -> Verdict {
-        let mut verdict = self.verdict_of_one(assignment, monitor);
+        let mut verdict = self.replica_verdict(assignment, monitor);
         for companion in self.view.companions(assignment) {
-            verdict = match (verdict, self.verdict_of_one(&companion, monitor)) {
+            verdict = match (verdict, self.replica_verdict(&companion, monitor)) {
                 (Verdict::Failed(reason), _) => Verdict::Failed(reason),
                 (_, Verdict::Failed(reason)) => {
                     let service = &companion.replica.service;
@@ -300,7 +309,7 @@ impl Judge<'_> {
         verdict
     }
 
-    fn verdict_of_one(&mut self, assignment: &Assignment, monitor: Duration) -> Verdict {
+    fn replica_verdict(&mut self, assignment: &Assignment, monitor: Duration) -> Verdict {
         if assignment.done {
             return Verdict::Passed;
         }
@@ -315,9 +324,11 @@ impl Judge<'_> {
         if status.phase == Phase::Completed {
             return Verdict::Passed;
         }
-        if !has_its_files(assignment, status) {
+        if !has_current_files(assignment, status) {
             return match &status.reason {
-                Some(reason) if status.failures >= ENDS => Verdict::Failed(reason.clone()),
+                Some(reason) if status.failures >= EXIT_THRESHOLD => {
+                    Verdict::Failed(reason.clone())
+                }
                 Some(_) | None => Verdict::Open,
             };
         }
@@ -327,8 +338,8 @@ impl Judge<'_> {
         if !status.ready {
             return Verdict::Open;
         }
-        let needed = watch(monitor, status.restarts);
-        let needed = needed.max(watch_reloaded(self.view, assignment, status));
+        let needed = stable_period(monitor, status.restarts);
+        let needed = needed.max(reload_monitor_period(self.view, assignment, status));
         let left = needed.saturating_sub(self.view.ready_for(assignment));
         if left.is_zero() {
             return Verdict::Passed;
@@ -340,9 +351,9 @@ impl Judge<'_> {
 
 /// Returns why a new replica has failed, if it has.
 pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
-    let reason = |words: &str| match &status.reason {
-        Some(reason) => format!("{words}: {reason}"),
-        None => words.to_owned(),
+    let reason = |message: &str| match &status.reason {
+        Some(reason) => format!("{message}: {reason}"),
+        None => message.to_owned(),
     };
     if status.health == Health::Unhealthy && status.phase != Phase::Stopping {
         let why = status.reason.as_deref().unwrap_or("its health check fails");
@@ -351,8 +362,8 @@ pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
     if status.phase == Phase::Failed && status.container.is_some() {
         return Some(reason("failed"));
     }
-    if status.restarts > 0 && status.failures >= ENDS {
+    if status.restarts > 0 && status.failures >= EXIT_THRESHOLD {
         return Some(reason(&format!("keeps crashing (it exited {} times)", status.failures)));
     }
-    (status.failures >= TRIES).then(|| reason("cannot start"))
+    (status.failures >= CREATE_ATTEMPTS_MAX).then(|| reason("cannot start"))
 }

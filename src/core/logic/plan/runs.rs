@@ -11,14 +11,14 @@ mod ends;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use self::ends::ended;
+use self::ends::mark_completed;
 use super::Planner;
 use crate::logic::cron;
 use crate::logic::targets::{Target, Targets, run_of};
 use crate::model::{
-    Assignment, Cause, Concurrency, Deployment, HostId, Job, LeftOut, Liveness, MissedFires,
-    ReplicaId, Revision, Run, RunRequest, RunState, RunWish, Runs, Schedule, ServiceName, Variant,
-    Waiting, WallSeconds, WhyLeftOut,
+    Assignment, Cause, Concurrency, Deployment, HostId, Job, Liveness, MissedFires, ReplicaId,
+    Revision, Run, RunAction, RunRequest, RunState, Runs, Schedule, ServiceName, SkipReason,
+    SkippedRun, Variant, Waiting, WallSeconds,
 };
 
 /// Number of completed runs to keep per name, with their containers and logs.
@@ -26,22 +26,22 @@ pub const HISTORY: usize = 10;
 /// Maximum number of unfinished runs per name. Further requests are rejected.
 pub const OPEN_MAX: usize = 50;
 /// How long a scheduled run is announced to other hosts before it starts.
-const ANNOUNCE: Duration = Duration::from_millis(500);
+const ANNOUNCE_PERIOD: Duration = Duration::from_millis(500);
 /// Maximum interval between checks of the wall clock, which may be changed at any time.
-const LOOK: u64 = 30;
+const CLOCK_POLL_SECS: u64 = 30;
 
 /// Suffix of the name of one-off containers.
-const ONE_OFF: &str = "-run";
+const ONE_OFF_SUFFIX: &str = "-run";
 
 /// Returns the name for replicas of `muster run SERVICE`, so that they do not receive requests for the service.
 pub fn run_name(service: &ServiceName) -> ServiceName {
-    ServiceName::new(format!("{service}{ONE_OFF}"))
+    ServiceName::new(format!("{service}{ONE_OFF_SUFFIX}"))
 }
 
 /// Returns true if the replicas with this name are runs of a job, or one-off containers.
 pub fn is_run_name(revision: &Revision, name: &ServiceName) -> bool {
     revision.jobs.contains_key(name)
-        || (name.as_str().ends_with(ONE_OFF) && !revision.deployments.contains_key(name))
+        || (name.as_str().ends_with(ONE_OFF_SUFFIX) && !revision.deployments.contains_key(name))
 }
 
 impl Runs {
@@ -69,7 +69,7 @@ impl Runs {
     }
 
     /// Merges runs from another side of a partition.
-    fn join(&mut self, theirs: &Self) {
+    fn merge_runs(&mut self, theirs: &Self) {
         self.latest = theirs.latest.max(self.latest);
         for (schedule, fired) in &theirs.clock {
             let ours = self.clock.entry(schedule.clone()).or_insert(*fired);
@@ -87,17 +87,17 @@ impl Runs {
                         self.runs.insert(*number, run.clone());
                     }
                 }
-                Some(_) => self.lose(run),
+                Some(_) => self.renumber(run),
             }
         }
-        let at = |left_out: &Option<LeftOut>| left_out.as_ref().map(|one| one.at);
+        let at = |left_out: &Option<SkippedRun>| left_out.as_ref().map(|one| one.at);
         if at(&theirs.left_out) > at(&self.left_out) {
             self.left_out.clone_from(&theirs.left_out);
         }
     }
 
     /// Keeps a run under another number if its own was assigned twice.
-    fn lose(&mut self, run: &Run) {
+    fn renumber(&mut self, run: &Run) {
         if self.runs.values().any(|known| known.cause == run.cause) {
             return;
         }
@@ -105,8 +105,9 @@ impl Runs {
         let mut run = run.clone();
         if !run.state.is_over() {
             run.state = RunState::Failed;
-            let words = "ended because a run on the other side of a partition had the same number";
-            run.reason = Some(words.to_owned());
+            let message =
+                "ended because a run on the other side of a partition had the same number";
+            run.reason = Some(message.to_owned());
         }
         self.runs.insert(self.latest, run);
     }
@@ -123,7 +124,7 @@ impl Runs {
 
 impl<'a> Planner<'a> {
     /// Loads runs from the previous plan and those from other sides of a partition.
-    pub(super) fn take_in_runs(&mut self) {
+    pub(super) fn load_runs(&mut self) {
         for plan in self.previous.into_iter().chain(self.rivals.iter().copied()) {
             for (host, number) in &plan.asked {
                 let known = self.asked.entry(host.clone()).or_default();
@@ -131,7 +132,7 @@ impl<'a> Planner<'a> {
             }
             for (name, theirs) in &plan.runs {
                 match self.runs.get_mut(name) {
-                    Some(ours) => ours.join(theirs),
+                    Some(ours) => ours.merge_runs(theirs),
                     None => {
                         self.runs.insert(name.clone(), theirs.clone());
                     }
@@ -141,14 +142,14 @@ impl<'a> Planner<'a> {
     }
 
     /// The app is being removed, including requests for runs.
-    pub(super) fn forget_runs(&mut self) {
+    pub(super) fn clear_runs(&mut self) {
         self.runs.clear();
         for (host, request) in self.view.requests(self.app) {
-            self.answered(host, request);
+            self.mark_handled(host, request);
         }
     }
 
-    fn answered(&mut self, host: &HostId, request: &RunRequest) {
+    fn mark_handled(&mut self, host: &HostId, request: &RunRequest) {
         let known = self.asked.entry(host.clone()).or_default();
         *known = request.number.max(*known);
     }
@@ -169,10 +170,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Starts, continues and ends runs.
-    pub(super) fn carry_out_runs(&mut self) {
+    pub(super) fn reconcile_runs(&mut self) {
         self.drop_unwanted_runs();
         self.fire();
-        self.answer();
+        self.handle_run_requests();
         let mut all = std::mem::take(&mut self.runs);
         for (name, runs) in &mut all {
             runs.trim();
@@ -219,25 +220,25 @@ impl<'a> Planner<'a> {
                 if let Some(due) = due {
                     runs.fire(name, schedule, due, now);
                 }
-                let left = fired.next.map(|next| next.0.saturating_sub(now.0).min(LOOK));
+                let left = fired.next.map(|next| next.0.saturating_sub(now.0).min(CLOCK_POLL_SECS));
                 if let Some(left) = left {
-                    self.look_again(Duration::from_secs(left.max(1)));
+                    self.replan_after(Duration::from_secs(left.max(1)));
                 }
             }
         }
     }
 
     /// Processes requests of users.
-    fn answer(&mut self) {
+    fn handle_run_requests(&mut self) {
         let now = self.view.wall().unwrap_or_default();
         let requests: Vec<_> = self.view.requests(self.app).collect();
         for (host, request) in requests {
             if self.asked.get(host).is_some_and(|answered| *answered >= request.number) {
                 continue;
             }
-            self.answered(host, request);
+            self.mark_handled(host, request);
             match &request.wish {
-                RunWish::Run { of, variant } => {
+                RunAction::Run { of, variant } => {
                     let name = match self.revision.jobs.get(of) {
                         Some(job) if job.manual => of.clone(),
                         None if self.revision.deployments.contains_key(of) => run_name(of),
@@ -257,7 +258,7 @@ impl<'a> Planner<'a> {
                         run.variant = variant.clone();
                     }
                 }
-                RunWish::Forget { name, run } => {
+                RunAction::Forget { name, run } => {
                     if let Some(runs) = self.runs.get_mut(name) {
                         runs.runs.remove(run);
                     }
@@ -274,7 +275,7 @@ impl<'a> Planner<'a> {
                 self.view.hosts.contains_key(&prior.host) && !self.holds_old_copy(prior, run)
             });
             if let Some(kept) = kept {
-                self.keep_run(ended(kept, run));
+                self.keep_run(mark_completed(kept, run));
             }
             return;
         }
@@ -287,15 +288,15 @@ impl<'a> Planner<'a> {
         }
         if run.state == RunState::Announced {
             let was = self.previous.and_then(|plan| plan.run(replica));
-            let left = ANNOUNCE.saturating_sub(self.view.announced_for(replica));
-            if self.is_among_others() && (was.is_none() || !left.is_zero()) {
-                self.look_again(left.min(ANNOUNCE));
+            let left = ANNOUNCE_PERIOD.saturating_sub(self.view.announced_for(replica));
+            if self.has_live_peers() && (was.is_none() || !left.is_zero()) {
+                self.replan_after(left.min(ANNOUNCE_PERIOD));
                 return;
             }
             run.state = RunState::Open;
         }
         match prior {
-            Some(prior) => self.watch_run(prior, run),
+            Some(prior) => self.check_run(prior, run),
             None => self.place_run(replica, run),
         }
     }
@@ -309,7 +310,7 @@ impl<'a> Planner<'a> {
         hosts.any(|host| *host != assignment.host)
     }
 
-    fn is_among_others(&self) -> bool {
+    fn has_live_peers(&self) -> bool {
         let mut hosts = self.view.hosts.iter();
         hosts.any(|(id, host)| *id != self.view.me && host.liveness == Liveness::Alive)
     }
@@ -336,12 +337,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Checks a run that was assigned to a host.
-    fn watch_run(&mut self, prior: Assignment, run: &mut Run) {
+    fn check_run(&mut self, prior: Assignment, run: &mut Run) {
         run.host = Some(prior.host.clone());
         if let Some(status) = self.view.last_status(&prior) {
-            run.take_in(status);
+            run.apply_status(status);
             if run.state.is_over() {
-                return self.keep_run(ended(prior, run));
+                return self.keep_run(mark_completed(prior, run));
             }
         }
         let highest = self.highest.get(&prior.replica).copied().unwrap_or_default();
@@ -405,17 +406,17 @@ impl Runs {
         let queued = self.open().find(|(_, run)| run.state == RunState::Queued);
         let queued = queued.map(|(number, _)| number);
         let found = match (due.missed, schedule.missed_fires, schedule.concurrency, busy, queued) {
-            (true, MissedFires::Skip, _, _, _) => Err(WhyLeftOut::Missed),
+            (true, MissedFires::Skip, _, _, _) => Err(SkipReason::Missed),
             (_, _, _, None, _) => Ok(RunState::Announced),
-            (_, _, Concurrency::Forbid, Some(run), _) => Err(WhyLeftOut::Busy { run }),
-            (_, _, Concurrency::Queue, _, Some(run)) => Err(WhyLeftOut::Queued { run }),
+            (_, _, Concurrency::Forbid, Some(run), _) => Err(SkipReason::Busy { run }),
+            (_, _, Concurrency::Queue, _, Some(run)) => Err(SkipReason::Queued { run }),
             (_, _, Concurrency::Queue, Some(_), None) => Ok(RunState::Queued),
         };
         match found {
             Ok(state) => {
                 self.begin(of, Cause::Clock { due: due.at }, state, now);
             }
-            Err(why) => self.left_out = Some(LeftOut { at: due.at, why }),
+            Err(why) => self.left_out = Some(SkippedRun { at: due.at, why }),
         }
     }
 }

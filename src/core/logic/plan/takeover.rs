@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Planner;
-use crate::logic::shares::fencing_left;
+use crate::logic::shares::time_until_fenced;
 use crate::logic::standby::{Group, groups, successor};
 use crate::logic::targets::Target;
 use crate::logic::volumes::handover::{
@@ -19,7 +19,7 @@ use crate::model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {
     /// Loads the takeovers of all plans, and the location of each volume after the last one.
-    pub(super) fn recall_takeovers(&mut self) {
+    pub(super) fn load_takeovers(&mut self) {
         let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
         for (plan, (volume, takeover)) in
             plans.flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
@@ -65,12 +65,12 @@ impl<'a> Planner<'a> {
                     moved: false,
                     earlier: BTreeSet::new(),
                 };
-                self.continue_from(&group, &takeover);
+                self.fail_over(&group, &takeover);
             }
         }
     }
 
-    fn continue_from(&mut self, group: &Group, takeover: &Takeover) {
+    fn fail_over(&mut self, group: &Group, takeover: &Takeover) {
         for volume in group.volumes.keys() {
             let earlier = self.takeovers.get(volume).into_iter().flat_map(|last| {
                 let hosts = last.earlier.iter().chain([&last.from]);
@@ -85,15 +85,15 @@ impl<'a> Planner<'a> {
     /// Returns true if a host has been silent for so long that its services no longer write, and this side of a possible
     /// partition may decide.
     fn is_lost(&mut self, host: &HostId) -> bool {
-        let Some(left) = fencing_left(self.view, host) else { return false };
+        let Some(left) = time_until_fenced(self.view, host) else { return false };
         if !left.is_zero() {
-            self.look_again(left);
+            self.replan_after(left);
         }
         left.is_zero()
     }
 
     /// Returns true if a replica is on a host whose data continues elsewhere.
-    pub(super) fn is_overtaken(&self, assignment: &Assignment, target: &Target<'_>) -> bool {
+    pub(super) fn is_superseded(&self, assignment: &Assignment, target: &Target<'_>) -> bool {
         if self.takeovers.is_empty() && !may_be_outdated(self.view, &assignment.host) {
             return false;
         }
@@ -147,7 +147,7 @@ impl<'a> Planner<'a> {
     ) -> Option<&'a Assignment> {
         let theirs = self.rivals.iter().flat_map(|plan| plan.of_replica(&assignment.replica));
         let theirs = theirs.filter(|one| !one.outgoing && one.spec_hash == target.spec_hash);
-        let theirs = theirs.filter(|one| !self.is_overtaken(one, target));
+        let theirs = theirs.filter(|one| !self.is_superseded(one, target));
         theirs.max_by_key(|one| one.generation)
     }
 

@@ -43,7 +43,7 @@ fn with_dependency(condition: Condition, required: bool) -> Revision {
 }
 
 #[test]
-fn replicas_are_created_one_a_host_and_a_converged_state_gives_no_plan() {
+fn replicas_spread_one_per_host_and_the_plan_converges() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(3, "a"));
     let plan = cluster.settle();
@@ -68,7 +68,7 @@ fn scaling_touches_no_other_replica() {
 }
 
 #[test]
-fn a_generation_does_not_come_again_after_scaling_down_or_removal() {
+fn generation_is_not_reused_after_scale_down_or_removal() {
     let mut cluster = Cluster::new(1);
     cluster.submit(web(2, "a"));
     cluster.settle();
@@ -85,7 +85,7 @@ fn a_generation_does_not_come_again_after_scaling_down_or_removal() {
 }
 
 #[test]
-fn an_update_starts_the_new_copy_first_and_one_at_a_time() {
+fn update_is_start_first_and_one_at_a_time() {
     let mut cluster = Cluster::new(1);
     cluster.submit(web(2, "a"));
     cluster.settle();
@@ -103,7 +103,7 @@ fn an_update_starts_the_new_copy_first_and_one_at_a_time() {
 }
 
 #[test]
-fn an_update_replaces_as_many_at_once_as_it_is_told() {
+fn update_honors_parallelism() {
     for (parallelism, expected) in [(1, 1), (2, 2), (3, 3), (0, 4), (9, 4)] {
         let mut cluster = Cluster::new(2);
         cluster.submit(web(4, "a"));
@@ -118,7 +118,7 @@ fn an_update_replaces_as_many_at_once_as_it_is_told() {
 }
 
 #[test]
-fn what_cannot_run_beside_itself_stops_first() {
+fn replica_with_exclusive_resources_stops_first() {
     let port = PublishedPort {
         host_ip: None,
         published: 80,
@@ -144,7 +144,7 @@ fn what_cannot_run_beside_itself_stops_first() {
 }
 
 #[test]
-fn a_new_copy_that_was_started_again_takes_nothing_further_away() {
+fn restarted_new_replica_stalls_the_update() {
     let mut cluster = Cluster::new(1);
     cluster.submit(web(2, "a"));
     cluster.settle();
@@ -163,7 +163,7 @@ fn a_new_copy_that_was_started_again_takes_nothing_further_away() {
 }
 
 #[test]
-fn replicas_of_a_gone_host_move_and_those_of_a_silent_one_do_not() {
+fn replicas_move_off_gone_hosts_but_not_silent_ones() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(3, "a"));
     cluster.settle();
@@ -187,7 +187,7 @@ fn replicas_of_a_gone_host_move_and_those_of_a_silent_one_do_not() {
 }
 
 #[test]
-fn data_holds_a_replica_on_a_dead_host() {
+fn data_pins_a_replica_to_a_dead_host() {
     let mut cluster = Cluster::new(3);
     cluster.submit(with_volume(1));
     let before = cluster.settle();
@@ -208,7 +208,7 @@ fn data_holds_a_replica_on_a_dead_host() {
 }
 
 #[test]
-fn a_volume_is_decided_of_before_its_first_replica_and_kept_after_its_last() {
+fn volume_pin_precedes_and_outlives_its_replicas() {
     let mut cluster = Cluster::new(3);
     let mut revision = with_dependency(Condition::Healthy, true);
     let web = revision.deployments.get_mut(&ServiceName::from("web")).unwrap();
@@ -225,7 +225,7 @@ fn a_volume_is_decided_of_before_its_first_replica_and_kept_after_its_last() {
 }
 
 #[test]
-fn a_volume_that_a_host_says_it_has_is_used_there() {
+fn existing_volume_is_used_on_its_host() {
     let mut cluster = Cluster::new(3);
     cluster.change(2, |facts| {
         facts.volumes.insert("shop_data".to_owned());
@@ -236,7 +236,7 @@ fn a_volume_that_a_host_says_it_has_is_used_there() {
 }
 
 #[test]
-fn binds_are_on_the_host_the_revision_came_from() {
+fn bind_mounts_pin_to_the_submitting_host() {
     let mut cluster = Cluster::new(3);
     let mut web = deployment("a", 2);
     web.container.mounts.push(bind("/srv/site"));
@@ -247,7 +247,7 @@ fn binds_are_on_the_host_the_revision_came_from() {
 }
 
 #[test]
-fn data_on_two_hosts_fits_nowhere() {
+fn data_on_two_hosts_is_unschedulable() {
     let mut cluster = Cluster::new(2);
     for (index, volume) in [(1, "shop_a"), (2, "shop_b")] {
         cluster.change(index, |facts| {
@@ -264,7 +264,7 @@ fn data_on_two_hosts_fits_nowhere() {
 }
 
 #[test]
-fn a_dependency_is_waited_for_until_it_has_come_so_far() {
+fn dependent_waits_until_the_condition_is_met() {
     let cases = [
         (Condition::Started, Phase::Running, false, true),
         (Condition::Started, Phase::Starting, false, false),
@@ -288,7 +288,7 @@ fn a_dependency_is_waited_for_until_it_has_come_so_far() {
 }
 
 #[test]
-fn what_is_not_required_may_fail() {
+fn optional_dependency_may_fail() {
     let mut cluster = Cluster::new(1);
     cluster.submit(with_dependency(Condition::CompletedSuccessfully, false));
     cluster.plan().unwrap();
@@ -297,7 +297,7 @@ fn what_is_not_required_may_fail() {
 }
 
 #[test]
-fn a_one_shot_that_completed_is_not_run_again_when_its_host_dies() {
+fn completed_one_shot_does_not_rerun_after_host_failure() {
     let mut cluster = Cluster::new(3);
     cluster.change(1, |facts| facts.availability = Availability::Drain);
     let mut job = deployment("job", 1);
@@ -311,7 +311,7 @@ fn a_one_shot_that_completed_is_not_run_again_when_its_host_dies() {
     assert_eq!(cluster.plan(), None);
 }
 
-fn on_each_host_once() -> Revision {
+fn global_job() -> Revision {
     let mut job = deployment("job", 1);
     (job.replicas, job.life) = (Replicas::Global, Life::OneShot);
     job.restart = RestartPolicy::OnFailure { max_attempts: Some(2) };
@@ -327,10 +327,10 @@ fn failed(status: &mut ReplicaStatus) {
 }
 
 #[test]
-fn a_job_on_each_host_runs_once_on_each_also_when_a_host_dies_and_comes_back() {
+fn global_job_runs_once_per_host_despite_host_failure() {
     let mut cluster = Cluster::new(3);
     cluster.change(3, |facts| facts.availability = Availability::Drain);
-    cluster.submit(on_each_host_once());
+    cluster.submit(global_job());
     assert_eq!(cluster.plan().unwrap().assignments.len(), 2);
     cluster.report(completed);
     assert!(cluster.plan().unwrap().assignments.iter().all(|a| a.done));
@@ -349,7 +349,7 @@ fn a_job_on_each_host_runs_once_on_each_also_when_a_host_dies_and_comes_back() {
 }
 
 #[test]
-fn a_job_that_failed_for_good_runs_again_when_somebody_asks_and_not_before() {
+fn failed_job_reruns_only_on_request() {
     let mut cluster = Cluster::new(2);
     cluster.change(1, |facts| facts.availability = Availability::Drain);
     let job = |attempt| {
@@ -376,7 +376,7 @@ fn a_job_that_failed_for_good_runs_again_when_somebody_asks_and_not_before() {
 }
 
 #[test]
-fn a_service_that_failed_as_often_as_it_may_runs_again_when_somebody_asks() {
+fn service_out_of_restart_attempts_reruns_on_request() {
     let worker = |attempt| {
         let mut worker = deployment("worker", 1);
         worker.attempt = attempt;
@@ -394,7 +394,7 @@ fn a_service_that_failed_as_often_as_it_may_runs_again_when_somebody_asks() {
 }
 
 #[test]
-fn all_replicas_of_a_job_that_changed_run_anew_at_once_and_none_is_rolled_back() {
+fn changed_job_reruns_all_replicas_without_rollback() {
     let job = |image: &str| {
         let mut job = deployment(image, 3);
         job.life = Life::OneShot;
@@ -415,7 +415,7 @@ fn all_replicas_of_a_job_that_changed_run_anew_at_once_and_none_is_rolled_back()
 }
 
 #[test]
-fn a_drained_host_is_left_one_by_one_and_keeps_its_data() {
+fn drain_evicts_one_at_a_time_and_leaves_data() {
     let mut cluster = Cluster::new(2);
     cluster.submit(web(4, "a"));
     cluster.settle();
@@ -436,7 +436,7 @@ fn a_drained_host_is_left_one_by_one_and_keeps_its_data() {
 }
 
 #[test]
-fn what_people_want_of_a_host_counts_whoever_wrote_it_and_the_latest_wins() {
+fn latest_desired_host_state_wins_regardless_of_writer() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(3, "a"));
     cluster.settle();
@@ -455,7 +455,7 @@ fn what_people_want_of_a_host_counts_whoever_wrote_it_and_the_latest_wins() {
 }
 
 #[test]
-fn a_replica_leaves_a_host_whose_labels_it_does_not_want_any_more() {
+fn replica_is_evicted_when_host_labels_stop_matching() {
     let mut cluster = Cluster::new(2);
     let label = |cluster: &mut Cluster, index: usize, number: u64, disk: &str| {
         let labels = Some([("disk".to_owned(), disk.to_owned())].into());
@@ -480,7 +480,7 @@ fn a_replica_leaves_a_host_whose_labels_it_does_not_want_any_more() {
 }
 
 #[test]
-fn a_port_of_the_host_is_no_reason_to_stop_before_the_successor_elsewhere_is_up() {
+fn host_port_does_not_force_stop_first_across_hosts() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("a", 1);
     web.ports.push(PublishedPort {
@@ -499,7 +499,7 @@ fn a_port_of_the_host_is_no_reason_to_stop_before_the_successor_elsewhere_is_up(
 }
 
 #[test]
-fn nothing_new_begins_on_a_drained_host_not_even_beside_its_data() {
+fn drained_host_gets_no_new_replicas_even_with_their_data() {
     let mut cluster = Cluster::new(2);
     cluster.submit(with_volume(1));
     let before = cluster.settle();
@@ -522,7 +522,7 @@ fn nothing_new_begins_on_a_drained_host_not_even_beside_its_data() {
 }
 
 #[test]
-fn a_global_deployment_is_on_every_host_that_fits_and_updates_in_place() {
+fn global_service_runs_on_all_eligible_hosts_and_updates_in_place() {
     let mut cluster = Cluster::new(3);
     let mut every = deployment("a", 1);
     every.replicas = Replicas::Global;
@@ -541,7 +541,7 @@ fn a_global_deployment_is_on_every_host_that_fits_and_updates_in_place() {
 }
 
 #[test]
-fn a_host_that_was_only_cut_off_keeps_what_it_runs() {
+fn partitioned_host_keeps_its_replicas() {
     let mut every = deployment("a", 1);
     every.replicas = Replicas::Global;
     let mut cluster = Cluster::new(3);
@@ -575,7 +575,7 @@ fn moved(before: &Plan) -> Plan {
 }
 
 #[test]
-fn a_replica_that_ran_through_a_cut_stays_and_its_replacement_goes() {
+fn partition_survivor_stays_and_its_replacement_is_removed() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(1, "a"));
     let before = cluster.settle();
@@ -594,7 +594,7 @@ fn a_replica_that_ran_through_a_cut_stays_and_its_replacement_goes() {
 }
 
 #[test]
-fn of_two_plans_made_across_a_cut_the_later_copy_counts_where_the_earlier_is_gone() {
+fn newer_copy_wins_after_a_partition_if_the_older_is_gone() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(1, "a"));
     let before = cluster.settle();
@@ -606,7 +606,7 @@ fn of_two_plans_made_across_a_cut_the_later_copy_counts_where_the_earlier_is_gon
 }
 
 #[test]
-fn a_conflict_over_data_is_won_by_where_the_data_is() {
+fn host_with_the_data_wins_a_conflict() {
     let mut cluster = Cluster::new(3);
     cluster.submit(with_volume(1));
     let before = cluster.settle();
@@ -624,7 +624,7 @@ fn a_conflict_over_data_is_won_by_where_the_data_is() {
 }
 
 #[test]
-fn a_generation_that_a_host_has_is_never_gone_below() {
+fn generation_never_drops_below_a_reported_one() {
     let mut cluster = Cluster::new(1);
     cluster.submit(web(1, "a"));
     cluster.settle();
@@ -634,7 +634,7 @@ fn a_generation_that_a_host_has_is_never_gone_below() {
 }
 
 #[test]
-fn survivors_of_a_mass_failure_take_over_a_few_at_a_time() {
+fn mass_failover_is_rate_limited() {
     let mut cluster = Cluster::new(5);
     cluster.submit(web(20, "a"));
     cluster.settle();
@@ -650,7 +650,7 @@ fn survivors_of_a_mass_failure_take_over_a_few_at_a_time() {
 }
 
 #[test]
-fn survivors_of_a_mass_failure_are_not_given_more_than_they_hold() {
+fn mass_failover_does_not_overload_survivors() {
     let mut cluster = Cluster::new(3);
     for index in 1..=3 {
         cluster.change(index, |facts| facts.capacity.memory = 1 << 30);
@@ -665,7 +665,7 @@ fn survivors_of_a_mass_failure_are_not_given_more_than_they_hold() {
 }
 
 #[test]
-fn apps_that_got_the_same_address_on_two_sides_do_not_share_it() {
+fn address_collision_after_a_partition_is_resolved() {
     let mut cluster = Cluster::new(2);
     cluster.submit(web(1, "a"));
     let plan = cluster.settle();
@@ -676,7 +676,7 @@ fn apps_that_got_the_same_address_on_two_sides_do_not_share_it() {
 }
 
 #[test]
-fn row_21_what_a_full_disk_cannot_start_goes_elsewhere_and_what_runs_stays() {
+fn row_21_full_disk_moves_only_replicas_that_cannot_start() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(3, "a"));
     assert_eq!(short(&cluster.settle()), ["web/1@h1.g1", "web/2@h3.g1", "web/3@h2.g1"]);
@@ -700,7 +700,7 @@ fn row_21_what_a_full_disk_cannot_start_goes_elsewhere_and_what_runs_stays() {
 }
 
 #[test]
-fn row_03_what_ended_with_its_engine_goes_elsewhere_and_what_runs_on_stays() {
+fn row_03_engine_failure_moves_only_stopped_replicas() {
     let mut cluster = Cluster::new(3);
     cluster.submit(web(3, "a"));
     assert_eq!(short(&cluster.settle()), ["web/1@h1.g1", "web/2@h3.g1", "web/3@h2.g1"]);
@@ -725,7 +725,7 @@ fn row_03_what_ended_with_its_engine_goes_elsewhere_and_what_runs_on_stays() {
 }
 
 #[test]
-fn row_21_where_all_disks_are_full_nothing_is_sent_round() {
+fn row_21_nothing_moves_when_all_disks_are_full() {
     let mut cluster = Cluster::new(2);
     for n in 1..=2 {
         cluster.change(n, |facts| facts.disk_full = true);

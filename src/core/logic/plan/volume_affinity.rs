@@ -18,8 +18,8 @@ use crate::logic::view::HostView;
 use crate::logic::volumes::may_mount;
 use crate::logic::volumes::uses::common_host;
 use crate::model::{
-    Assignment, Availability, Begins, Deployment, Filter, HostId, Liveness, LocalData, ReplicaId,
-    Replicas, Revision, ServiceName,
+    Assignment, Availability, DataOrigin, Deployment, Filter, HostId, Liveness, LocalData,
+    ReplicaId, Replicas, Revision, ServiceName,
 };
 
 /// A service that data ties to a host.
@@ -32,7 +32,7 @@ struct Member<'t> {
 type Members<'t> = BTreeMap<&'t ServiceName, Member<'t>>;
 
 /// The host of each volume and path, if it has one.
-type Places = BTreeMap<String, HostId>;
+type Locations = BTreeMap<String, HostId>;
 
 impl Planner<'_> {
     /// Decides where new data will be, and reserves resources there for the replicas that need it. Global deployments
@@ -43,14 +43,14 @@ impl Planner<'_> {
         let services = self.targets.iter().map(|one| (one, false));
         let services = services.chain(jobs.iter().map(|one| (one, true)));
         let mut members = Members::new();
-        let mut places = Places::new();
+        let mut places = Locations::new();
         for ((service, target), is_job) in services {
             let data = target.revision.local_data(&target.deployment);
             if target.deployment.replicas == Replicas::Global || data.is_empty() {
                 continue;
             }
             for one in &data {
-                if let Some(host) = self.place_now(one, target.revision) {
+                if let Some(host) = self.current_location(one, target.revision) {
                     places.entry(one.name.clone()).or_insert(host);
                 }
             }
@@ -60,24 +60,25 @@ impl Planner<'_> {
         for data in members.values().flat_map(|member| &member.data) {
             let Some(host) = places.get(&data.name) else { continue };
             // Data that existed before the app has a known location.
-            if data.begins != Begins::Before {
+            if data.begins != DataOrigin::Before {
                 self.pins.insert(data.name.clone(), host.clone());
             }
         }
-        self.keep_room(&members, &places);
+        self.reserve_for_missing(&members, &places);
         self.pin_replicas();
     }
 
     /// Returns the host that has the data now, or has to.
-    fn place_now(&self, data: &LocalData, revision: &Revision) -> Option<HostId> {
-        let known = place_of(data, &self.pins, &revision.origin.host);
-        let known = known.filter(|host| data.begins != Begins::InMemory || self.keeps_memory(host));
+    fn current_location(&self, data: &LocalData, revision: &Revision) -> Option<HostId> {
+        let known = location_of(data, &self.pins, &revision.origin.host);
+        let known =
+            known.filter(|host| data.begins != DataOrigin::InMemory || self.keeps_memory(host));
         known.or_else(|| match data.begins {
-            Begins::Anywhere => {
+            DataOrigin::Anywhere => {
                 let existing = self.view.volume_host(&data.name);
                 existing.or_else(|| common_host(self.view, self.app, &data.name)).cloned()
             }
-            Begins::InMemory | Begins::Before => None,
+            DataOrigin::InMemory | DataOrigin::Before => None,
         })
     }
 
@@ -112,14 +113,14 @@ impl Planner<'_> {
             let strays: Vec<Assignment> =
                 self.of_service(service).filter(|one| is_elsewhere(one)).cloned().collect();
             for stray in strays {
-                self.follow(stray, target);
+                self.move_with_data(stray, target);
             }
         }
     }
 
     /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere for other reasons, such as
     /// two plans during a partition, moves no replica.
-    fn follow(&mut self, mut stray: Assignment, target: &Target<'_>) {
+    fn move_with_data(&mut self, mut stray: Assignment, target: &Target<'_>) {
         let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
         let mut before = before.filter(|one| one.generation == stray.generation);
         let placed_by = before.next().map(|one| one.revision.clone());
@@ -157,8 +158,8 @@ impl Planner<'_> {
     }
 
     /// Assigns a host to the data of each group that has none yet.
-    fn place_groups(&mut self, members: &Members<'_>, places: &mut Places) {
-        let is_open = |data: &BTreeSet<LocalData>, places: &Places| {
+    fn place_groups(&mut self, members: &Members<'_>, places: &mut Locations) {
+        let is_open = |data: &BTreeSet<LocalData>, places: &Locations| {
             data.iter().any(|one| !places.contains_key(&one.name))
         };
         if !members.values().any(|member| is_open(&member.data, places)) {
@@ -204,7 +205,7 @@ impl Planner<'_> {
         &mut self,
         services: &[&ServiceName],
         members: &Members<'_>,
-        places: &Places,
+        places: &Locations,
     ) -> Result<HostId, Rejections> {
         let data = services.iter().flat_map(|service| &members[*service].data);
         let hosts: BTreeSet<&HostId> = data.filter_map(|one| places.get(&one.name)).collect();
@@ -244,7 +245,7 @@ impl Planner<'_> {
 
     /// Reserves resources on the host of their data for missing replicas, which are placed later because they wait for
     /// dependencies.
-    fn keep_room(&mut self, members: &Members<'_>, places: &Places) {
+    fn reserve_for_missing(&mut self, members: &Members<'_>, places: &Locations) {
         for (service, member) in members.iter().filter(|(_, member)| !member.is_job) {
             let deployment = &*member.target.deployment;
             let hosts = member.data.iter().map(|one| places.get(&one.name));
@@ -263,7 +264,7 @@ impl Planner<'_> {
             let mut promised: Option<Arc<Deployment>> = None;
             for index in 1..=count {
                 let replica = self.replica(service, index);
-                if !self.promise(&replica, (host, view), deployment, &mut promised) {
+                if !self.reserve(&replica, (host, view), deployment, &mut promised) {
                     break;
                 }
             }
@@ -271,7 +272,7 @@ impl Planner<'_> {
     }
 
     /// Reserves resources on a host for a replica, unless it runs there. Returns false if there are not enough.
-    pub(super) fn promise(
+    pub(super) fn reserve(
         &mut self,
         replica: &ReplicaId,
         (host, view): (&HostId, &HostView<'_>),
@@ -295,8 +296,8 @@ impl Planner<'_> {
     pub(super) fn pins_of(&self, target: &Target<'_>) -> Vec<(String, HostId)> {
         let Target { revision, deployment, .. } = target;
         let data = revision.local_data(deployment).into_iter().filter_map(|data| {
-            let host = place_of(&data, &self.pins, &revision.origin.host)?;
-            let is_there = data.begins != Begins::InMemory || self.keeps_memory(&host);
+            let host = location_of(&data, &self.pins, &revision.origin.host)?;
+            let is_there = data.begins != DataOrigin::InMemory || self.keeps_memory(&host);
             is_there.then_some((data.name, host))
         });
         data.collect()
@@ -324,17 +325,21 @@ pub(in crate::logic) fn data_of(
     deployment: &Deployment,
 ) -> Vec<(String, HostId)> {
     let data = revision.local_data(deployment).into_iter();
-    let data = data.filter(|data| data.begins != Begins::InMemory).filter_map(|data| {
-        let host = place_of(&data, pins, &revision.origin.host)?;
+    let data = data.filter(|data| data.begins != DataOrigin::InMemory).filter_map(|data| {
+        let host = location_of(&data, pins, &revision.origin.host)?;
         Some((data.name, host))
     });
     data.collect()
 }
 
 /// Returns the host of data in the plan. Data that existed before the app is where `up` was run.
-fn place_of(data: &LocalData, pins: &BTreeMap<String, HostId>, origin: &HostId) -> Option<HostId> {
+fn location_of(
+    data: &LocalData,
+    pins: &BTreeMap<String, HostId>,
+    origin: &HostId,
+) -> Option<HostId> {
     let pinned = pins.get(&data.name);
-    pinned.or((data.begins == Begins::Before).then_some(origin)).cloned()
+    pinned.or((data.begins == DataOrigin::Before).then_some(origin)).cloned()
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ fn labelled() -> Case {
 }
 
 #[test]
-fn removing_a_proxy_publishes_nothing_whichever_was_deployed_first() {
+fn removing_a_proxy_exposes_nothing_in_any_deploy_order() {
     labelled().proxy_up().up().proxy_down().check_served_by(&[]);
     Case::new(RouteOrigin::Caddy)
         .up()
@@ -134,12 +134,12 @@ fn x_ingress_is_served_again_without_the_proxy() {
 }
 
 #[test]
-fn an_app_that_never_met_the_proxy_is_served() {
+fn app_never_behind_a_proxy_is_served() {
     labelled().proxy_up().proxy_down().up().check_served_by(ALL);
 }
 
 #[test]
-fn redeploying_an_app_is_no_handover_unless_it_was_removed_with_its_volumes() {
+fn redeploy_is_a_handover_only_after_down_with_volumes() {
     let mut case = labelled();
     case.proxy_up().up().proxy_down().up().check_served_by(&[]);
     case.submit("down", Intent::Remove).up().check_served_by(&[]);
@@ -147,7 +147,7 @@ fn redeploying_an_app_is_no_handover_unless_it_was_removed_with_its_volumes() {
 }
 
 #[test]
-fn a_handover_lasts_until_the_next_proxy() {
+fn handover_lasts_until_the_next_proxy() {
     let mut case = labelled();
     case.proxy_up().up().hand_over().check_served_by(&[]);
     case.proxy_down().check_served_by(&[]).hand_over().check_served_by(ALL);
@@ -155,7 +155,7 @@ fn a_handover_lasts_until_the_next_proxy() {
 }
 
 #[test]
-fn an_app_deployed_behind_a_program_on_one_host_is_served_nowhere() {
+fn app_deployed_behind_an_external_proxy_is_served_nowhere() {
     let mut case = labelled();
     case.program(2, true).up().check_served_by(&[]);
     case.hand_over().check_served_by(&[1, 3]);
@@ -163,12 +163,12 @@ fn an_app_deployed_behind_a_program_on_one_host_is_served_nowhere() {
 }
 
 #[test]
-fn a_later_program_only_affects_its_host() {
+fn later_external_proxy_affects_only_its_host() {
     labelled().up().program(1, true).program(1, false).check_served_by(&[2, 3]);
 }
 
 #[test]
-fn removing_the_host_of_the_proxy_and_the_coordinator_publishes_nothing() {
+fn removing_proxy_host_and_coordinator_exposes_nothing() {
     let mut case = labelled();
     case.program(2, true).up();
     let plan = case.cluster.current();
@@ -178,7 +178,7 @@ fn removing_the_host_of_the_proxy_and_the_coordinator_publishes_nothing() {
 }
 
 #[test]
-fn a_proxy_on_the_other_side_of_a_partition_counts() {
+fn proxy_on_the_other_side_of_a_partition_counts() {
     let mut case = labelled();
     case.up();
     let behind_proxy = BehindProxy { everywhere: true, hosts: BTreeSet::new() };

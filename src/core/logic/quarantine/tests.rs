@@ -46,7 +46,7 @@ fn checked(core: &Core, is_good: impl Fn(&Fact) -> bool) {
 }
 
 /// Panics when it plans an app.
-fn cannot_plan(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
+fn panics_planning(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
     core.handle(now, event, out);
     let plans = core.state().may_be_planned(&POISON.into());
     let winner = core.state().winner(&POISON.into()).map(|revision| revision.sequence);
@@ -54,13 +54,13 @@ fn cannot_plan(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
 }
 
 /// Panics when it knows a plan of an app by any coordinator.
-fn cannot_read_plan(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
+fn panics_on_plan(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
     core.handle(now, event, out);
     checked(core, |fact| !matches!(fact, Fact::Plan(plan) if plan.app.as_str() == POISON));
 }
 
 /// Panics when it knows a host with a certain name.
-fn cannot_read_host(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
+fn panics_on_host(core: &mut Core, now: Now, event: Event, out: &mut Vec<Effect>) {
     core.handle(now, event, out);
     checked(core, |fact| fact.as_host().is_none_or(|facts| !facts.name.starts_with(POISON)));
 }
@@ -71,50 +71,50 @@ fn always_panics(_: &mut Core, _: Now, _: Event, _: &mut Vec<Effect>) {
 
 /// Returns what the next core has to ignore after the first event.
 #[track_caller]
-fn found(name: &str, run: Handle) -> BTreeSet<Suspect> {
+fn quarantined(name: &str, run: Handle) -> BTreeSet<Suspect> {
     let mut core = core(BTreeSet::new(), name);
     handle(&mut core, at(2), observed(), &mut Vec::new(), run, false).unwrap_err()
 }
 
 #[test]
-fn row_51_the_least_that_causes_a_panic_is_ignored() {
+fn row_51_minimal_panic_cause_is_quarantined() {
     let [whole, planning] = Suspect::of_revision(&app(POISON, 1));
-    assert_eq!(found("good", cannot_plan), BTreeSet::from([planning]));
-    assert_eq!(found("good", cannot_read_plan), BTreeSet::from([whole]));
+    assert_eq!(quarantined("good", panics_planning), BTreeSet::from([planning]));
+    assert_eq!(quarantined("good", panics_on_plan), BTreeSet::from([whole]));
     let bad = Suspect::of_record(&record(1, POISON)).unwrap();
-    assert_eq!(found(POISON, cannot_read_host), BTreeSet::from([bad]));
-    assert!(found("good", always_panics).is_empty(), "no fact is to blame");
+    assert_eq!(quarantined(POISON, panics_on_host), BTreeSet::from([bad]));
+    assert!(quarantined("good", always_panics).is_empty(), "no fact is to blame");
 }
 
 #[test]
-fn row_51_a_wary_core_does_not_panic_again() {
+fn row_51_guarded_core_does_not_panic_again() {
     let (mut core, mut out) = (core(BTreeSet::new(), POISON), Vec::new());
-    handle(&mut core, at(2), observed(), &mut out, cannot_read_host, true).unwrap();
+    handle(&mut core, at(2), observed(), &mut out, panics_on_host, true).unwrap();
     assert_eq!(core.state().quarantine().len(), 1);
 }
 
 #[test]
-fn row_51_the_next_core_goes_on_without_it_and_loses_nothing() {
-    let quarantine = found("good", cannot_plan);
+fn row_51_restarted_core_skips_quarantined_data_without_loss() {
+    let quarantine = quarantined("good", panics_planning);
     let mut core = core(quarantine.clone(), "good");
     let mut out = Vec::new();
-    handle(&mut core, at(2), observed(), &mut out, cannot_plan, false).unwrap();
+    handle(&mut core, at(2), observed(), &mut out, panics_planning, false).unwrap();
     let is_planned = |core: &Core, app: &str| core.state().plan(&app.into()).is_some();
     assert!(is_planned(&core, "blog") && is_planned(&core, "shop") && !is_planned(&core, POISON));
     assert_eq!(core.state().everything().revisions.len(), 3);
     assert_eq!(core.state_problems().len(), 1);
     // The same revision changes nothing, but the next one is tried.
     let again = Delta { revisions: vec![app(POISON, 1)], ..Delta::default() };
-    handle(&mut core, at(3), learned(again), &mut out, cannot_plan, false).unwrap();
+    handle(&mut core, at(3), learned(again), &mut out, panics_planning, false).unwrap();
     assert_eq!(core.state().quarantine(), &quarantine);
     let next = Event::Submitted(Box::new(app(POISON, 2)));
-    handle(&mut core, at(4), next, &mut out, cannot_plan, false).unwrap();
+    handle(&mut core, at(4), next, &mut out, panics_planning, false).unwrap();
     assert!(core.state().quarantine().is_empty() && is_planned(&core, POISON));
 }
 
 #[test]
-fn row_51_later_versions_of_an_ignored_row_are_tried_without_another_panic() {
-    let mut core = core(found(POISON, cannot_read_host), POISON);
+fn row_51_newer_versions_of_a_quarantined_record_are_tried_safely() {
+    let mut core = core(quarantined(POISON, panics_on_host), POISON);
     let names =
         |core: &Core| core.state().hosts().map(|(_, facts)| facts.name.clone()).collect::<Vec<_>>();
     let mut out = Vec::new();
@@ -123,8 +123,8 @@ fn row_51_later_versions_of_an_ignored_row_are_tried_without_another_panic() {
     {
         let delta = Delta { records: vec![record(counter, name)], ..Delta::default() };
         let event = learned(delta.clone());
-        handle(&mut core, at(counter), event, &mut out, cannot_read_host, false).unwrap();
-        handle(&mut core, at(counter), observed(), &mut out, cannot_read_host, false).unwrap();
+        handle(&mut core, at(counter), event, &mut out, panics_on_host, false).unwrap();
+        handle(&mut core, at(counter), observed(), &mut out, panics_on_host, false).unwrap();
         assert_eq!(names(&core), expected);
         assert_eq!(core.state().quarantine().len(), 2 - expected.len(), "only what is there");
         assert!(core.state().everything().records.contains(&delta.records[0]), "it is passed on");
@@ -132,7 +132,7 @@ fn row_51_later_versions_of_an_ignored_row_are_tried_without_another_panic() {
 }
 
 #[test]
-fn row_51_a_core_that_panics_at_its_start_begins_without_the_cause() {
+fn row_51_startup_panic_quarantines_its_cause() {
     fn new(now: Now, start: Start) -> Core {
         let core = Core::new(now, start);
         checked(&core, |fact| fact.as_host().is_none_or(|facts| facts.name != POISON));

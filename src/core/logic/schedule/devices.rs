@@ -78,7 +78,7 @@ mod tests {
         }
     }
 
-    fn ask(share: DeviceShare, driver: Option<&str>) -> DeviceRequest {
+    fn device_request(share: DeviceShare, driver: Option<&str>) -> DeviceRequest {
         DeviceRequest {
             share,
             capabilities: BTreeSet::from(["gpu".to_owned()]),
@@ -99,39 +99,39 @@ mod tests {
     }
 
     #[test]
-    fn devices_are_given_once_and_whole() {
-        let count = |count| ask(DeviceShare::Count(count), None);
+    fn devices_are_granted_exclusively() {
+        let count = |count| device_request(DeviceShare::Count(count), None);
         check(&[count(1)], &[], Some(&[&["n0"]]));
         check(&[count(1)], &["n0"], Some(&[&["n1"]]));
         check(&[count(2)], &["n0"], Some(&[&["n1", "a2"]]));
         check(&[count(3)], &["n0"], None);
-        check(&[ask(DeviceShare::Count(2), Some("nvidia"))], &["n0"], None);
-        check(&[ask(DeviceShare::Count(1), Some("intel"))], &[], None);
+        check(&[device_request(DeviceShare::Count(2), Some("nvidia"))], &["n0"], None);
+        check(&[device_request(DeviceShare::Count(1), Some("intel"))], &[], None);
     }
 
     #[test]
-    fn all_needs_every_one_that_fits_and_at_least_one() {
-        check(&[ask(DeviceShare::All, None)], &[], Some(&[&["n0", "n1", "a2"]]));
-        check(&[ask(DeviceShare::All, Some("amd"))], &["n0"], Some(&[&["a2"]]));
-        check(&[ask(DeviceShare::All, None)], &["a2"], None);
-        check(&[ask(DeviceShare::All, Some("intel"))], &[], None);
+    fn count_all_needs_every_matching_device_and_at_least_one() {
+        check(&[device_request(DeviceShare::All, None)], &[], Some(&[&["n0", "n1", "a2"]]));
+        check(&[device_request(DeviceShare::All, Some("amd"))], &["n0"], Some(&[&["a2"]]));
+        check(&[device_request(DeviceShare::All, None)], &["a2"], None);
+        check(&[device_request(DeviceShare::All, Some("intel"))], &[], None);
     }
 
     #[test]
-    fn what_is_named_is_chosen_before_what_any_device_does_for() {
-        let these = |word: &str| ask(DeviceShare::These(vec![word.to_owned()]), None);
-        let any = ask(DeviceShare::Count(1), None);
+    fn requests_by_id_are_granted_before_requests_by_count() {
+        let these = |word: &str| device_request(DeviceShare::These(vec![word.to_owned()]), None);
+        let any = device_request(DeviceShare::Count(1), None);
         check(&[any.clone(), these("n0")], &[], Some(&[&["n1"], &["n0"]]));
         check(&[these("1")], &[], Some(&[&["n1"]]));
         check(&[these("n9")], &[], None);
-        let nvidia = ask(DeviceShare::Count(2), Some("nvidia"));
+        let nvidia = device_request(DeviceShare::Count(2), Some("nvidia"));
         check(&[any.clone(), nvidia.clone()], &[], Some(&[&["a2"], &["n0", "n1"]]));
         check(&[any, nvidia], &["a2"], None);
     }
 
     #[test]
-    fn a_request_names_what_a_device_can_do() {
-        let mut request = ask(DeviceShare::Count(1), None);
+    fn request_matches_device_capabilities() {
+        let mut request = device_request(DeviceShare::Count(1), None);
         for capability in ["compute", "utility", "nvidia"] {
             request.capabilities.insert(capability.to_owned());
         }

@@ -45,7 +45,7 @@ fn train(sequence: u64, image: &str, replicas: u32) -> Revision {
 }
 
 /// Returns the host and device of each assignment. Panics if a device is assigned twice.
-fn held(plan: &Plan) -> BTreeSet<(String, String)> {
+fn assigned_devices(plan: &Plan) -> BTreeSet<(String, String)> {
     let all = plan.assignments.iter().flat_map(|assignment| {
         let ids = assignment.devices.iter().flatten();
         ids.map(|id| (assignment.host.to_string(), id.clone()))
@@ -65,17 +65,17 @@ fn rejected(plan: &Plan, replica: &str) -> BTreeMap<Filter, u32> {
 }
 
 #[test]
-fn each_gpu_is_given_to_one_replica_and_what_gets_none_waits() {
+fn each_gpu_goes_to_one_replica_and_the_rest_wait() {
     let mut cluster = cluster(&[2, 0, 2]);
     cluster.submit(train(1, "a", 5));
     let plan = cluster.settle();
-    assert_eq!(held(&plan).len(), 4, "{:?}", short(&plan));
+    assert_eq!(assigned_devices(&plan).len(), 4, "{:?}", short(&plan));
     assert_eq!(rejected(&plan, "shop/train/5"), BTreeMap::from([(Filter::Devices, 3)]));
     assert_eq!(cluster.plan(), None, "no flap");
 }
 
 #[test]
-fn devices_that_other_apps_have_are_not_given() {
+fn devices_held_by_other_apps_are_not_granted() {
     let mut cluster = cluster(&[2]);
     cluster.submit(train(1, "a", 1));
     let first = cluster.settle();
@@ -84,12 +84,17 @@ fn devices_that_other_apps_have_are_not_given() {
     cluster.planned_for("other", of_other, |_| {});
     cluster.submit(train(2, "a", 2));
     let plan = cluster.settle();
-    assert_eq!(held(&plan), held(&first), "the second GPU is not free: {:?}", short(&plan));
+    assert_eq!(
+        assigned_devices(&plan),
+        assigned_devices(&first),
+        "the second GPU is not free: {:?}",
+        short(&plan)
+    );
     assert_eq!(rejected(&plan, "shop/train/2"), BTreeMap::from([(Filter::Devices, 1)]));
 }
 
 #[test]
-fn an_update_takes_a_free_gpu_and_starts_first_else_it_stops_first() {
+fn update_starts_first_only_with_a_free_gpu() {
     for (gpus, outgoing) in [(2, 1), (1, 0)] {
         let mut cluster = cluster(&[gpus]);
         cluster.submit(train(1, "a", 1));
@@ -99,41 +104,41 @@ fn an_update_takes_a_free_gpu_and_starts_first_else_it_stops_first() {
         let plan = cluster.plan().expect("it is replaced");
         let n_outgoing = plan.assignments.iter().filter(|a| a.outgoing).count();
         assert_eq!(n_outgoing, outgoing, "{:?}", short(&plan));
-        assert_eq!(held(&plan).len(), 1 + outgoing);
+        assert_eq!(assigned_devices(&plan).len(), 1 + outgoing);
         assert!(plan.waiting.is_empty(), "{:?}", plan.waiting);
         let after = cluster.settle();
-        assert_eq!(held(&after) == held(&before), gpus == 1);
+        assert_eq!(assigned_devices(&after) == assigned_devices(&before), gpus == 1);
     }
 }
 
 #[test]
-fn a_drain_moves_only_what_finds_a_free_gpu_elsewhere() {
+fn drain_moves_replicas_only_to_free_gpus() {
     let mut cluster = cluster(&[2, 1]);
     cluster.submit(train(1, "a", 3));
     cluster.settle();
     cluster.change(1, |facts| facts.availability = Availability::Drain);
     let plan = cluster.settle();
-    assert_eq!(held(&plan).len(), 3, "they stay and wait: {:?}", short(&plan));
+    assert_eq!(assigned_devices(&plan).len(), 3, "they stay and wait: {:?}", short(&plan));
     assert_eq!(plan.waiting.len(), 2);
     cluster.change(2, |facts| facts.inventory.devices = (0..3).map(|n| gpu(2, n)).collect());
     let plan = cluster.settle();
-    let all = |plan: &Plan| held(plan).iter().all(|(on, _)| *on == host(2).to_string());
+    let all = |plan: &Plan| assigned_devices(plan).iter().all(|(on, _)| *on == host(2).to_string());
     assert!(all(&plan), "{:?}", short(&plan));
 }
 
 #[test]
-fn a_plan_of_an_older_coordinator_is_made_good() {
+fn plan_from_an_older_coordinator_is_repaired() {
     let mut cluster = cluster(&[1]);
     cluster.submit(train(1, "a", 1));
     let mut plan = cluster.settle();
     plan.number += 1;
     plan.assignments[0].devices.clear();
     cluster.planned_by(1, plan);
-    assert_eq!(held(&cluster.settle()).len(), 1);
+    assert_eq!(assigned_devices(&cluster.settle()).len(), 1);
 }
 
 #[test]
-fn generic_resources_are_told_of_by_the_engine_or_declared_by_labels() {
+fn generic_resources_come_from_the_engine_or_labels() {
     let mut cluster = Cluster::new(3);
     cluster.change(1, |facts| {
         facts.inventory.resources.insert("zigbee".to_owned(), 1);
@@ -158,13 +163,13 @@ fn generic_resources_are_told_of_by_the_engine_or_declared_by_labels() {
 }
 
 #[test]
-fn of_a_host_that_dies_the_replica_takes_a_gpu_of_another() {
+fn replica_fails_over_to_a_gpu_on_another_host() {
     let mut cluster = cluster(&[1, 1, 0]);
     cluster.submit(train(1, "a", 2));
-    assert_eq!(held(&cluster.settle()).len(), 2);
+    assert_eq!(assigned_devices(&cluster.settle()).len(), 2);
     cluster.kill(2);
     cluster.change(3, |facts| facts.inventory.devices = vec![gpu(3, 0)]);
     let plan = cluster.settle();
-    assert_eq!(held(&plan).len(), 2);
+    assert_eq!(assigned_devices(&plan).len(), 2);
     assert!(plan.assignments.iter().all(|a| a.host != host(2)), "{:?}", short(&plan));
 }

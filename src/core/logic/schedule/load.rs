@@ -9,10 +9,10 @@ use crate::logic::view::HostView;
 use crate::model::{Capacity, Deployment, HostId, PortMode, Protocol, ReplicaId};
 
 /// Memory in bytes that is assumed for a replica without a reservation after a mass failure.
-const BRAKE_MEMORY: u64 = 128 << 20;
+const ASSUMED_MEMORY: u64 = 128 << 20;
 
 /// Load of an unknown host.
-pub(super) static NOTHING: Carried = Carried {
+pub(super) static EMPTY_LOAD: HostLoad = HostLoad {
     reserved: Capacity { cpu_millis: 0, memory: 0 },
     replicas: 0,
     unreserved: 0,
@@ -25,12 +25,12 @@ pub(super) static NOTHING: Carried = Carried {
 /// Load of all hosts.
 #[derive(Debug, Clone, Default)]
 pub struct Load {
-    /// After a mass failure, replicas without a memory reservation count as [`BRAKE_MEMORY`], so that the remaining
+    /// After a mass failure, replicas without a memory reservation count as [`ASSUMED_MEMORY`], so that the remaining
     /// hosts are not overloaded.
     pub brake: bool,
     /// Hosts that are the last choice for a deployment, by [`service_key`].
     shunned: BTreeSet<(String, HostId)>,
-    hosts: BTreeMap<HostId, Carried>,
+    hosts: BTreeMap<HostId, HostLoad>,
     /// Resources reserved on hosts for replicas that are not placed yet.
     promised: BTreeMap<ReplicaId, (HostId, Arc<Deployment>)>,
     /// Deployments that cannot be placed together with those that share their data, by [`service_key`].
@@ -50,7 +50,7 @@ pub struct Refusal {
 
 /// Load of one host.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Carried {
+pub(super) struct HostLoad {
     pub(super) reserved: Capacity,
     pub(super) replicas: u32,
     /// Number of replicas without a memory reservation.
@@ -129,7 +129,7 @@ impl Load {
     }
 
     /// Returns true if resources are reserved on a host for a replica.
-    pub(super) fn has_promised(&self, host: &HostId, replica: &ReplicaId) -> bool {
+    pub(super) fn has_reservation(&self, host: &HostId, replica: &ReplicaId) -> bool {
         self.promised.get(replica).is_some_and(|(promised, _)| promised == host)
     }
 
@@ -152,11 +152,11 @@ impl Load {
 
     /// Returns true if a host is the last choice for the replica's deployment.
     pub fn shuns(&self, replica: &ReplicaId, host: &HostId) -> bool {
-        self.shuns_for(&service_key(replica), host)
+        self.avoids(&service_key(replica), host)
     }
 
     /// Like [`Load::shuns`], by [`service_key`].
-    pub(super) fn shuns_for(&self, key: &str, host: &HostId) -> bool {
+    pub(super) fn avoids(&self, key: &str, host: &HostId) -> bool {
         // There are usually none.
         !self.shunned.is_empty() && self.shunned.contains(&(key.to_owned(), host.clone()))
     }
@@ -214,12 +214,12 @@ impl Load {
     }
 
     /// Returns the load of a host.
-    pub(super) fn on(&self, host: &HostId) -> &Carried {
-        self.hosts.get(host).unwrap_or(&NOTHING)
+    pub(super) fn on(&self, host: &HostId) -> &HostLoad {
+        self.hosts.get(host).unwrap_or(&EMPTY_LOAD)
     }
 
     /// Returns the hosts with any load, sorted by id.
-    pub(super) fn in_order(&self) -> impl Iterator<Item = (&HostId, &Carried)> {
+    pub(super) fn in_order(&self) -> impl Iterator<Item = (&HostId, &HostLoad)> {
         self.hosts.iter()
     }
 
@@ -233,28 +233,28 @@ impl Load {
         self.changes.len()
     }
 
-    fn change(&mut self, host: &HostId) -> &mut Carried {
+    fn change(&mut self, host: &HostId) -> &mut HostLoad {
         self.changes.push(host.clone());
         self.hosts.entry(host.clone()).or_default()
     }
 }
 
-impl Carried {
+impl HostLoad {
     /// Returns the number of replicas of a deployment, by [`service_key`].
     pub(super) fn of_service(&self, key: &str) -> u32 {
         self.by_service.get(key).copied().unwrap_or_default()
     }
 
     /// Returns the assumed memory usage with one more replica after a mass failure.
-    pub(super) fn braked(&self, deployment: &Deployment) -> u64 {
+    pub(super) fn assumed_memory(&self, deployment: &Deployment) -> u64 {
         let wanted = deployment.container.resources.memory_reserved;
-        let one = if wanted == 0 { BRAKE_MEMORY } else { wanted };
-        let others = self.unreserved.saturating_mul(BRAKE_MEMORY);
+        let one = if wanted == 0 { ASSUMED_MEMORY } else { wanted };
+        let others = self.unreserved.saturating_mul(ASSUMED_MEMORY);
         self.reserved.memory.saturating_add(others).saturating_add(one)
     }
 
     /// Returns true if the host has enough free resources for the reservation.
-    pub(super) fn has_room(&self, deployment: &Deployment, capacity: Capacity) -> bool {
+    pub(super) fn has_capacity(&self, deployment: &Deployment, capacity: Capacity) -> bool {
         let wanted = &deployment.container.resources;
         let fits = |wanted: u64, reserved: u64, all: u64| {
             wanted == 0 || reserved.saturating_add(wanted) <= all
@@ -277,7 +277,7 @@ impl Carried {
     }
 
     /// Returns true if a replica already uses a host port of the deployment.
-    pub(super) fn has_port_taken(&self, deployment: &Deployment) -> bool {
+    pub(super) fn has_port_conflict(&self, deployment: &Deployment) -> bool {
         host_ports(deployment).any(|port| self.host_ports.get(&port).is_some_and(|n| *n > 0))
     }
 

@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use super::load::{Carried, NOTHING, service_key};
-use super::{Load, Rejections, Request, attribute, is_strained, reject_carrying};
+use super::load::{EMPTY_LOAD, HostLoad, service_key};
+use super::{Load, Rejections, Request, attribute, is_strained, reject_with_load};
 use crate::logic::coordinator::weight;
 use crate::logic::view::{ClusterView, HostView};
 use crate::model::{Deployment, HostId, Liveness, ReplicaId};
@@ -32,7 +32,7 @@ pub(super) struct Rank {
 impl Rank {
     /// Returns the score of a host that does not run the replica at the moment. `tie` is its [`weight`] for the
     /// deployment.
-    pub(super) fn new(service: &str, tie: u64, view: &HostView<'_>, carried: &Carried) -> Self {
+    pub(super) fn new(service: &str, tie: u64, view: &HostView<'_>, carried: &HostLoad) -> Self {
         let memory = view.facts.capacity.memory.max(1);
         Self {
             same: carried.of_service(service),
@@ -47,7 +47,7 @@ impl Rank {
 }
 
 /// Criteria with priority over [`Rank`]; lower is better.
-type Before = (bool, Vec<u32>);
+type Priority = (bool, Vec<u32>);
 
 /// Hosts that are equivalent for spreading.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ struct Group {
 
 /// State of a host in the ranking.
 #[derive(Debug)]
-struct Place<'a> {
+struct RankedHost<'a> {
     host: &'a HostId,
     /// Number of the deployment's replicas on it.
     counted: u32,
@@ -79,7 +79,7 @@ pub struct Ranking<'a> {
     service: String,
     groups: Vec<Group>,
     /// All hosts, sorted by id.
-    places: Vec<Place<'a>>,
+    places: Vec<RankedHost<'a>>,
     /// Number of the deployment's replicas by value of each attribute to spread over.
     spread: Vec<BTreeMap<Option<String>, u32>>,
     /// Number of processed load changes.
@@ -100,10 +100,10 @@ fn rank(
     host: &HostId,
     view: &HostView<'_>,
     tie: u64,
-    (carried, brake): (&Carried, bool),
+    (carried, brake): (&HostLoad, bool),
 ) -> Option<Rank> {
     let is_rejected = !view.is_schedulable()
-        || reject_carrying((deployment, service), host, view, (carried, brake)).is_some();
+        || reject_with_load((deployment, service), host, view, (carried, brake)).is_some();
     (!is_rejected).then(|| Rank::new(service, tie, view, carried))
 }
 
@@ -128,14 +128,14 @@ impl<'a> Ranking<'a> {
             let values = values(deployment, host, host_view);
             while loads.next_if(|(other, _)| *other < host).is_some() {}
             let carried = loads.next_if(|(other, _)| *other == host);
-            let carried = carried.map_or(&NOTHING, |(_, carried)| carried);
+            let carried = carried.map_or(&EMPTY_LOAD, |(_, carried)| carried);
             let counted = carried.of_service(&service);
             for (counts, value) in spread.iter_mut().zip(&values) {
                 *counts.entry(value.clone()).or_default() += counted;
             }
-            let mut place = Place { host, counted, group: None, rank: None, tie: 0 };
+            let mut place = RankedHost { host, counted, group: None, rank: None, tie: 0 };
             if host_view.liveness == Liveness::Alive {
-                let is_last = host_view.facts.disk_full || load.shuns_for(&service, host);
+                let is_last = host_view.facts.disk_full || load.avoids(&service, host);
                 let group = *kinds.entry((is_last, values)).or_insert_with(|| {
                     best.push(Vec::new());
                     best.len() - 1
@@ -169,26 +169,26 @@ impl<'a> Ranking<'a> {
         load: &Load,
         current: Option<&HostId>,
     ) -> Option<&'a HostId> {
-        self.catch_up(view, deployment, load);
+        self.refresh(view, deployment, load);
         if load.refusal(&self.service, current.is_some()).is_some() {
             return None;
         }
         let current = current.and_then(|current| self.index(current));
         let others = (0..self.groups.len()).filter_map(|group| {
-            let (rank, index) = self.first(group, current)?;
-            Some((self.before(&self.groups[group]), rank, index))
+            let (rank, index) = self.best_in_group(group, current)?;
+            Some((self.priority(&self.groups[group]), rank, index))
         });
-        let others: Vec<(Before, Rank, usize)> = others.collect();
+        let others: Vec<(Priority, Rank, usize)> = others.collect();
         let stays = current.and_then(|index| {
             let place = &self.places[index];
             let rank = Rank { elsewhere: false, ..place.rank.clone()? };
-            Some((self.before(&self.groups[place.group?]), rank, index))
+            Some((self.priority(&self.groups[place.group?]), rank, index))
         });
         others.into_iter().chain(stays).min().map(|(.., index)| self.places[index].host)
     }
 
     /// Returns the best host of a group other than `current`.
-    fn first(&mut self, group: usize, current: Option<usize>) -> Option<(Rank, usize)> {
+    fn best_in_group(&mut self, group: usize, current: Option<usize>) -> Option<(Rank, usize)> {
         let best = &mut self.groups[group].best;
         let mut own = None;
         let found = loop {
@@ -207,7 +207,7 @@ impl<'a> Ranking<'a> {
     /// better.
     pub fn evenness(&self, host: &HostId) -> Option<(Vec<u32>, u32)> {
         let place = &self.places[self.index(host)?];
-        let (_, counts) = self.before(&self.groups[place.group?]);
+        let (_, counts) = self.priority(&self.groups[place.group?]);
         Some((counts, place.counted))
     }
 
@@ -233,7 +233,7 @@ impl<'a> Ranking<'a> {
     }
 
     /// Updates hosts whose load has changed.
-    fn catch_up(&mut self, view: &ClusterView<'a>, deployment: &Deployment, load: &Load) {
+    fn refresh(&mut self, view: &ClusterView<'a>, deployment: &Deployment, load: &Load) {
         let changed: BTreeSet<&HostId> = load.changes_since(self.seen).iter().collect();
         self.seen = load.n_changes();
         for host in changed {
@@ -241,13 +241,13 @@ impl<'a> Ranking<'a> {
                 continue;
             };
             let values = values(deployment, host, host_view);
-            self.count(index, &values, load);
+            self.update_count(index, &values, load);
             self.rank(index, host_view, deployment, load);
         }
     }
 
     /// Updates the number of the deployment's replicas on a host.
-    fn count(&mut self, index: usize, values: &[Option<String>], load: &Load) {
+    fn update_count(&mut self, index: usize, values: &[Option<String>], load: &Load) {
         let place = &mut self.places[index];
         let now = load.on(place.host).of_service(&self.service);
         let before = std::mem::replace(&mut place.counted, now);
@@ -268,7 +268,7 @@ impl<'a> Ranking<'a> {
         }
     }
 
-    fn before(&self, group: &Group) -> Before {
+    fn priority(&self, group: &Group) -> Priority {
         let counts = self.spread.iter().zip(&group.values);
         let counts = counts.map(|(counts, value)| counts.get(value).copied().unwrap_or_default());
         (group.last, counts.collect())

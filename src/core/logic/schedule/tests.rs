@@ -13,7 +13,7 @@ fn port_80(protocol: Protocol, mode: PortMode) -> PublishedPort {
     PublishedPort { host_ip: None, published: 80, target: 8080, protocol, mode }
 }
 
-fn places(
+fn placements(
     cluster: &Cluster,
     deployment: &Deployment,
     load: &Load,
@@ -26,10 +26,10 @@ fn places(
 }
 
 #[test]
-fn each_filter_says_how_many_hosts_it_rejected() {
-    type Change = fn(&mut HostFacts);
-    type Ask = fn(&mut Deployment);
-    let cases: [(Change, Ask, Filter); 10] = [
+fn each_filter_counts_its_rejected_hosts() {
+    type HostEdit = fn(&mut HostFacts);
+    type DeploymentEdit = fn(&mut Deployment);
+    let cases: [(HostEdit, DeploymentEdit, Filter); 10] = [
         (|facts| facts.availability = Availability::Drain, |_| {}, Filter::Availability),
         (|facts| facts.engine_version.clear(), |_| {}, Filter::Engine),
         (
@@ -73,7 +73,7 @@ fn each_filter_says_how_many_hosts_it_rejected() {
         cluster.change(2, change);
         let mut deployment = deployment("web", 1);
         ask(&mut deployment);
-        let placed = places(&cluster, &deployment, &Load::default(), None);
+        let placed = placements(&cluster, &deployment, &Load::default(), None);
         assert_eq!(placed, Err(vec![(filter, 2)]));
     }
 }
@@ -106,7 +106,7 @@ fn constraints_read_attributes_as_swarm_does() {
             let constraint =
                 Constraint { attribute: attribute.to_owned(), equal, value: value.to_owned() };
             deployment.placement.constraints.push(constraint);
-            let placed = places(&cluster, &deployment, &Load::default(), None).is_ok();
+            let placed = placements(&cluster, &deployment, &Load::default(), None).is_ok();
             assert_eq!(placed, holds == equal, "{attribute} equal={equal} {value}");
         }
     }
@@ -125,7 +125,7 @@ fn replicas_spread_over_labels_first_then_over_hosts() {
     let mut load = Load::default();
     let mut in_b = 0;
     for _ in 0..4 {
-        let host = places(&cluster, &deployment, &load, None).unwrap();
+        let host = placements(&cluster, &deployment, &load, None).unwrap();
         in_b += u32::from(host == super::super::testing::host(4));
         load.add(&host, &replica(1), &deployment, &[]);
     }
@@ -133,7 +133,7 @@ fn replicas_spread_over_labels_first_then_over_hosts() {
 }
 
 #[test]
-fn the_host_with_fewest_of_the_same_then_fewest_of_all_is_best() {
+fn hosts_rank_by_service_replicas_then_total_replicas() {
     let cluster = Cluster::new(3);
     let deployment = deployment("web", 1);
     let mut other = replica(1);
@@ -141,15 +141,15 @@ fn the_host_with_fewest_of_the_same_then_fewest_of_all_is_best() {
     let mut load = Load::default();
     load.add(&host(1), &replica(2), &deployment, &[]);
     load.add(&host(2), &other, &deployment, &[]);
-    assert_eq!(places(&cluster, &deployment, &load, None), Ok(host(3)));
+    assert_eq!(placements(&cluster, &deployment, &load, None), Ok(host(3)));
     load.add(&host(3), &replica(3), &deployment, &[]);
-    assert_eq!(places(&cluster, &deployment, &load, None), Ok(host(2)));
+    assert_eq!(placements(&cluster, &deployment, &load, None), Ok(host(2)));
     load.remove(&host(1), &replica(2), &deployment, &[]);
-    assert_eq!(places(&cluster, &deployment, &load, None), Ok(host(1)));
+    assert_eq!(placements(&cluster, &deployment, &load, None), Ok(host(1)));
 }
 
 #[test]
-fn a_host_has_at_most_as_many_as_allowed() {
+fn max_replicas_per_host_is_enforced() {
     let cluster = Cluster::new(2);
     let mut deployment = deployment("web", 3);
     deployment.placement.max_replicas_per_host = Some(1);
@@ -157,25 +157,25 @@ fn a_host_has_at_most_as_many_as_allowed() {
     load.add(&host(1), &replica(1), &deployment, &[]);
     load.add(&host(2), &replica(2), &deployment, &[]);
     let rejected = Err(vec![(Filter::MaxReplicasPerHost, 2)]);
-    assert_eq!(places(&cluster, &deployment, &load, None), rejected);
+    assert_eq!(placements(&cluster, &deployment, &load, None), rejected);
 }
 
 #[test]
-fn a_port_of_a_host_is_given_once() {
+fn host_port_is_assigned_once() {
     let cluster = Cluster::new(1);
     let mut deployment = deployment("web", 2);
     deployment.ports = vec![port_80(Protocol::Tcp, PortMode::Host)];
     let mut load = Load::default();
     load.add(&host(1), &replica(1), &deployment, &[]);
-    assert_eq!(places(&cluster, &deployment, &load, None), Err(vec![(Filter::Ports, 1)]));
+    assert_eq!(placements(&cluster, &deployment, &load, None), Err(vec![(Filter::Ports, 1)]));
     for (protocol, mode) in [(Protocol::Udp, PortMode::Host), (Protocol::Tcp, PortMode::Ingress)] {
         deployment.ports = vec![port_80(protocol, mode)];
-        assert_eq!(places(&cluster, &deployment, &load, None), Ok(host(1)));
+        assert_eq!(placements(&cluster, &deployment, &load, None), Ok(host(1)));
     }
 }
 
 #[test]
-fn a_pinned_replica_is_replaced_where_its_data_is_even_on_a_drained_host() {
+fn pinned_replica_is_replaced_in_place_on_a_drained_host() {
     let mut cluster = Cluster::new(2);
     cluster.change(2, |facts| facts.availability = Availability::Drain);
     let deployment = deployment("web", 1);
@@ -192,19 +192,19 @@ fn a_pinned_replica_is_replaced_where_its_data_is_even_on_a_drained_host() {
     let rejected = BTreeMap::from([(Filter::Availability, 1), (Filter::Data, 1)]);
     assert_eq!(placed(request).unwrap_err().counts, rejected);
     cluster.liveness.insert(host(2), Liveness::Suspect);
-    let placed = places(&cluster, &deployment, &Load::default(), Some(&host(2)));
+    let placed = placements(&cluster, &deployment, &Load::default(), Some(&host(2)));
     assert_eq!(placed, Err(vec![(Filter::Data, 1)]));
 }
 
 #[test]
-fn hosts_that_do_not_answer_are_not_counted() {
+fn unreachable_hosts_are_not_counted() {
     let mut cluster = Cluster::new(2);
     cluster.liveness.insert(host(2), Liveness::Suspect);
-    assert_eq!(places(&cluster, &deployment("web", 1), &Load::default(), None), Ok(host(1)));
+    assert_eq!(placements(&cluster, &deployment("web", 1), &Load::default(), None), Ok(host(1)));
 }
 
 #[test]
-fn few_hosts_that_were_rejected_are_named() {
+fn rejected_hosts_are_listed_if_few() {
     let mut cluster = Cluster::new(6);
     for index in 1..=4 {
         cluster.change(index, |facts| facts.engine_version.clear());
@@ -217,13 +217,13 @@ fn few_hosts_that_were_rejected_are_named() {
     let request =
         Request { replica: &replica, deployment: &deployment, pinned: None, current: None };
     let placed = cluster.look(|view| place(request, view, &Load::default()).cloned());
-    let words = "no suitable host: drained (`name6`), Docker does not respond (4 hosts), port \
+    let message = "no suitable host: drained (`name6`), Docker does not respond (4 hosts), port \
                  taken (`name5`)";
-    assert_eq!(Waiting::from(placed.unwrap_err()).to_string(), words);
+    assert_eq!(Waiting::from(placed.unwrap_err()).to_string(), message);
 }
 
 #[test]
-fn row_33_a_port_that_another_program_has_is_no_reason_to_wait_where_it_has_not() {
+fn row_33_external_port_conflict_rejects_only_that_host() {
     let mut cluster = Cluster::new(2);
     let mut web = deployment("web", 1);
     web.ports = vec![port_80(Protocol::Tcp, PortMode::Host)];
@@ -247,16 +247,16 @@ fn row_33_more_replicas_than_ports_wait_with_the_reason() {
     cluster.submit(revision(1, &[("web", web)]));
     let plan = cluster.settle();
     assert_eq!(plan.assignments.len(), 2);
-    let words = "no suitable host: port taken (`name1`, `name2`)";
+    let message = "no suitable host: port taken (`name1`, `name2`)";
     let said: Vec<String> = plan.waiting.values().map(ToString::to_string).collect();
-    assert_eq!(said, [words, words]);
+    assert_eq!(said, [message, message]);
     cluster.report(|_| {});
     assert_eq!(cluster.plan(), None);
 }
 
 /// An incrementally updated ranking equals a new one.
 #[test]
-fn a_ranking_that_catches_up_is_as_good_as_a_new_one() {
+fn incremental_ranking_equals_a_fresh_one() {
     let mut rng = Rng::new(7);
     let mut cluster = Cluster::new(12);
     for index in 1..=12 {

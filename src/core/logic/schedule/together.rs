@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use super::load::service_key;
 use super::ranking::Rank;
-use super::{Load, Rejections, reject, unsuited};
+use super::{Load, Rejections, reject, reject_static};
 use crate::logic::coordinator::weight;
 use crate::logic::view::{ClusterView, HostView};
 use crate::model::{Deployment, Filter, HostId, Liveness, ReplicaId};
 
 /// Maximum number of replicas per service to simulate. More would not change which host is best.
-const TRIED_MAX: u32 = 100;
+const SIMULATED_MAX: u32 = 100;
 
 /// One of the services to place together.
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,7 @@ pub fn place_together<'a>(
     load: &Load,
 ) -> Result<&'a HostId, Rejections> {
     let live = || view.hosts.iter().filter(|(_, host)| host.liveness == Liveness::Alive);
-    for most in [TRIED_MAX, 1] {
+    for most in [SIMULATED_MAX, 1] {
         let fits = live().filter(|(host, host_view)| {
             rejected(parts, most, (host, host_view), (bound, running), load).is_none()
         });
@@ -73,7 +73,7 @@ fn rejected(
     if !view.is_schedulable() && !held {
         return Some(Filter::Availability);
     }
-    if let Some(filter) = parts.iter().find_map(|part| unsuited(part.deployment, host, view)) {
+    if let Some(filter) = parts.iter().find_map(|part| reject_static(part.deployment, host, view)) {
         return Some(filter);
     }
     let mut load = load.of_host(host);

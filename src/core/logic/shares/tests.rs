@@ -21,7 +21,7 @@ fn changed(replicas: u32, change: impl FnOnce(&mut Deployment)) -> Deployment {
 }
 
 #[test]
-fn only_a_replica_that_writes_alone_is_a_single_writer() {
+fn single_writer_requires_exclusive_write_access() {
     let on_host =
         Constraint { attribute: "node.hostname".to_owned(), equal: true, value: "h".to_owned() };
     let own_folders = |db: &mut Deployment| {
@@ -60,20 +60,20 @@ fn failed(is_fenced: bool) -> (Cluster, Assignment, usize) {
     let n = if old.host == host(2) { 2 } else { 3 };
     if is_fenced {
         let writers = [old.replica.clone()].into();
-        cluster.stands_by(n, &HostStandbys { writers, ..HostStandbys::default() });
+        cluster.report_standbys(n, &HostStandbys { writers, ..HostStandbys::default() });
     }
     cluster.kill(n);
     (cluster, old, n)
 }
 
 /// Makes host 1 report that the fencing time of a host has passed.
-fn give_up(cluster: &mut Cluster, n: usize) {
+fn report_lost(cluster: &mut Cluster, n: usize) {
     let lost = [(host(n), cluster.state.last_version(&host(n)))].into();
-    cluster.stands_by(1, &HostStandbys { lost, ..HostStandbys::default() });
+    cluster.report_standbys(1, &HostStandbys { lost, ..HostStandbys::default() });
 }
 
 #[test]
-fn a_single_writer_leaves_a_dead_host_only_once_it_has_stopped() {
+fn single_writer_leaves_a_dead_host_only_once_it_has_stopped() {
     for (is_fenced, is_lost, is_removed, moves) in [
         (true, false, false, false),
         (true, true, false, true),
@@ -83,7 +83,7 @@ fn a_single_writer_leaves_a_dead_host_only_once_it_has_stopped() {
     ] {
         let (mut cluster, old, n) = failed(is_fenced);
         if is_lost {
-            give_up(&mut cluster, n);
+            report_lost(&mut cluster, n);
         }
         if is_removed {
             cluster.remove(n);
@@ -100,9 +100,9 @@ fn a_single_writer_leaves_a_dead_host_only_once_it_has_stopped() {
 }
 
 #[test]
-fn a_host_that_has_reported_since_it_was_lost_may_write_again() {
+fn lost_host_may_write_again_after_reporting() {
     let (mut cluster, old, n) = failed(true);
-    give_up(&mut cluster, n);
+    report_lost(&mut cluster, n);
     assert!(cluster.look(|view| has_stopped(view, &old.host, &old.replica)));
     cluster.change(n, |facts| facts.disk_full = true);
     assert!(!cluster.look(|view| has_stopped(view, &old.host, &old.replica)));
@@ -111,6 +111,9 @@ fn a_host_that_has_reported_since_it_was_lost_may_write_again() {
 #[test]
 fn without_automatic_failover_the_reason_names_the_command() {
     let (cluster, old, n) = failed(true);
-    let words = cluster.look(|view| explain(view, &old)).unwrap();
-    assert!(words.contains(SHARE) && words.ends_with(&format!("rm --force name{n}`")), "{words}");
+    let message = cluster.look(|view| explain(view, &old)).unwrap();
+    assert!(
+        message.contains(SHARE) && message.ends_with(&format!("rm --force name{n}`")),
+        "{message}"
+    );
 }

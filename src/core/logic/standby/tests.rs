@@ -50,7 +50,7 @@ fn volumes_of_services_that_share_data_are_copied_together() {
 }
 
 #[test]
-fn data_without_copies_is_refused_with_a_remedy() {
+fn data_without_copies_is_rejected_with_a_hint() {
     let rules = [("data", StandbyRules::default())];
     let mut global = with(&[volume("data")]);
     global.replicas = Replicas::Global;
@@ -72,7 +72,7 @@ fn data_without_copies_is_refused_with_a_remedy() {
 }
 
 /// Returns the hosts that keep copies at this time.
-fn kept(cluster: &Cluster, now: u64) -> Vec<HostId> {
+fn standby_hosts(cluster: &Cluster, now: u64) -> Vec<HostId> {
     cluster.look(|view| {
         let revision = view.state.winner(&crate::logic::testing::app()).unwrap();
         let group = groups(revision).remove(0);
@@ -90,27 +90,27 @@ fn shop(cluster: &mut Cluster) -> usize {
 }
 
 #[test]
-fn a_host_with_a_copy_keeps_it_as_long_as_it_may_return() {
+fn standby_host_keeps_its_copy_while_it_may_return() {
     let mut cluster = Cluster::new(6);
     let from = shop(&mut cluster);
-    let first = kept(&cluster, 0);
+    let first = standby_hosts(&cluster, 0);
     assert_eq!(first.len(), 1);
     // The first host looks at the others.
     let mut others = (2..=6).filter(|n| *n != from && host(*n) != first[0]);
     let (other, old) = (others.next().unwrap(), others.next().unwrap());
-    cluster.stands_by(other, &copy(from, 1_000));
-    assert_eq!(kept(&cluster, 1_000), [host(other)], "it has one already");
+    cluster.report_standbys(other, &copy(from, 1_000));
+    assert_eq!(standby_hosts(&cluster, 1_000), [host(other)], "it has one already");
     cluster.kill(other);
-    assert_eq!(kept(&cluster, 1_899), [host(other)]);
-    assert_ne!(kept(&cluster, 1_900), [host(other)]);
+    assert_eq!(standby_hosts(&cluster, 1_899), [host(other)]);
+    assert_ne!(standby_hosts(&cluster, 1_900), [host(other)]);
     cluster.revive(other);
     cluster.change(other, |facts| facts.standbys = false);
     cluster.change(old, |facts| facts.standbys = false);
-    assert_eq!(kept(&cluster, 1_000), first, "older versions cannot keep copies");
+    assert_eq!(standby_hosts(&cluster, 1_000), first, "older versions cannot keep copies");
 }
 
 #[test]
-fn each_host_knows_what_to_copy_and_what_to_remove() {
+fn work_lists_copies_to_sync_and_remove() {
     let mut cluster = Cluster::new(2);
     let from = shop(&mut cluster);
     let orders = cluster.look(|view| work(view, WallSeconds(0)).orders);
@@ -123,14 +123,14 @@ fn each_host_knows_what_to_copy_and_what_to_remove() {
     other.kill(2);
     assert_eq!(shop(&mut other), 1);
     other.revive(2);
-    other.stands_by(1, &copy(2, 0));
-    other.stands_by(2, &copy(1, 0));
+    other.report_standbys(1, &copy(2, 0));
+    other.report_standbys(2, &copy(1, 0));
     let found = other.look(|view| work(view, WallSeconds(0)));
     assert!(found.orders.is_empty() && found.unneeded.iter().eq(["shop_data"]), "{found:?}");
 }
 
 #[test]
-fn the_copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
+fn copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
     // The service starts again with an empty volume: on the host of the copy, or on another one.
     for (away, next) in [(3, 1), (1, 3)] {
         let mut cluster = Cluster::new(3);
@@ -138,7 +138,7 @@ fn the_copy_from_a_removed_host_is_neither_deleted_nor_overwritten() {
         cluster.change(away, |facts| facts.availability = Availability::Drain);
         assert_eq!(shop(&mut cluster), next);
         cluster.change(away, |facts| facts.availability = Availability::Active);
-        cluster.stands_by(1, &copy(2, 0));
+        cluster.report_standbys(1, &copy(2, 0));
         let found = cluster.look(|view| work(view, WallSeconds(0)));
         let orphaned = ["shop_data".to_owned()].into();
         assert_eq!(found, Work { orphaned, ..Work::default() }, "on host {next}");

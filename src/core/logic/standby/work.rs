@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Group, groups, keepers};
-use crate::logic::operation::{Continue, Failure};
+use crate::logic::operation::{Failure, StandbyPromotion};
 use crate::logic::view::ClusterView;
 use crate::logic::volumes::handover::{handover, is_taken_over};
 use crate::logic::volumes::has_container;
@@ -59,7 +59,7 @@ pub struct Work {
     /// Volumes to put aside.
     pub former: Vec<Former>,
     /// Copies to turn into the volumes of an app. Omits those that the start of a container takes care of.
-    pub takeovers: Vec<(AppName, Continue)>,
+    pub takeovers: Vec<(AppName, StandbyPromotion)>,
 }
 
 /// Returns what this host has to do.
@@ -155,9 +155,9 @@ pub fn continues<'n>(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     volumes: impl Iterator<Item = &'n String>,
-) -> Result<Vec<Continue>, Failure> {
+) -> Result<Vec<StandbyPromotion>, Failure> {
     let own = view.state.standbys_of(view.me);
-    let mut found: Vec<Continue> = Vec::new();
+    let mut found: Vec<StandbyPromotion> = Vec::new();
     for name in volumes {
         let Some(takeover) = incoming_takeover(view, &revision.app, name) else { continue };
         let is_found = found.iter().any(|one| one.volumes.values().any(|it| it.name == *name));
@@ -172,7 +172,7 @@ pub fn continues<'n>(
             .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
         let all = revision.volumes.iter().filter(|(_, spec)| of.volumes.contains(&spec.name));
         let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
-        found.push(Continue { copy: copy.clone(), volumes, number, at: takeover.at });
+        found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
     }
     Ok(found)
 }

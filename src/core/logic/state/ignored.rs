@@ -53,7 +53,7 @@ impl State {
     }
 
     /// Drops earlier versions of a record from the quarantine, because some records change frequently.
-    pub(super) fn forget_suspects(&mut self, record: &Record) {
+    pub(super) fn prune_suspects(&mut self, record: &Record) {
         self.quarantine.retain(|suspect| match suspect {
             Suspect::Record(owner, key, version) => {
                 (owner, key) != (&record.owner, &record.key) || *version >= record.version
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns a record as it is interpreted here.
-    pub(super) fn judged(&self, record: Record) -> Record {
+    pub(super) fn apply_quarantine(&self, record: Record) -> Record {
         if self.ignores(&record) { record.reset(true) } else { record }
     }
 

@@ -44,10 +44,10 @@ impl State {
 
     fn merge_record(&mut self, record: Record, coming: &BTreeSet<RevisionId>, merged: &mut Merged) {
         if record.owner == self.me {
-            self.outgrow(record.version, merged);
+            self.bump_epoch(record.version, merged);
             // Data that this host wrote but lost on its disk is accepted again, so that the others do not keep it
             // forever. The current data then replaces it.
-            if is_said_again(&record.key) && self.record(&record.owner, &record.key).is_some() {
+            if is_republished(&record.key) && self.record(&record.owner, &record.key).is_some() {
                 return;
             }
             // A plan of this host that its disk has lost, completely or in its latest version.
@@ -56,12 +56,12 @@ impl State {
         if known.is_some_and(|known| known.version >= record.version) {
             return;
         }
-        let record = self.judged(record);
-        if !self.outlives_its_owner(&record) && self.is_removed(&record.owner) {
+        let record = self.apply_quarantine(record);
+        if !self.outlives_owner(&record) && self.is_removed(&record.owner) {
             return;
         }
         if let Some(Fact::Plan(plan)) = record.fact() {
-            let missing = self.missing(plan, coming);
+            let missing = self.missing_revisions(plan, coming);
             if !missing.is_empty() {
                 let app = || plan.app.clone();
                 merged.early.revisions.extend(missing.into_iter().map(|id| (app(), id.clone())));
@@ -69,7 +69,7 @@ impl State {
                 return;
             }
         }
-        if worth_keeping(&record.key) {
+        if should_persist(&record.key) {
             merged.writes.push(StoreWrite::Record(record.clone()));
         }
         merged.news.records.push(record.clone());
@@ -78,7 +78,7 @@ impl State {
 
     /// Returns true if a record stays valid after its owner was removed: requests of users, and the plan from which the
     /// next coordinator continues.
-    fn outlives_its_owner(&self, record: &Record) -> bool {
+    fn outlives_owner(&self, record: &Record) -> bool {
         match (&record.key, record.fact()) {
             (
                 RecordKey::Removed(_)
@@ -92,7 +92,7 @@ impl State {
                 self.is_needed(&record.owner, key, piece)
             }
             (RecordKey::Plan(app), Some(Fact::Plan(plan))) => {
-                self.counting_plan(app).is_none_or(|(owner, counts)| {
+                self.winning_plan(app).is_none_or(|(owner, counts)| {
                     (counts.number, owner) < (plan.number, &record.owner)
                 })
             }
@@ -113,7 +113,7 @@ impl State {
 
     /// Returns revisions that are missing to implement a new plan. If the plan were accepted without them, hosts would
     /// stop replicas that are only wanted under the id of a newer revision.
-    fn missing<'p>(
+    fn missing_revisions<'p>(
         &self,
         plan: &'p Plan,
         coming: &BTreeSet<RevisionId>,
@@ -127,12 +127,12 @@ impl State {
 
     /// Another host has a newer record of ours than we do: our disk was restored to an older state. Write our records
     /// again in a later epoch, so that nobody mistakes old data for new.
-    fn outgrow(&mut self, seen: Version, merged: &mut Merged) {
+    fn bump_epoch(&mut self, seen: Version, merged: &mut Merged) {
         if seen <= self.version {
             return;
         }
         self.version = Version { epoch: seen.epoch.saturating_add(1), counter: 0 };
-        for (key, body) in self.said_again() {
+        for (key, body) in self.records_to_republish() {
             let record = self.write_body(key, body);
             merged.writes.push(StoreWrite::Record(record.clone()));
             merged.news.records.push(record);
@@ -158,7 +158,7 @@ impl State {
 
 /// Returns true if a host writes this record after each start. Decisions keep their version instead: if the disk lost
 /// the latest one, the copies on other hosts are newer and are restored.
-pub(in crate::logic) fn is_said_again(key: &RecordKey) -> bool {
+pub(in crate::logic) fn is_republished(key: &RecordKey) -> bool {
     match key {
         RecordKey::Host | RecordKey::Replicas(_) | RecordKey::Measured(_) => true,
         RecordKey::Plan(_)
@@ -177,7 +177,7 @@ pub(in crate::logic) fn is_said_again(key: &RecordKey) -> bool {
 
 /// Statuses and measurements of other hosts are requested again after a restart, while plans and host properties must
 /// survive it.
-fn worth_keeping(key: &RecordKey) -> bool {
+fn should_persist(key: &RecordKey) -> bool {
     match key {
         RecordKey::Host
         | RecordKey::Plan(_)

@@ -7,7 +7,7 @@ use super::State;
 use crate::model::{AppName, Fact, HostId, Intent, Plan, RecordKey, RevisionId, WallSeconds};
 
 /// How long `rollback` can restore a removed app. After `down -v`, the history is deleted immediately.
-const HISTORY_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const HISTORY_TTL: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 impl State {
     /// Returns true if an app was removed and there is nothing left to plan.
@@ -26,8 +26,8 @@ impl State {
     pub fn closing(&self, app: &AppName, now: WallSeconds) -> Option<Plan> {
         let (winner, plan) = (self.winner(app)?, self.plan(app).filter(|plan| !plan.closed)?);
         let ago = Duration::from_secs(now.0.saturating_sub(winner.origin.at.0));
-        let is_wanted = winner.intent != Intent::RemoveWithVolumes || self.runs_somewhere(app);
-        if is_wanted && ago < HISTORY_KEPT {
+        let is_wanted = winner.intent != Intent::RemoveWithVolumes || self.has_replicas(app);
+        if is_wanted && ago < HISTORY_TTL {
             return None;
         }
         let mut next = Plan {
@@ -53,7 +53,7 @@ impl State {
     }
 
     /// Returns true if any host reports replicas of an app. It needs their revision to stop them.
-    fn runs_somewhere(&self, app: &AppName) -> bool {
+    fn has_replicas(&self, app: &AppName) -> bool {
         let key = RecordKey::Replicas(app.clone());
         let mut facts = self.records.values().filter_map(|owned| owned.records.get(&key)?.fact());
         facts.any(|fact| matches!(fact, Fact::Replicas(all) if !all.is_empty()))

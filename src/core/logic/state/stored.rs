@@ -104,12 +104,12 @@ impl State {
     }
 
     /// Deletes obsolete parts of removed hosts, which nobody else may withdraw.
-    pub(super) fn forget_obsolete_pieces(&mut self) {
+    pub(super) fn prune_obsolete_pieces(&mut self) {
         let removed: Vec<HostId> =
             self.records.keys().filter(|owner| self.is_removed(owner)).cloned().collect();
         for owner in removed {
             for key in self.obsolete_pieces(&owner) {
-                self.forget_record(&owner, &key);
+                self.remove_record(&owner, &key);
             }
         }
     }

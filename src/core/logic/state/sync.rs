@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use crate::logic::parts::Parts;
-use crate::logic::{Delta, Digest, Have, MemberNews, Want};
+use crate::logic::{Delta, Digest, Have, MemberUpdate, Want};
 use crate::model::{AppName, HostId, RecordKey, RevisionId, SealedRevision, Version};
 
 /// Maximum size of a page in bytes, unless a single record is larger. At 1 Mbit/s, it takes two seconds, so that the
 /// receiver can distinguish a slow link from a dead one.
 pub(in crate::logic) const PAGE_BYTES: usize = 256 * 1024;
 /// Minimum size of a revision in bytes to be sent in chunks.
-const LARGE_MIN: usize = 64 * 1024;
+const CHUNKING_THRESHOLD: usize = 64 * 1024;
 /// Approximate size of a record without its body, in bytes.
 const RECORD_OVERHEAD: usize = 150;
 
@@ -29,7 +29,7 @@ pub struct Part {
 
 impl Part {
     /// Reserves `size` bytes if they are available. The first item always fits.
-    fn has_room_for(&mut self, size: usize) -> bool {
+    fn try_reserve(&mut self, size: usize) -> bool {
         let fits = size <= self.room || self.room == PAGE_BYTES;
         // After a large item did not fit, no smaller one may overtake it. Otherwise it could wait forever.
         self.room = if fits { self.room.saturating_sub(size) } else { 0 };
@@ -39,7 +39,7 @@ impl Part {
 
 impl State {
     /// Returns the hashes of this host's state by owner and app.
-    pub fn digest(&self, members: u64, news: Vec<MemberNews>, answer: bool) -> Digest {
+    pub fn digest(&self, members: u64, news: Vec<MemberUpdate>, answer: bool) -> Digest {
         let (owners, apps) = (self.owner_hashes(), self.app_hashes());
         Digest { owners, apps, members, news, answer, pages: true, parts: Parts::default() }
     }
@@ -137,9 +137,9 @@ impl State {
         }
         for (app, id) in &want.revisions {
             let Some(revision) = self.revision(app, id) else { continue };
-            if !part.has_room_for(revision.size().min(LARGE_MIN)) {
+            if !part.try_reserve(revision.size().min(CHUNKING_THRESHOLD)) {
                 part.rest.revisions.insert((app.clone(), id.clone()));
-            } else if revision.size() >= LARGE_MIN {
+            } else if revision.size() >= CHUNKING_THRESHOLD {
                 part.large.push(revision.clone());
             } else {
                 part.delta.revisions.push(revision.clone());
@@ -158,7 +158,7 @@ impl State {
 
     fn put_record(&self, owner: &HostId, key: &RecordKey, part: &mut Part) {
         let Some(record) = self.record(owner, key) else { return };
-        if part.has_room_for(record.body.size() + RECORD_OVERHEAD) {
+        if part.try_reserve(record.body.size() + RECORD_OVERHEAD) {
             part.delta.records.push(record.clone());
         } else {
             part.rest.records.insert((owner.clone(), key.clone()));

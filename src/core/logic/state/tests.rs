@@ -59,14 +59,14 @@ fn merged(deltas: &[&Delta]) -> State {
     state
 }
 
-fn holds_the_same(a: &State, b: &State) -> bool {
+fn same_state(a: &State, b: &State) -> bool {
     let (x, y) = (a.digest(0, Vec::new(), false), b.digest(0, Vec::new(), false));
     let is_equal = a.everything() == b.everything() && x == y && a.differences(&y).is_none();
-    is_equal && a.summary() == sum(a) && b.summary() == sum(a)
+    is_equal && a.summary() == expected_summary(a) && b.summary() == expected_summary(a)
 }
 
 /// Returns the expected value of [`State::summary`].
-fn sum(state: &State) -> u64 {
+fn expected_summary(state: &State) -> u64 {
     state.hashes().fold(0, |sum, (_, hash)| sum ^ hash)
 }
 
@@ -76,16 +76,16 @@ proptest! {
         a in deltas(), b in deltas(), c in deltas()
     ) {
         let one = merged(&[&a, &b, &c]);
-        prop_assert!(holds_the_same(&one, &merged(&[&c, &b, &a])));
+        prop_assert!(same_state(&one, &merged(&[&c, &b, &a])));
         let mut both = b.clone();
         both.records.extend(c.records.clone());
         both.revisions.extend(c.revisions.clone());
-        prop_assert!(holds_the_same(&one, &merged(&[&a, &both])));
-        prop_assert!(holds_the_same(&one, &merged(&[&a, &b, &a, &c, &b, &a])));
+        prop_assert!(same_state(&one, &merged(&[&a, &both])));
+        prop_assert!(same_state(&one, &merged(&[&a, &b, &a, &c, &b, &a])));
     }
 
     #[test]
-    fn a_row_never_goes_back(before in records(), after in records()) {
+    fn record_version_never_decreases(before in records(), after in records()) {
         let mut state = state("me");
         state.merge(Delta { records: before, revisions: Vec::new() });
         let held: Vec<Record> = state.records().cloned().collect();
@@ -97,7 +97,7 @@ proptest! {
     }
 
     #[test]
-    fn one_exchange_makes_two_hosts_hold_the_same(a in deltas(), b in deltas()) {
+    fn two_hosts_converge_in_one_exchange(a in deltas(), b in deltas()) {
         let (mut left, mut right) = (merged(&[&a]), merged(&[&b]));
         // Two rounds: a revision that was rejected as too old stays rejected on both sides.
         for _ in 0..2 {
@@ -108,14 +108,14 @@ proptest! {
             right.merge(give);
             left.merge(back);
         }
-        prop_assert!(holds_the_same(&left, &right));
+        prop_assert!(same_state(&left, &right));
         let have = right.differences(&left.digest(0, Vec::new(), false));
         prop_assert!(have.is_none());
     }
 }
 
 #[test]
-fn a_body_this_version_cannot_read_is_kept_and_passed_on() {
+fn unreadable_body_is_kept_and_forwarded() {
     let mut state = state("me");
     let strange = record(2, 0, 1, 1);
     state.merge(Delta { records: vec![strange.clone()], revisions: Vec::new() });
@@ -125,7 +125,7 @@ fn a_body_this_version_cannot_read_is_kept_and_passed_on() {
 }
 
 #[test]
-fn a_host_whose_disk_was_put_back_outgrows_what_others_hold() {
+fn host_with_a_restored_disk_supersedes_its_old_records() {
     let mut state = State::new(host(1), 3, Vec::new(), Vec::new());
     state.write(RecordKey::Replicas(app()), &Fact::Replicas(Vec::new()));
     let merged = state.merge(Delta { records: vec![record(1, 1, 9, 4)], revisions: Vec::new() });
@@ -134,7 +134,7 @@ fn a_host_whose_disk_was_put_back_outgrows_what_others_hold() {
 }
 
 #[test]
-fn a_new_life_says_everything_again_above_the_last() {
+fn restart_republishes_records_with_a_higher_epoch() {
     let records = vec![Record { body: RecordBody::of(&json!([])), ..record(1, 1, 4, 7) }];
     let state = State::new(host(1), 2, records, Vec::new());
     let versions: Vec<Version> = state.records().map(|record| record.version).collect();
@@ -142,7 +142,7 @@ fn a_new_life_says_everything_again_above_the_last() {
 }
 
 #[test]
-fn the_winner_has_the_highest_sequence_then_the_highest_id() {
+fn winner_has_the_highest_sequence_then_the_highest_id() {
     let mut state = state("me");
     let one = revision(2, &[("web", deployment("a", 1))]);
     let two = revision(2, &[("web", deployment("b", 1))]);
@@ -195,7 +195,7 @@ fn plan_of(coordinator: usize, number: u64, revision: &SealedRevision) -> Plan {
 }
 
 #[test]
-fn a_plan_waits_for_its_revision_unless_another_counts() {
+fn plan_waits_for_its_revision_unless_superseded() {
     let mut state = state("me");
     let revision = SealedRevision::new(revision(1, &[("web", deployment("a", 1))]));
     let plan = |owner: usize, number: u64| Record {
@@ -222,7 +222,7 @@ fn a_plan_waits_for_its_revision_unless_another_counts() {
 }
 
 #[test]
-fn old_revisions_are_forgotten_on_disk_as_well() {
+fn old_revisions_are_pruned_from_disk() {
     let mut state = state("me");
     for sequence in 1..=12 {
         state.add_revision(revision(sequence, &[]));
@@ -234,7 +234,7 @@ fn old_revisions_are_forgotten_on_disk_as_well() {
 }
 
 #[test]
-fn what_a_removed_host_says_counts_no_more() {
+fn records_of_a_removed_host_are_ignored() {
     let mut state = state("me");
     let removal = Record {
         owner: host(3),
@@ -248,7 +248,7 @@ fn what_a_removed_host_says_counts_no_more() {
     state.merge(Delta { records: vec![removal], revisions: Vec::new() });
     assert!(state.is_removed(&host(2)));
     assert!(state.records().all(|record| record.owner != host(2)));
-    assert_eq!(state.summary(), sum(&state));
+    assert_eq!(state.summary(), expected_summary(&state));
     let later = state.merge(Delta { records: vec![record(2, 0, 9, 9)], revisions: Vec::new() });
     assert!(later.is_empty());
 }
@@ -268,7 +268,7 @@ fn body_with_revision(record: &Record, id: &RevisionId) -> RecordBody {
 }
 
 #[test]
-fn the_plan_of_a_removed_coordinator_counts_until_the_next_one_is_made() {
+fn removed_coordinators_plan_applies_until_replaced() {
     let removal = Record {
         key: RecordKey::Removed(host(2)),
         body: RecordBody::of(&true),
@@ -294,7 +294,7 @@ fn the_plan_of_a_removed_coordinator_counts_until_the_next_one_is_made() {
     let mut other = state("me");
     other.add_revision(revision.clone());
     other.merge(records(&[&removal, &old]));
-    assert!(holds_the_same(&one, &other));
+    assert!(same_state(&one, &other));
     one.merge(records(&[&new]));
     assert_eq!(number(&one), Some(6));
     assert!(one.records().all(|record| record.owner != host(2)), "it is of no use any more");
@@ -304,11 +304,11 @@ fn the_plan_of_a_removed_coordinator_counts_until_the_next_one_is_made() {
     // It does not return from a host that still has it, either.
     one.merge(records(&[&old]));
     other.merge(records(&[&new]));
-    assert!(holds_the_same(&one, &other));
+    assert!(same_state(&one, &other));
 }
 
 #[test]
-fn row_25_what_we_decided_and_our_disk_lost_comes_back_from_the_others() {
+fn row_25_lost_decisions_are_recovered_from_peers() {
     let mut before = state("me");
     let revision = SealedRevision::new(revision(1, &[("web", deployment("a", 1))]));
     before.add_revision(revision.clone());
@@ -328,12 +328,12 @@ fn row_25_what_we_decided_and_our_disk_lost_comes_back_from_the_others() {
         assert!(after.is_removed(&host(3)));
         let mut other = peer.clone();
         other.merge(after.everything());
-        assert!(holds_the_same(&after, &other));
+        assert!(same_state(&after, &other));
     }
 }
 
 #[test]
-fn row_25_what_we_said_and_our_disk_lost_is_ours_to_take_back() {
+fn row_25_lost_reports_can_be_withdrawn() {
     let mut before = state("me");
     before.write(RecordKey::Replicas(app()), &Fact::Replicas(Vec::new()));
     let mut peer = state("peer");
@@ -344,7 +344,7 @@ fn row_25_what_we_said_and_our_disk_lost_is_ours_to_take_back() {
     let withdrawn = after.withdraw(RecordKey::Replicas(app())).expect("it can be taken back");
     peer.merge(Delta { records: vec![withdrawn], revisions: Vec::new() });
     assert!(peer.facts_of(&HostId::from("me")).next().is_none(), "nobody holds it any more");
-    assert!(holds_the_same(&after, &peer));
+    assert!(same_state(&after, &peer));
     // Messages of others never change this host's own records.
     let mut ours = state("me");
     ours.write(RecordKey::Replicas(app()), &Fact::Replicas(Vec::new()));

@@ -50,8 +50,8 @@ pub fn resize(
 ) -> Option<Resize> {
     let Limits { cpu_millis, memory } = limits(&container.resources, size, capacity);
     let is_sized = [size.cpu_millis.is_some(), size.memory.is_some()];
-    let cpu = other(cpu_millis, is_sized[0], seen.cpu_millis, capacity.cpu_millis);
-    let limit = other(memory, is_sized[1], seen.memory, capacity.memory);
+    let cpu = new_limit(cpu_millis, is_sized[0], seen.cpu_millis, capacity.cpu_millis);
+    let limit = new_limit(memory, is_sized[1], seen.memory, capacity.memory);
     let memory = limit.map(|limit| memory_limit(container, limit));
     (cpu.is_some() || memory.is_some()).then_some(Resize { cpu_millis: cpu, memory })
 }
@@ -83,7 +83,7 @@ fn limits(file: &Resources, size: Size, capacity: Capacity) -> Limits {
 
 /// Returns the limit to set. Without a size, an unlimited container stays unchanged, because an engine that does not
 /// support the limit reports none.
-fn other(wanted: Option<u64>, is_sized: bool, seen: Option<u64>, all: u64) -> Option<u64> {
+fn new_limit(wanted: Option<u64>, is_sized: bool, seen: Option<u64>, all: u64) -> Option<u64> {
     match (wanted, seen) {
         (Some(_), None) => wanted.filter(|_| is_sized),
         (Some(wanted), Some(seen)) => (wanted != seen).then_some(wanted),

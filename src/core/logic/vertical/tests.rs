@@ -35,20 +35,20 @@ fn needs(cpu: (f64, f64), memory: (f64, f64)) -> Needs {
     }
 }
 
-struct Run {
+struct Harness {
     vertical: Vertical,
     sizer: Sizer,
     now: Moment,
 }
 
-impl Run {
+impl Harness {
     fn new(began: Size) -> Self {
         let now = Moment(1_000_000);
         Self { vertical: rules(), sizer: Sizer::new(began, now), now }
     }
 
     /// Makes repeated decisions for this duration with the same measurements.
-    fn pass(&mut self, time: Duration, needs: Needs) -> Size {
+    fn run_for(&mut self, time: Duration, needs: Needs) -> Size {
         let end = self.now + time;
         while self.now < end {
             self.now = self.sizer.next().max(self.now + self.vertical.interval());
@@ -63,90 +63,93 @@ impl Run {
 }
 
 #[test]
-fn less_is_given_when_it_would_have_sufficed_for_a_window() {
-    let mut run = Run::new(size(1_000, 512));
+fn limit_shrinks_after_a_window_of_low_usage() {
+    let mut run = Harness::new(size(1_000, 512));
     let idle = needs((200.0, 100.0), (100.0, 80.0));
-    assert_eq!(run.pass(WINDOW - run.vertical.interval(), idle), Size::default());
-    assert_eq!(run.pass(2 * run.vertical.interval(), idle), size(200, 100));
-    assert_eq!(run.pass(20 * WINDOW, idle), size(200, 100));
+    assert_eq!(run.run_for(WINDOW - run.vertical.interval(), idle), Size::default());
+    assert_eq!(run.run_for(2 * run.vertical.interval(), idle), size(200, 100));
+    assert_eq!(run.run_for(20 * WINDOW, idle), size(200, 100));
     assert_eq!(run.decisions(), 1);
     let sizing = run.sizer.sizing(run.now);
     let made = &sizing.decisions[0];
     assert_eq!((made.from, made.to), (size(1_000, 512), size(200, 100)));
-    let words = "the busiest replica uses 0.1 CPUs; recommended: 0.2 CPUs; the busiest replica \
+    let message = "the busiest replica uses 0.1 CPUs; recommended: 0.2 CPUs; the busiest replica \
                  uses 80 MiB; recommended: 100 MiB";
-    assert_eq!(made.reason, words);
+    assert_eq!(made.reason, message);
 }
 
 #[test]
-fn the_most_of_the_window_counts() {
-    let mut run = Run::new(size(1_000, 512));
-    run.pass(WINDOW / 2, needs((600.0, 300.0), (300.0, 80.0)));
-    assert_eq!(run.pass(WINDOW, needs((200.0, 100.0), (100.0, 80.0))), size(600, 300));
+fn shrinking_uses_the_window_peak() {
+    let mut run = Harness::new(size(1_000, 512));
+    run.run_for(WINDOW / 2, needs((600.0, 300.0), (300.0, 80.0)));
+    assert_eq!(run.run_for(WINDOW, needs((200.0, 100.0), (100.0, 80.0))), size(600, 300));
 }
 
 #[test]
-fn more_is_given_at_once_and_then_not_again_within_the_window() {
-    let mut run = Run::new(size(200, 100));
+fn limit_grows_immediately_but_once_per_window() {
+    let mut run = Harness::new(size(200, 100));
     let steady = needs((200.0, 100.0), (100.0, 80.0));
-    run.pass(2 * WINDOW, steady);
+    run.run_for(2 * WINDOW, steady);
     assert_eq!(run.decisions(), 0);
     // It uses its whole limit, so its actual demand is unknown.
     let pressed = needs((210.0, 199.0), (110.0, 95.0));
-    assert_eq!(run.pass(Duration::from_millis(1), pressed), size(300, 150));
+    assert_eq!(run.run_for(Duration::from_millis(1), pressed), size(300, 150));
     let pressed = needs((330.0, 299.0), (172.0, 149.0));
-    assert_eq!(run.pass(WINDOW - run.vertical.interval(), pressed), size(300, 150));
-    assert_eq!(run.pass(run.vertical.interval(), pressed), size(450, 225));
-    assert_eq!(run.pass(30 * WINDOW, needs((9e9, 9e9), (9e9, 9e9))), size(2_000, 1024));
+    assert_eq!(run.run_for(WINDOW - run.vertical.interval(), pressed), size(300, 150));
+    assert_eq!(run.run_for(run.vertical.interval(), pressed), size(450, 225));
+    assert_eq!(run.run_for(30 * WINDOW, needs((9e9, 9e9), (9e9, 9e9))), size(2_000, 1024));
 }
 
 #[test]
-fn memory_is_never_less_than_is_held_with_something_to_spare() {
-    let mut run = Run::new(size(200, 512));
-    assert_eq!(run.pass(3 * WINDOW, needs((200.0, 10.0), (64.0, 300.0))).memory, Some(345 * MIB));
+fn memory_limit_keeps_headroom_above_usage() {
+    let mut run = Harness::new(size(200, 512));
+    assert_eq!(
+        run.run_for(3 * WINDOW, needs((200.0, 10.0), (64.0, 300.0))).memory,
+        Some(345 * MIB)
+    );
 }
 
 #[test]
-fn what_is_near_what_it_is_changes_nothing() {
-    let mut run = Run::new(size(1_000, 100));
+fn change_within_tolerance_is_ignored() {
+    let mut run = Harness::new(size(1_000, 100));
     let near = needs((910.0, 500.0), (109.0, 80.0));
-    assert_eq!(run.pass(10 * WINDOW, near), Size::default());
-    let mut run = Run::new(size(1_000, 100));
+    assert_eq!(run.run_for(10 * WINDOW, near), Size::default());
+    let mut run = Harness::new(size(1_000, 100));
     let other = needs((900.0, 500.0), (110.0, 80.0));
-    assert_eq!(run.pass(10 * WINDOW, other), size(900, 110));
+    assert_eq!(run.run_for(10 * WINDOW, other), size(900, 110));
 }
 
 #[test]
-fn what_swings_within_the_window_is_met_by_the_most() {
-    let mut run = Run::new(size(1_000, 512));
+fn oscillating_usage_is_sized_for_its_peak() {
+    let mut run = Harness::new(size(1_000, 512));
     for _ in 0..40 {
-        run.pass(WINDOW / 3, needs((200.0, 600.0), (100.0, 80.0)));
-        run.pass(WINDOW / 3, needs((200.0, 100.0), (100.0, 80.0)));
+        run.run_for(WINDOW / 3, needs((200.0, 600.0), (100.0, 80.0)));
+        run.run_for(WINDOW / 3, needs((200.0, 100.0), (100.0, 80.0)));
     }
     assert_eq!(run.sizer.sizing(run.now).size, size(690, 100));
     assert!(run.decisions() <= 2, "{}", run.decisions());
 }
 
 #[test]
-fn when_nothing_is_known_it_stays_and_the_window_begins_anew() {
-    let mut run = Run::new(size(1_000, 512));
+fn missing_metrics_keep_the_size_and_reset_the_window() {
+    let mut run = Harness::new(size(1_000, 512));
     let idle = needs((200.0, 100.0), (100.0, 80.0));
-    run.pass(WINDOW / 2, idle);
+    run.run_for(WINDOW / 2, idle);
     let reason = || Err("gone".to_owned());
     run.now = run.sizer.next();
     run.sizer.decide(&run.vertical, reason(), (run.now, WallSeconds(0)));
     assert_eq!(run.sizer.sizing(run.now).hold.as_deref(), Some("gone"));
-    assert_eq!(run.pass(WINDOW, idle), Size::default());
+    assert_eq!(run.run_for(WINDOW, idle), Size::default());
     assert_eq!(run.sizer.sizing(run.now).hold, None);
-    assert_eq!(run.pass(run.vertical.interval(), idle), size(200, 100));
+    assert_eq!(run.run_for(run.vertical.interval(), idle), size(200, 100));
 }
 
 #[test]
-fn only_what_the_file_names_is_changed_and_its_bounds_hold_at_once() {
-    let mut run = Run::new(size(1_000, 512));
+fn only_configured_resources_change_and_bounds_apply_immediately() {
+    let mut run = Harness::new(size(1_000, 512));
     run.vertical.memory = None;
     let idle = needs((200.0, 100.0), (100.0, 80.0));
-    let given = run.pass(3 * WINDOW, idle);
+    let given = run.run_for(3 * WINDOW, idle);
     assert_eq!(given, Size { cpu_millis: Some(200), memory: None });
     run.vertical.cpu_millis = Some(Bounds { min: 400, max: 500 });
     run.sizer.heed(&run.vertical, (run.now, WallSeconds(0)));
@@ -157,9 +160,9 @@ fn only_what_the_file_names_is_changed_and_its_bounds_hold_at_once() {
 }
 
 #[test]
-fn another_coordinator_goes_on_unless_the_file_has_other_limits() {
-    let mut run = Run::new(size(1_000, 512));
-    run.pass(2 * WINDOW, needs((200.0, 100.0), (100.0, 80.0)));
+fn new_coordinator_resumes_unless_configured_limits_changed() {
+    let mut run = Harness::new(size(1_000, 512));
+    run.run_for(2 * WINDOW, needs((200.0, 100.0), (100.0, 80.0)));
     let sizing = run.sizer.sizing(run.now);
     let json = serde_json::to_string(&sizing).unwrap();
     let read: Sizing = serde_json::from_str(&json).unwrap();
@@ -175,12 +178,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn whatever_is_told_it_stays_within_bounds_and_changes_once_in_a_window(
+    fn size_stays_in_bounds_and_changes_once_per_window(
         told in prop::collection::vec((any::<f64>(), any::<f64>(), any::<f64>(), any::<f64>()), 1..80),
         (cpu, mib) in (prop::option::of(10..9_000_u64), prop::option::of(6..9_000_u64)),
     ) {
         let began = Size { cpu_millis: cpu, memory: mib.map(|mib| mib * MIB) };
-        let mut run = Run::new(began);
+        let mut run = Harness::new(began);
         let mut changed: Option<Moment> = None;
         for (a, b, c, d) in told {
             let before = run.sizer.sizing(run.now).size;
@@ -188,7 +191,7 @@ proptest! {
                 cpu_millis: Need { recommended: a, now: b },
                 memory: Need { recommended: c, now: d },
             };
-            let given = run.pass(Duration::from_millis(1), needs);
+            let given = run.run_for(Duration::from_millis(1), needs);
             if given != before {
                 prop_assert!(changed.is_none_or(|at| run.now.since(at) >= WINDOW));
                 changed = Some(run.now);
@@ -234,7 +237,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn every_ready_replica_has_to_be_measured_in_full() {
+    fn sizing_needs_complete_metrics_from_every_ready_replica() {
         let mut cluster = cluster();
         assert_eq!(known(&cluster), Err("`web/1` has not been measured yet".to_owned()));
         measure(&mut cluster, 0.25, None);
@@ -250,7 +253,7 @@ mod of_a_cluster {
     }
 
     #[test]
-    fn what_is_given_is_reserved_and_replaces_nobody() {
+    fn new_size_is_reserved_without_replacing_replicas() {
         let mut cluster = cluster();
         let before = cluster.settle();
         let mut next = before.clone();
@@ -299,7 +302,7 @@ fn memory(mib: u64, with_swap_mib: i64) -> Option<MemoryLimit> {
 }
 
 #[test]
-fn a_container_is_held_to_its_size_or_to_the_file() {
+fn container_limits_come_from_the_size_or_the_spec() {
     let file = spec(Some(500), Some(100), None);
     let none = Size::default();
     let check = |spec: &ContainerSpec, size: Size, seen: Limits, cpu, memory| {
@@ -324,7 +327,7 @@ fn a_container_is_held_to_its_size_or_to_the_file() {
 }
 
 #[test]
-fn swap_goes_with_memory() {
+fn swap_limit_follows_memory_limit() {
     let check = |spec: &ContainerSpec, expected| {
         let found = resize(spec, size(500, 300), HOST, limits(Some(500), Some(100)));
         assert_eq!(found, Some(Resize { cpu_millis: None, memory: expected }));
@@ -341,14 +344,14 @@ fn swap_goes_with_memory() {
 }
 
 #[test]
-fn nothing_is_held_to_less_than_it_holds() {
+fn limit_never_drops_below_current_usage() {
     let usage = |held: u64, limit: u64| Usage {
         memory: held * MIB,
         memory_limit: limit * MIB,
         ..Usage::default()
     };
     assert_eq!(fits(110 * MIB, &usage(100, 256)), Ok(()));
-    let words = "it uses 100 MiB, which is too much for a limit of 109 MiB".to_owned();
-    assert_eq!(fits(109 * MIB, &usage(100, 256)), Err(words));
+    let message = "it uses 100 MiB, which is too much for a limit of 109 MiB".to_owned();
+    assert_eq!(fits(109 * MIB, &usage(100, 256)), Err(message));
     assert_eq!(fits(109 * MIB, &usage(100, 101)), Ok(()), "more than it had");
 }

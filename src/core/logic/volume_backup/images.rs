@@ -33,12 +33,12 @@ pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Image
     let running = asked.filter_map(|app| view.state.winner(app));
     let of_app = |revision: &Revision| {
         let mut references = local_images(revision);
-        references.retain(|image| peers().any(|(_, host)| has(host.facts, image)));
+        references.retain(|image| peers().any(|(_, host)| has_image(host.facts, image)));
         // Agents that are too old to set data aside do not save images either.
         let holders = peers().filter(|(_, host)| {
             host.liveness == Liveness::Alive
                 && host.facts.sets_aside
-                && references.iter().any(|image| has(host.facts, image))
+                && references.iter().any(|image| has_image(host.facts, image))
         });
         let name = snapshot_name(view, &revision.app);
         let (chosen, _) = holders.max_by_key(|(host, _)| weight(&name, host))?;
@@ -52,7 +52,7 @@ pub fn local_only(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Vec<Image
 pub fn lost(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> {
     let live = || view.hosts.values().filter(|host| host.liveness == Liveness::Alive);
     let mut images = local_images(revision);
-    images.retain(|image| !live().any(|host| has(host.facts, image)));
+    images.retain(|image| !live().any(|host| has_image(host.facts, image)));
     images
 }
 
@@ -62,7 +62,7 @@ fn local_images(revision: &Revision) -> BTreeSet<String> {
     containers.filter(|one| is_local(one)).map(|one| one.image.clone()).collect()
 }
 
-fn has(host: &HostFacts, image: &str) -> bool {
+fn has_image(host: &HostFacts, image: &str) -> bool {
     host.images.contains(&normal_reference(image))
 }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_saves_built_images_unless_another_one_does() {
+    fn host_saves_built_images_unless_another_one_does() {
         assert!(saved(&cluster(&[2])).is_empty());
         let site = [BTreeSet::from([SITE.to_owned()])];
         assert_eq!(saved(&cluster(&[1])), site);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_lost_with_its_last_host() {
+    fn image_is_lost_with_its_last_host() {
         let mut cluster = cluster(&[2]);
         assert!(cluster.look(|view| lost(view, &shop())).is_empty());
         cluster.liveness.insert(host(2), Liveness::Dead);

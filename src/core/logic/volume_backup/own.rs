@@ -8,7 +8,7 @@ use crate::model::{HostId, Plan, Replicas, SealedRevision, VolumeSpec, placehold
 
 /// Returns the volumes under a key whose name has templates, as their replicas create them, each with its host. Includes
 /// those of replicas that `muster scale` has removed.
-pub(super) fn own_volumes(
+pub(super) fn replica_volumes(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),
     key: &str,

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::images;
-use super::own::own_volumes;
+use super::own::replica_volumes;
+pub use crate::deprecated::volume_backup_restore::*;
 use crate::logic::targets::spec_of;
 use crate::logic::view::ClusterView;
 use crate::logic::volumes::handover::is_in_transit;
@@ -12,11 +13,11 @@ use crate::model::{
 };
 
 /// Minimum number of digits to identify a snapshot.
-const DIGITS: usize = 4;
+const ID_DIGITS_MIN: usize = 4;
 
 /// Which snapshots a user wants.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Wish {
+pub struct SnapshotSelector {
     /// Only this volume, by its name in Docker or its key in the Compose file.
     pub volume: Option<String>,
     /// Only snapshots from this host. If each host has its own volume, only the one of this host is restored.
@@ -55,7 +56,7 @@ pub struct Restore {
 
 /// Why nothing can be restored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NoRestore {
+pub enum RestoreError {
     /// The app has no such volume.
     #[error("app `{app}` has no volume `{volume}`")]
     NoVolume {
@@ -88,7 +89,7 @@ pub enum NoRestore {
     },
 }
 
-impl NoRestore {
+impl RestoreError {
     /// Returns a hint for users.
     pub fn hint(&self) -> String {
         match self {
@@ -114,30 +115,35 @@ impl NoRestore {
 pub fn choose(
     view: &ClusterView<'_>,
     (revision, plan): (&SealedRevision, &Plan),
-    wish: &Wish,
+    wish: &SnapshotSelector,
     snapshots: &[Snapshot],
-) -> Result<Chosen, NoRestore> {
+) -> Result<Chosen, RestoreError> {
     let app = || revision.app.clone();
-    let all =
-        revision.volumes.iter().flat_map(|(key, spec)| places(view, (revision, plan), key, spec));
-    let mut all: Vec<Place<'_>> = all.collect();
+    let all = revision
+        .volumes
+        .iter()
+        .flat_map(|(key, spec)| locations(view, (revision, plan), key, spec));
+    let mut all: Vec<VolumeLocation<'_>> = all.collect();
     let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
     let wants_images = !lost.is_empty() && wish.volume.as_ref().is_none_or(|one| *one == archive);
     if let Some(volume) = &wish.volume {
-        let is_wanted = |one: &Place<'_>| [one.key, &one.spec.name, &one.name].contains(&volume);
+        let is_wanted =
+            |one: &VolumeLocation<'_>| [one.key, &one.spec.name, &one.name].contains(&volume);
         if !wants_images && !all.iter().any(is_wanted) {
             let known: BTreeSet<String> = all.into_iter().map(|one| one.name).collect();
             let known = known.into_iter().collect();
-            return Err(NoRestore::NoVolume { app: app(), volume: volume.clone(), known });
+            return Err(RestoreError::NoVolume { app: app(), volume: volume.clone(), known });
         }
         all.retain(is_wanted);
     }
     let named = |one: &&Snapshot| {
-        wish.at.as_ref().is_some_and(|at| at.len() >= DIGITS && one.id.starts_with(at.as_str()))
+        wish.at
+            .as_ref()
+            .is_some_and(|at| at.len() >= ID_DIGITS_MIN && one.id.starts_with(at.as_str()))
     };
     let named = snapshots.iter().find(named);
     if named.is_none() && wish.at.is_some() && wish.until.is_none() {
-        return Err(NoRestore::NoSnapshot { app: app() });
+        return Err(RestoreError::NoSnapshot { app: app() });
     }
     let newest = |volume: &str, host: Option<&String>| {
         let matching = snapshots.iter().filter(|one| {
@@ -151,7 +157,7 @@ pub fn choose(
     };
     let images = newest(&archive, wish.host.as_ref()).filter(|_| wants_images);
     let mut chosen = Chosen { images: images.map(|one| (lost, one)), ..Chosen::default() };
-    for Place { key, name: volume, host, is_on_each, .. } in all {
+    for VolumeLocation { key, name: volume, host, is_on_each, .. } in all {
         let host_name = host.as_ref().map(|host| view.host_name(host));
         if is_on_each && wish.host.is_some() && wish.host != host_name {
             continue;
@@ -162,14 +168,14 @@ pub fn choose(
             continue;
         };
         // Without a host, report it only if there is something to restore.
-        let Some(host) = host else { return Err(NoRestore::NoHost { volume }) };
+        let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
         if view.liveness(&host) == Liveness::Dead {
-            return Err(NoRestore::DeadHost { volume, host: view.host_name(&host) });
+            return Err(RestoreError::DeadHost { volume, host: view.host_name(&host) });
         }
         chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
     }
     match chosen.volumes.is_empty() && chosen.images.is_none() {
-        true => Err(NoRestore::NoSnapshot { app: app() }),
+        true => Err(RestoreError::NoSnapshot { app: app() }),
         false => Ok(chosen),
     }
 }
@@ -180,7 +186,7 @@ pub fn spec_here(
     (revision, plan): (&SealedRevision, &Plan),
     (key, name): (&str, &str),
 ) -> Option<VolumeSpec> {
-    let own = own_volumes(view, (revision, plan), key).into_iter().map(|(spec, _)| spec);
+    let own = replica_volumes(view, (revision, plan), key).into_iter().map(|(spec, _)| spec);
     own.chain(revision.volumes.get(key).cloned()).find(|spec| spec.name == name)
 }
 
@@ -194,7 +200,7 @@ pub fn is_moving(
     if is_in_transit(view, name) {
         return true;
     }
-    if is_on_each(revision, key) {
+    if is_per_host(revision, key) {
         return false;
     }
     let is_leaving = plan.pins.get(name).is_some_and(|host| host != view.me);
@@ -208,7 +214,7 @@ pub fn is_moving(
 }
 
 /// Returns true if each host has its own volume under a key.
-fn is_on_each(revision: &SealedRevision, key: &str) -> bool {
+fn is_per_host(revision: &SealedRevision, key: &str) -> bool {
     let mut all = revision.all_deployments();
     all.any(|(_, one)| one.replicas == Replicas::Global && one.volumes().contains(key))
 }
@@ -225,7 +231,7 @@ pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
 }
 
 /// A volume on a host.
-struct Place<'r> {
+struct VolumeLocation<'r> {
     key: &'r String,
     spec: &'r VolumeSpec,
     /// Name in Docker.
@@ -236,21 +242,21 @@ struct Place<'r> {
 }
 
 /// Returns the volumes under a key of the Compose file: one, or that of each replica or host.
-fn places<'r>(
+fn locations<'r>(
     view: &ClusterView<'_>,
     (revision, plan): (&'r SealedRevision, &Plan),
     key: &'r String,
     spec: &'r VolumeSpec,
-) -> Vec<Place<'r>> {
-    let is_on_each = is_on_each(revision, key);
-    let place = |name: &str, host: Option<HostId>| Place {
+) -> Vec<VolumeLocation<'r>> {
+    let is_on_each = is_per_host(revision, key);
+    let place = |name: &str, host: Option<HostId>| VolumeLocation {
         key,
         spec,
         name: name.to_owned(),
         host,
         is_on_each,
     };
-    let own = own_volumes(view, (revision, plan), key);
+    let own = replica_volumes(view, (revision, plan), key);
     if !own.is_empty() {
         return own.into_iter().map(|(own, host)| place(&own.name, Some(host))).collect();
     }

@@ -7,7 +7,7 @@ use crate::logic::view::ClusterView;
 use crate::model::{AppName, Fired, HostBackups, HostId, Liveness, Schedule, WallSeconds};
 
 /// Name by which the host that removes old snapshots is chosen, like the coordinator of an app.
-const NAME: &str = "muster.backup";
+const RENDEZVOUS_KEY: &str = "muster.backup";
 
 /// Returns the new progress of this host, and the scheduled time for which a backup is due. It is due again if the
 /// agent died in the meantime.
@@ -37,7 +37,7 @@ pub fn cleanup_due(view: &ClusterView<'_>, schedule: &Schedule) -> Option<WallSe
     let reports = view.state.backups().filter(|(_, report)| report.schedule == text);
     let reports: Vec<(&HostId, &HostBackups)> = reports.collect();
     let live = || reports.iter().filter(|(host, _)| view.liveness(host) != Liveness::Dead);
-    let chosen = coordinator(&AppName::from(NAME), live().map(|(host, _)| *host));
+    let chosen = coordinator(&AppName::from(RENDEZVOUS_KEY), live().map(|(host, _)| *host));
     let round = live().map(|(_, report)| report.finished).min()?;
     let is_over = reports.iter().any(|(_, report)| report.cleaned >= round);
     (chosen == Some(view.me) && !is_over).then_some(round)
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_due_once_and_again_after_a_crash() {
+    fn backup_is_due_once_and_again_after_a_crash() {
         let (first, none) = due(&daily(), &HostBackups::default(), at(1));
         assert_eq!((first.finished, none), (at(1), None), "it begins with the next time");
         assert_eq!(due(&daily(), &first, at(2)), (first.clone(), None));
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn another_schedule_and_a_corrected_clock_start_from_now() {
+    fn schedule_change_or_clock_correction_restarts_from_now() {
         let (known, _) = due(&daily(), &HostBackups::default(), at(100_000));
         let (corrected, none) = due(&daily(), &known, at(1));
         assert_eq!((corrected.finished, none), (at(1), None));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn one_host_removes_old_snapshots_after_all_live_ones_have_ended() {
+    fn one_host_prunes_snapshots_after_all_live_hosts_finish() {
         let mut cluster = Cluster::new(3);
         let report = |finished| HostBackups {
             schedule: daily().to_string(),
@@ -99,20 +99,20 @@ mod tests {
         };
         let now = |cluster: &Cluster| cluster.look(|view| cleanup_due(view, &daily()));
         for index in 1..=3 {
-            cluster.backed_up(index, &report(at(3)));
+            cluster.report_backups(index, &report(at(3)));
         }
         let hosts: Vec<HostId> = (1..=3).map(host).collect();
-        let chosen = coordinator(&AppName::from(NAME), hosts.iter()).unwrap();
+        let chosen = coordinator(&AppName::from(RENDEZVOUS_KEY), hosts.iter()).unwrap();
         let is_mine = *chosen == host(1);
         assert_eq!(now(&cluster), is_mine.then_some(at(3)));
         // Only this host is left.
         cluster.kill(2);
         cluster.kill(3);
         assert_eq!(now(&cluster), Some(at(3)));
-        cluster.backed_up(1, &report(at(1)));
+        cluster.report_backups(1, &report(at(1)));
         assert_eq!(now(&cluster), None, "it has not ended");
-        cluster.backed_up(1, &report(at(3)));
-        cluster.backed_up(2, &HostBackups { cleaned: at(3), ..report(at(3)) });
+        cluster.report_backups(1, &report(at(3)));
+        cluster.report_backups(2, &HostBackups { cleaned: at(3), ..report(at(3)) });
         assert_eq!(now(&cluster), None, "another host did it before it died");
     }
 }

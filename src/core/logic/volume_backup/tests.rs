@@ -1,6 +1,6 @@
 //! Decisions about the volumes of small apps.
 
-use super::restore::{NoRestore, Wish, choose, is_moving, sample};
+use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
 use super::*;
 use crate::logic::testing::{Cluster, app, bind, deployment, host, revision, volume};
 use crate::model::{
@@ -45,7 +45,7 @@ fn check(services: &[(&str, Deployment)], expected: &[&str]) {
 }
 
 #[test]
-fn services_that_write_stop_together_with_all_their_volumes() {
+fn writers_stop_together_for_all_their_volumes() {
     check(&[("db", with(&[volume("data")]))], &["shop_data!"]);
     check(&[("web", with(&[reads("data")]))], &["shop_data"]);
     let both = with(&[volume("data"), volume("logs")]);
@@ -54,7 +54,7 @@ fn services_that_write_stop_together_with_all_their_volumes() {
 }
 
 #[test]
-fn the_rules_of_services_and_volumes_apply() {
+fn service_and_volume_rules_apply() {
     let db = |rules: ServiceRules| {
         let one = with(&[volume("data"), volume("dumps")]);
         [("db", Deployment { backup: rules, ..one })]
@@ -79,7 +79,7 @@ fn the_rules_of_services_and_volumes_apply() {
 }
 
 #[test]
-fn a_stopped_service_needs_no_stop_and_a_program_that_ends_is_awaited() {
+fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
     let held = Some(Hold { state: Held::Stopped, timeout: None });
     let stopped = Deployment { held, ..with(&[volume("data")]) };
     check(&[("db", stopped)], &["shop_data"]);
@@ -91,7 +91,7 @@ fn a_stopped_service_needs_no_stop_and_a_program_that_ends_is_awaited() {
 }
 
 #[test]
-fn what_is_left_out_has_a_reason() {
+fn excluded_data_has_a_reason() {
     let db = with(&[volume("nas"), bind("/srv/photos"), bind("/etc/localtime")]);
     let cluster = cluster(&[("db", db)], |revision| {
         let options = [("type", "nfs"), ("o", "addr=10.0.0.5")];
@@ -122,7 +122,7 @@ fn members(hosts: usize, rules: ServiceRules) -> Cluster {
 }
 
 #[test]
-fn replicas_with_volumes_of_their_own_stop_together() {
+fn replicas_with_separate_volumes_stop_together() {
     let look = |cluster: &Cluster| cluster.look(|view| work(view, &BTreeSet::new())).groups;
     let one_host = members(1, ServiceRules::default());
     assert_eq!(groups(&one_host), ["data-1! data-2! data-3!"]);
@@ -145,13 +145,13 @@ fn each_replica_gets_the_snapshot_of_its_own_volume() {
             ..snapshot(&format!("{n}{n}{n}{n}"), 100, "lost")
         })
         .collect();
-    let choose = |wish: Wish| {
+    let choose = |wish: SnapshotSelector| {
         cluster.look(|view| {
             let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
             choose(view, (revision.unwrap(), plan.unwrap()), &wish, &all)
         })
     };
-    let chosen = choose(Wish::default()).unwrap();
+    let chosen = choose(SnapshotSelector::default()).unwrap();
     let found: Vec<(&str, &str)> =
         chosen.volumes.iter().map(|one| (&*one.volume, &*one.snapshot.id)).collect();
     assert_eq!(found, [("data-1", "1111"), ("data-2", "2222")]);
@@ -162,7 +162,10 @@ fn each_replica_gets_the_snapshot_of_its_own_volume() {
             plan.assignments.iter().find(|it| one.volume.ends_with(&it.replica.index.to_string()));
         assert_eq!(replica.map(|it| &it.host), Some(&one.host));
     }
-    let only = |volume: &str| Wish { volume: Some(volume.to_owned()), ..Wish::default() };
+    let only = |volume: &str| SnapshotSelector {
+        volume: Some(volume.to_owned()),
+        ..SnapshotSelector::default()
+    };
     assert_eq!(choose(only("data-2")).unwrap().volumes.len(), 1);
     assert_eq!(choose(only("data")).unwrap().volumes.len(), 2);
     let refused = choose(only("data-4")).unwrap_err();
@@ -183,7 +186,10 @@ fn snapshot(id: &str, at: u64, host: &str) -> Snapshot {
 }
 
 /// Returns the chosen snapshots with their hosts.
-fn restored(cluster: &Cluster, wish: Wish) -> Result<Vec<(String, HostId)>, NoRestore> {
+fn restored(
+    cluster: &Cluster,
+    wish: SnapshotSelector,
+) -> Result<Vec<(String, HostId)>, RestoreError> {
     let all = [
         snapshot("aaaa1", 100, "name1"),
         snapshot("bbbb2", 200, "name2"),
@@ -198,21 +204,27 @@ fn restored(cluster: &Cluster, wish: Wish) -> Result<Vec<(String, HostId)>, NoRe
 }
 
 #[test]
-fn the_newest_matching_snapshot_is_restored_where_the_volume_is() {
+fn newest_matching_snapshot_is_restored_on_the_volume_host() {
     let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
     let text = |text: &str| Some(text.to_owned());
-    let none = Wish::default;
+    let none = SnapshotSelector::default;
     for (wish, expected) in [
         (none(), Some("cccc3")),
-        (Wish { until: Some(WallSeconds(250)), at: text("1d"), ..none() }, Some("bbbb2")),
-        (Wish { at: text("aaaa"), until: Some(WallSeconds(250)), ..none() }, Some("aaaa1")),
-        (Wish { host: text("name2"), ..none() }, Some("bbbb2")),
-        (Wish { volume: text("data"), ..none() }, Some("cccc3")),
-        (Wish { volume: text("shop_data"), ..none() }, Some("cccc3")),
-        (Wish { volume: text("other"), ..none() }, None),
-        (Wish { at: text("dddd"), ..none() }, None),
-        (Wish { until: Some(WallSeconds(50)), ..none() }, None),
-        (Wish { host: text("name3"), ..none() }, None),
+        (
+            SnapshotSelector { until: Some(WallSeconds(250)), at: text("1d"), ..none() },
+            Some("bbbb2"),
+        ),
+        (
+            SnapshotSelector { at: text("aaaa"), until: Some(WallSeconds(250)), ..none() },
+            Some("aaaa1"),
+        ),
+        (SnapshotSelector { host: text("name2"), ..none() }, Some("bbbb2")),
+        (SnapshotSelector { volume: text("data"), ..none() }, Some("cccc3")),
+        (SnapshotSelector { volume: text("shop_data"), ..none() }, Some("cccc3")),
+        (SnapshotSelector { volume: text("other"), ..none() }, None),
+        (SnapshotSelector { at: text("dddd"), ..none() }, None),
+        (SnapshotSelector { until: Some(WallSeconds(50)), ..none() }, None),
+        (SnapshotSelector { host: text("name3"), ..none() }, None),
     ] {
         let found = restored(&cluster, wish.clone()).ok();
         let expected = expected.map(|id| vec![(id.to_owned(), host(1))]);
@@ -221,14 +233,14 @@ fn the_newest_matching_snapshot_is_restored_where_the_volume_is() {
 }
 
 #[test]
-fn a_service_on_each_host_gets_the_volumes_of_its_host() {
+fn global_service_restores_each_hosts_volumes() {
     let mut cluster = Cluster::new(3);
     let global = Deployment { replicas: Replicas::Global, ..with(&[volume("data")]) };
     cluster.submit(revision(1, &[("agent", global)]));
     cluster.settle();
-    let all = restored(&cluster, Wish::default()).unwrap();
+    let all = restored(&cluster, SnapshotSelector::default()).unwrap();
     assert_eq!(all, [("cccc3".to_owned(), host(1)), ("bbbb2".to_owned(), host(2))]);
-    let one = Wish { host: Some("name2".to_owned()), ..Wish::default() };
+    let one = SnapshotSelector { host: Some("name2".to_owned()), ..SnapshotSelector::default() };
     assert_eq!(restored(&cluster, one).unwrap(), [("bbbb2".to_owned(), host(2))]);
 }
 
@@ -240,14 +252,14 @@ fn data_on_a_dead_host_is_not_restored_elsewhere() {
     db.placement.constraints = vec![Constraint { attribute, equal: true, value }];
     cluster.submit(revision(1, &[("db", db)]));
     cluster.settle();
-    assert_eq!(restored(&cluster, Wish::default()).unwrap()[0].1, host(2));
+    assert_eq!(restored(&cluster, SnapshotSelector::default()).unwrap()[0].1, host(2));
     cluster.kill(2);
-    let refused = restored(&cluster, Wish::default()).unwrap_err();
-    assert!(matches!(refused, NoRestore::DeadHost { .. }), "{refused:?}");
+    let refused = restored(&cluster, SnapshotSelector::default()).unwrap_err();
+    assert!(matches!(refused, RestoreError::DeadHost { .. }), "{refused:?}");
 }
 
 #[test]
-fn a_volume_is_not_restored_during_a_move_or_a_takeover() {
+fn volume_is_not_restored_during_a_move_or_a_takeover() {
     let mut cluster = Cluster::new(2);
     cluster.submit(revision(1, &[("db", with(&[volume("data")]))]));
     let mut plan = cluster.settle();
@@ -272,19 +284,19 @@ fn a_volume_is_not_restored_during_a_move_or_a_takeover() {
     cluster.planned_by(1, plan.clone());
     assert!(moves(&cluster, &plan), "its copy is about to take over");
     let done = [("shop_data".to_owned(), 1)].into();
-    cluster.stands_by(1, &HostStandbys { done, ..HostStandbys::default() });
+    cluster.report_standbys(1, &HostStandbys { done, ..HostStandbys::default() });
     assert!(!moves(&cluster, &plan));
 }
 
 #[test]
-fn a_cluster_prefers_its_own_snapshots() {
+fn cluster_prefers_its_own_snapshots() {
     let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
     let of = |id: &str, at, cluster: &str| Snapshot {
         cluster: cluster.to_owned(),
         ..snapshot(id, at, "name1")
     };
     let restored = |all: &[Snapshot]| {
-        let wish = Wish { cluster: "mine".to_owned(), ..Wish::default() };
+        let wish = SnapshotSelector { cluster: "mine".to_owned(), ..SnapshotSelector::default() };
         let chosen = cluster.look(|view| {
             let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
             choose(view, (revision.unwrap(), plan.unwrap()), &wish, all)
@@ -297,7 +309,7 @@ fn a_cluster_prefers_its_own_snapshots() {
 }
 
 #[test]
-fn each_day_another_volume_is_tested() {
+fn restore_test_rotates_volumes_daily() {
     let mut all = vec![snapshot("old", 1, "a"), snapshot("a", 3, "a"), snapshot("b", 2, "b")];
     let on =
         |all: &[Snapshot], day: u64| sample(all, WallSeconds(day * 86_400)).map(|it| it.id.clone());

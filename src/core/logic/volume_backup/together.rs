@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::deprecated::volume_backup_together::*;
 use crate::model::{AppName, HostId, ServiceName};
 
 /// Steps that hosts have completed in the backup of a service. The app's coordinator keeps them in memory.
 #[derive(Debug, Default)]
-pub struct Meetings(BTreeMap<(AppName, ServiceName), BTreeMap<HostId, Step>>);
+pub struct Barriers(BTreeMap<(AppName, ServiceName), BTreeMap<HostId, Step>>);
 
-impl Meetings {
+impl Barriers {
     /// Notes that a host has completed a step, or `None` if it has failed. Returns true if all of `hosts` have completed
     /// the step.
     pub fn complete(
@@ -93,8 +94,8 @@ mod tests {
     use crate::logic::testing::{app, host};
 
     #[test]
-    fn hosts_of_a_backup_stop_at_the_same_time() {
-        let mut meetings = Meetings::default();
+    fn backup_hosts_stop_at_the_same_time() {
+        let mut meetings = Barriers::default();
         let mut complete = |n, step, hosts: &[usize]| {
             let hosts = hosts.iter().map(|n| host(*n)).collect();
             meetings.complete((app(), "db".into()), (&host(n), step), &hosts)
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_of_a_restore_wait_for_each_other() {
+    fn restore_hosts_wait_for_each_other() {
         let mut progress = Progress::of([host(1), host(2)]);
         assert_eq!(progress.complete(&host(1), Step::Ready), Ok(false));
         assert_eq!(progress.complete(&host(2), Step::Ready), Ok(true));
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_last_common_step_a_failure_stops_no_other_host() {
+    fn failure_after_the_last_barrier_stops_no_other_host() {
         let mut progress = Progress::of([host(1), host(2), host(3)]);
         for n in 1..=3 {
             let is_last = n == 3;

@@ -3,7 +3,7 @@
 use super::handover::moved_to;
 use super::moves::{self, Conflict};
 use super::removal::Removal;
-use crate::logic::locate::{Located, Question, locate};
+use crate::logic::locate::{LocateInput, Located, locate};
 use crate::model::{Intent, Revision, SealedRevision};
 
 /// A revision as it will be stored, and its effects on data.
@@ -28,8 +28,8 @@ impl Admitted {
 }
 
 /// Decides for the revision of a question. `opened` is a copy of it that can be changed.
-pub fn admit(question: Question<'_>, mut opened: Revision) -> Admitted {
-    let Question { view, found, .. } = question;
+pub fn admit(question: LocateInput<'_>, mut opened: Revision) -> Admitted {
+    let LocateInput { view, found, .. } = question;
     match opened.intent {
         Intent::Run => {
             moves::drop_inherited_locations(view, question.revision, &mut opened);
@@ -38,7 +38,7 @@ pub fn admit(question: Question<'_>, mut opened: Revision) -> Admitted {
             for (host, copies) in &mut current {
                 copies.retain(|name, _| moved_to(view, name, host).is_none());
             }
-            let question = Question { revision: &revision, found: &current, ..question };
+            let question = LocateInput { revision: &revision, found: &current, ..question };
             let located = locate(question);
             Admitted {
                 conflicts: moves::conflicts(view, &revision, found),

@@ -13,13 +13,13 @@ use crate::model::WallSeconds;
 /// The app in the labels of these volumes. No app can have this name.
 pub const APP: &str = "muster.former";
 /// How long data is kept.
-pub const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+pub const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Separates the name of the original from the time.
 const INFIX: &str = ".old-";
 /// Format of the time, in UTC.
 const TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
 /// An earlier time comes from a clock that was not set yet, and says nothing about the age.
-const PLAUSIBLE_MIN: WallSeconds = WallSeconds(1_700_000_000);
+const PLAUSIBLE_TIME_MIN: WallSeconds = WallSeconds(1_700_000_000);
 
 /// Why data was set aside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +88,7 @@ impl Reason {
 
 /// A volume with data that was set aside.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Aside {
+pub struct SetAsideVolume {
     /// Docker name of the volume that had the data.
     pub original: String,
     /// Why it was set aside.
@@ -97,7 +97,7 @@ pub struct Aside {
     pub at: WallSeconds,
 }
 
-impl Aside {
+impl SetAsideVolume {
     /// Recognises such a volume by its labels. Returns `None` for all others, whatever their name.
     pub fn of(name: &str, app: &str, key: &str) -> Option<Self> {
         let reason = Reason::ALL.into_iter().find(|reason| app == APP && reason.key() == key)?;
@@ -113,8 +113,8 @@ impl Aside {
 
     /// Returns when it is deleted, or `None` if only a user removes it.
     pub fn expires(&self) -> Option<WallSeconds> {
-        let expires = self.reason != Reason::Superseded && self.at >= PLAUSIBLE_MIN;
-        expires.then(|| WallSeconds(self.at.0.saturating_add(RETENTION.as_secs())))
+        let expires = self.reason != Reason::Superseded && self.at >= PLAUSIBLE_TIME_MIN;
+        expires.then(|| WallSeconds(self.at.0.saturating_add(RETENTION_PERIOD.as_secs())))
     }
 }
 
@@ -126,9 +126,9 @@ pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
 }
 
 /// Returns the volumes to delete now: those that have expired, or else the oldest one if the disk is full.
-pub fn due(all: &[Aside], now: WallSeconds, is_disk_full: bool) -> Vec<&Aside> {
+pub fn due(all: &[SetAsideVolume], now: WallSeconds, is_disk_full: bool) -> Vec<&SetAsideVolume> {
     let expired = all.iter().filter(|one| one.expires().is_some_and(|at| at <= now));
-    let expired: Vec<&Aside> = expired.collect();
+    let expired: Vec<&SetAsideVolume> = expired.collect();
     if !expired.is_empty() || !is_disk_full {
         return expired;
     }

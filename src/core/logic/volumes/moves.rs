@@ -14,18 +14,18 @@ use crate::model::{
 };
 
 /// Start of the command of a revision that moves a volume. The volume and the host follow.
-pub const COMMAND: &str = "volume mv ";
+pub const COMMAND_PREFIX: &str = "volume mv ";
 /// Suffix for the name of the volume that receives a copy until it is complete.
-const INCOMING: &str = ".incoming";
+const INCOMING_SUFFIX: &str = ".incoming";
 
 /// Returns the name of the volume that receives a copy until it is complete.
 pub fn incoming(name: &str) -> String {
-    format!("{name}{INCOMING}")
+    format!("{name}{INCOMING_SUFFIX}")
 }
 
 /// Returns the volume for which one with this name would receive a copy.
 pub fn destination(name: &str) -> Option<&str> {
-    name.strip_suffix(INCOMING)
+    name.strip_suffix(INCOMING_SUFFIX)
 }
 
 /// An order to move a volume.
@@ -192,7 +192,7 @@ pub fn drop_inherited_locations(
     let stored: Vec<&SealedRevision> =
         view.state.revisions(&sealed.app).map(|(_, one)| one).collect();
     let is_copy = stored.iter().any(|one| one.origin == sealed.origin);
-    let moved = sealed.origin.command.strip_prefix(COMMAND).filter(|_| !is_copy);
+    let moved = sealed.origin.command.strip_prefix(COMMAND_PREFIX).filter(|_| !is_copy);
     let moved = moved.and_then(|rest| rest.split(' ').next());
     let group = moved.and_then(|name| sharing(sealed, name)).map(|group| group.services);
     let own = moved.and_then(|name| own_data_of(sealed, name)).map(|own| own.data);

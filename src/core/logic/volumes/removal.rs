@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{last_run, mounted, of_other_apps, runs};
+use super::{last_run, mounted, running_revisions, used_by_other_apps};
 use crate::logic::standby::SUFFIX;
 use crate::logic::view::ClusterView;
 use crate::model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
@@ -39,13 +39,13 @@ impl Removal {
         let external = last.volumes.values().filter(|spec| spec.external);
         let external: BTreeSet<String> = external.map(|spec| spec.name.clone()).collect();
         let mut own = BTreeSet::new();
-        for revision in runs(view, app) {
+        for revision in running_revisions(view, app) {
             let theirs = revision.volumes.values().filter(|spec| spec.external);
             let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
             own.extend(mounted(view, revision).into_iter().filter(|name| !theirs.contains(name)));
         }
         own.retain(|name| !external.contains(name));
-        let others = of_other_apps(view, app);
+        let others = used_by_other_apps(view, app);
         let is_shared = |name: &String| others.iter().any(|(_, theirs)| theirs.contains(name));
         let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
             own.into_iter().partition(is_shared);
@@ -81,7 +81,7 @@ pub fn spared(
                 || failed.contains(name)
                 || removal.volumes.contains_key(name)
                 || is_last_copy(view, name, removal)
-                || of_other_apps(view, app).iter().any(|(_, theirs)| theirs.contains(name))
+                || used_by_other_apps(view, app).iter().any(|(_, theirs)| theirs.contains(name))
         });
         let sequence = removal.map(|removal| removal.sequence).or(before);
         spared.extend(sequence.map(|sequence| (name.clone(), sequence)));

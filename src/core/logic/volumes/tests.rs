@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::aside::{self, Aside, Reason};
+use super::aside::{self, Reason, SetAsideVolume};
 use super::moves::{self, drop_inherited_locations};
 use super::removal::{Removal, spared};
-use crate::logic::locate::{Question, locate};
+use crate::logic::locate::{LocateInput, locate};
 use crate::logic::testing::{Cluster, app, deployment, host, revision, volume};
 use crate::model::{
     DataCopy, Held, Hold, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision,
@@ -31,7 +31,7 @@ fn placed(sequence: u64, from: Option<usize>, to: usize) -> Revision {
     let placement = &mut all.deployments.get_mut(&"db".into()).unwrap().placement;
     (placement.data_from, placement.data_host) = (from.map(host), Some(host(to)));
     if from.is_some() {
-        all.origin.command = format!("{}{DATA} h{to}", moves::COMMAND);
+        all.origin.command = format!("{}{DATA} h{to}", moves::COMMAND_PREFIX);
     }
     all
 }
@@ -51,7 +51,7 @@ fn names(names: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn down_with_volumes_lists_those_of_earlier_revisions_and_keeps_shared_and_external_ones() {
+fn down_removes_old_volumes_but_keeps_shared_and_external_ones() {
     let mut cluster = Cluster::new(1);
     cluster.change(1, |facts| facts.volumes = names(&[DATA, "shop_old", "shop_safe"]));
     cluster.submit(shop(1, &["data", "old", "safe"]));
@@ -67,7 +67,7 @@ fn down_with_volumes_lists_those_of_earlier_revisions_and_keeps_shared_and_exter
 }
 
 #[test]
-fn a_volume_that_was_spared_once_is_not_deleted_when_its_user_goes() {
+fn spared_volume_survives_removal_of_its_user() {
     let mut cluster = Cluster::new(1);
     cluster.submit(down(&shop(1, &["data"]), Intent::RemoveWithVolumes));
     let volumes = [(DATA.to_owned(), app())];
@@ -79,24 +79,28 @@ fn a_volume_that_was_spared_once_is_not_deleted_when_its_user_goes() {
     assert_eq!(found(&cluster, &[DATA]), for_good, "a container of the user has it");
     cluster.submit(blog(1));
     assert_eq!(found(&cluster, &[]), for_good);
-    cluster.stands_by(1, &HostStandbys { spared: for_good.clone(), ..HostStandbys::default() });
+    cluster
+        .report_standbys(1, &HostStandbys { spared: for_good.clone(), ..HostStandbys::default() });
     cluster.submit(down(&blog(1), Intent::RemoveWithVolumes));
     assert_eq!(found(&cluster, &[]), for_good);
 }
 
 #[test]
-fn set_aside_data_is_recognised_by_its_labels_and_not_by_its_name() {
-    let aside =
-        Aside { original: DATA.to_owned(), reason: Reason::Restored, at: WallSeconds(JUNE) };
+fn set_aside_data_is_identified_by_labels_not_name() {
+    let aside = SetAsideVolume {
+        original: DATA.to_owned(),
+        reason: Reason::Restored,
+        at: WallSeconds(JUNE),
+    };
     let name = aside.name();
     assert_eq!(name, "shop_data.old-20260621-000000");
-    assert_eq!(Aside::of(&name, aside::APP, "muster:restored"), Some(aside));
-    assert_eq!(Aside::of(&name, "shop", "muster:restored"), None);
-    assert_eq!(Aside::of(&name, aside::APP, "muster:of-a-newer-version"), None);
+    assert_eq!(SetAsideVolume::of(&name, aside::APP, "muster:restored"), Some(aside));
+    assert_eq!(SetAsideVolume::of(&name, "shop", "muster:restored"), None);
+    assert_eq!(SetAsideVolume::of(&name, aside::APP, "muster:of-a-newer-version"), None);
 }
 
 #[test]
-fn set_aside_data_expires_and_a_full_disk_frees_the_oldest_that_is_not_the_last_copy() {
+fn set_aside_data_expires_and_full_disk_evicts_oldest_redundant_copy() {
     let all = [
         ("clock", Reason::HostLost, 5),
         ("takeover", Reason::Superseded, JUNE),
@@ -104,7 +108,7 @@ fn set_aside_data_expires_and_a_full_disk_frees_the_oldest_that_is_not_the_last_
         ("newer", Reason::Restored, JUNE + 2 * DAY),
         ("older", Reason::Replaced, JUNE + DAY),
     ];
-    let all = all.map(|(name, reason, at)| Aside {
+    let all = all.map(|(name, reason, at)| SetAsideVolume {
         original: name.to_owned(),
         reason,
         at: WallSeconds(at),
@@ -142,7 +146,7 @@ fn only_a_move_keeps_the_location_in_its_revision() {
 }
 
 #[test]
-fn the_volume_of_a_stopped_service_is_released_once_its_old_host_has_no_container() {
+fn stopped_service_releases_its_volume_once_the_container_is_gone() {
     let mut cluster = Cluster::new(2);
     cluster.submit(placed(1, None, 2));
     cluster.settle();
@@ -164,7 +168,7 @@ fn the_volume_of_a_stopped_service_is_released_once_its_old_host_has_no_containe
 }
 
 #[test]
-fn an_app_follows_a_shared_volume_that_another_app_has_moved() {
+fn app_follows_a_shared_volume_that_another_app_has_moved() {
     let copy = |content: &str| {
         let copy = DataCopy { fingerprint: Some(content.to_owned()), ..DataCopy::default() };
         BTreeMap::from([(DATA.to_owned(), copy)])
@@ -174,7 +178,7 @@ fn an_app_follows_a_shared_volume_that_another_app_has_moved() {
         let revision = blog(9).into();
         cluster.look(|view| {
             let question =
-                Question { view, revision: &revision, here: None, folder: None, found: &found };
+                LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
             locate(question).data.into_values().collect()
         })
     };
@@ -184,13 +188,13 @@ fn an_app_follows_a_shared_volume_that_another_app_has_moved() {
     cluster.planned_for("blog", plan, |_| {});
     assert_eq!(place(&cluster), [host(1)]);
     let handed_over = [(DATA.to_owned(), host(2))].into();
-    cluster.stands_by(1, &HostStandbys { handed_over, ..HostStandbys::default() });
+    cluster.report_standbys(1, &HostStandbys { handed_over, ..HostStandbys::default() });
     cluster.change(2, |facts| facts.volumes = names(&[DATA]));
     assert_eq!(place(&cluster), [host(2)]);
 }
 
 #[test]
-fn a_volume_that_is_added_after_a_move_is_not_fetched_from_the_old_host() {
+fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
     let mut cluster = Cluster::new(2);
     cluster.submit(placed(1, Some(1), 2));
     cluster.settle();
@@ -200,7 +204,7 @@ fn a_volume_that_is_added_after_a_move_is_not_fetched_from_the_old_host() {
         let revision = shop(2, keys).into();
         let arriving = cluster.look(|view| {
             let question =
-                Question { view, revision: &revision, here: None, folder: None, found: &found };
+                LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
             locate(question).arriving
         });
         assert_eq!(arriving, BTreeMap::new(), "{keys:?}");
@@ -208,7 +212,7 @@ fn a_volume_that_is_added_after_a_move_is_not_fetched_from_the_old_host() {
 }
 
 #[test]
-fn a_move_in_progress_only_admits_its_cancellation() {
+fn move_in_progress_allows_only_cancellation() {
     let mut cluster = Cluster::new(3);
     cluster.submit(placed(1, Some(1), 2));
     cluster.settle();

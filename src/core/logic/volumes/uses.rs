@@ -7,11 +7,11 @@ use super::moves::{self, Move};
 use crate::logic::coordinator::weight;
 use crate::logic::schedule::unfit;
 use crate::logic::view::ClusterView;
-use crate::model::{AppName, Begins, HostId, Intent, Liveness, Plan, Replicas};
+use crate::model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas};
 
 /// How apps use a volume.
 #[derive(Debug, Clone, Default)]
-pub struct Use {
+pub struct VolumeUsers {
     /// Apps that need it.
     pub apps: BTreeSet<AppName>,
     /// The host with the copy that they use.
@@ -23,11 +23,11 @@ pub struct Use {
 }
 
 /// Returns how running apps use volumes, by their name on this host.
-pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
+pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     let state = view.state;
     let moving = moves::in_progress(view);
     let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
-    let mut needed: BTreeMap<String, Use> = BTreeMap::new();
+    let mut needed: BTreeMap<String, VolumeUsers> = BTreeMap::new();
     for one in &moving {
         let copy = needed.entry(moves::incoming(&one.spec.name)).or_default();
         copy.apps.insert(one.app.clone());
@@ -47,7 +47,8 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
                     continue;
                 }
                 let current = current_host(view, &name, pinned, &moving).cloned();
-                let Use { apps, host, is_spare, is_at_risk } = needed.entry(name).or_default();
+                let VolumeUsers { apps, host, is_spare, is_at_risk } =
+                    needed.entry(name).or_default();
                 *is_at_risk |=
                     current.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
                 apps.extend(is_current.then(|| app.clone()));
@@ -60,7 +61,7 @@ pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
 }
 
 /// Like [`uses`], for listing and pruning: includes old copies on this host whose apps are down.
-pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
+pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
     let own = view.state.standbys_of(view.me).into_iter().flat_map(|own| own.handed_over.keys());
     let moved: BTreeMap<&String, &HostId> =
         own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
@@ -72,7 +73,11 @@ pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, Use> {
     }
     for (name, host) in moved {
         let (is_at_risk, host) = (view.liveness(host) != Liveness::Alive, Some(host.clone()));
-        all.entry(name.clone()).or_insert(Use { host, is_at_risk, ..Use::default() });
+        all.entry(name.clone()).or_insert(VolumeUsers {
+            host,
+            is_at_risk,
+            ..VolumeUsers::default()
+        });
     }
     all
 }
@@ -102,7 +107,7 @@ pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSe
     let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
     let external = last.into_iter().flat_map(|last| {
         let data = last.all_deployments().flat_map(|(_, one)| last.local_data(one));
-        data.filter(|data| data.begins == Begins::Before && data.path.is_none())
+        data.filter(|data| data.begins == DataOrigin::Before && data.path.is_none())
     });
     let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
     let pinned = pinned.map(|(name, _)| name.clone());
@@ -115,7 +120,7 @@ pub fn other_user<'a>(
     app: &AppName,
     volumes: &BTreeSet<String>,
 ) -> Option<&'a AppName> {
-    let mut others = super::of_other_apps(view, app).into_iter();
+    let mut others = super::used_by_other_apps(view, app).into_iter();
     let found = others.find(|(other, theirs)| {
         view.state.winner(&other.app) == Some(*other) && !theirs.is_disjoint(volumes)
     });

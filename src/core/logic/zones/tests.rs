@@ -21,7 +21,7 @@ fn cluster(hosts: &[(usize, &str)]) -> Cluster {
 }
 
 #[test]
-fn a_zone_is_the_label_or_else_that_of_nearby_hosts() {
+fn zone_comes_from_the_label_or_nearby_hosts() {
     let hosts = [(1, ""), (1, ""), (2, ""), (4, ""), (4, "home"), (4, "attic"), (0, ""), (0, "x")];
     cluster(&hosts).look(|view| {
         let first = view.host_name(&host(1));
@@ -60,7 +60,7 @@ fn traffic_stays_in_the_zone_until_its_replicas_are_overloaded_or_gone() {
 }
 
 #[test]
-fn a_client_with_affinity_finds_its_replica_in_any_zone() {
+fn client_with_affinity_finds_its_replica_in_any_zone() {
     let web = Deployment { affinity: Affinity::Client, ..deployment("a", 4) };
     assert_eq!(n_endpoints(&serving(web)), 4);
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::logic::testing::{bind, deployment, revision};
-use crate::model::{Ask, Check, FileSpec, PathMatch, ProxyRule, Route};
+use crate::model::{Check, FileSpec, PathMatch, ProbeAction, ProxyRule, Route};
 
 /// Returns the limit that `n_services` copies of a changed deployment exceed on 100 hosts.
 fn exceeded(n_services: usize, change: impl Fn(&mut Deployment)) -> Option<Limit> {
@@ -14,7 +14,7 @@ fn exceeded(n_services: usize, change: impl Fn(&mut Deployment)) -> Option<Limit
 }
 
 #[test]
-fn replicas_count_for_each_service_host_and_member_of_a_pod() {
+fn replica_limit_counts_services_hosts_and_pod_members() {
     let count = |count| move |one: &mut Deployment| one.replicas = Replicas::Count(count);
     assert_eq!(exceeded(4, count(10_000)), None);
     assert_eq!(exceeded(1, count(10_001)), Some(Limit::Replicas));
@@ -27,7 +27,7 @@ fn replicas_count_for_each_service_host_and_member_of_a_pod() {
 }
 
 #[test]
-fn sizes_count_for_each_replica() {
+fn size_limits_count_every_replica() {
     let settings = |one: &mut Deployment| {
         one.replicas = Replicas::Count(2_000);
         one.container.command = Some(vec!["x".repeat(100_000)]);
@@ -63,7 +63,7 @@ fn other_counts_and_intervals_are_limited() {
     assert_eq!((exceeded(1, regexes), exceeded(2, regexes)), (None, Some(Limit::Regexes)));
     for interval_ms in [0, u64::MAX] {
         let check = Check {
-            ask: Ask::Tcp { port: 80 },
+            ask: ProbeAction::Tcp { port: 80 },
             interval_ms,
             timeout_ms: 1_000,
             retries: 1,

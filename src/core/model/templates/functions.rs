@@ -33,8 +33,8 @@ pub(super) fn functions() -> FuncMap {
     FUNCTIONS.clone()
 }
 
-fn error(words: String) -> TemplateError {
-    TemplateError::Exec(words)
+fn error(message: String) -> TemplateError {
+    TemplateError::Exec(message)
 }
 
 /// Appends to a result, unless it becomes too long.

@@ -146,14 +146,14 @@ pub(super) struct Copy {
 
 /// `BytesMessage` of several services.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Piece {
+pub(super) struct BytesMessage {
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) data: bytes::Bytes,
 }
 
 /// A request that contains only an id or name: `GetSecretRequest`, `CheckAgentRequest`, `CredentialsRequest`.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Named {
+pub(super) struct NameRequest {
     #[prost(string, tag = "1")]
     pub(super) name: String,
 }
@@ -169,7 +169,7 @@ pub(super) struct Credentials {
 
 /// `grpc.health.v1.HealthCheckResponse`
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Healthy {
+pub(super) struct HealthCheckResponse {
     /// 1 means that the service is available.
     #[prost(int32, tag = "1")]
     pub(super) status: i32,

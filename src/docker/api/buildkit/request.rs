@@ -8,7 +8,7 @@ use super::messages::{
     CacheEntry, CacheOptions, Copy, Definition, FileAction, FileOperation, Input, Metadata,
     Operation, SolveRequest, Source,
 };
-use crate::{BuildImage, KitOptions};
+use crate::{BuildImage, BuildKitOptions};
 use muster_core::model::sha256_hex;
 
 /// Host name for addresses whose content BuildKit requests through the session.
@@ -18,23 +18,23 @@ const HOST_NETWORK: &str = "network.host";
 /// Build argument that adds the cache to the image.
 const INLINE_CACHE: &str = "BUILDKIT_INLINE_CACHE";
 /// Name under which BuildKit stores a downloaded context.
-const FILE: &str = "context";
+const CONTEXT_FILE: &str = "context";
 
 /// Unique ids of a build.
 #[derive(Debug, Clone)]
-pub(super) struct Ids {
+pub(super) struct BuildIds {
     pub(super) build: String,
     pub(super) session: String,
 }
 
-impl Ids {
+impl BuildIds {
     /// Returns the path part of the main context's address.
     pub(super) fn context_path(&self) -> String {
         format!("/{}", self.build)
     }
 
     /// Returns the address paths of the additional contexts that are folders, with their names.
-    pub(super) fn context_paths(&self, options: &KitOptions) -> BTreeMap<String, String> {
+    pub(super) fn context_paths(&self, options: &BuildKitOptions) -> BTreeMap<String, String> {
         let folders = options.contexts.iter().filter(|(_, address)| address.is_none());
         let numbered = folders.enumerate();
         numbered.map(|(n, (name, _))| (format!("/{}-{n}", self.build), name.clone())).collect()
@@ -42,14 +42,14 @@ impl Ids {
 }
 
 /// Returns the request for a build.
-pub(super) fn solve(build: &BuildImage, ids: &Ids) -> SolveRequest {
+pub(super) fn solve(build: &BuildImage, ids: &BuildIds) -> SolveRequest {
     let (mut attributes, kit) = (attributes(build), &build.kit);
     let context = format!("{SESSION_HOST}{}", ids.context_path());
     attributes.insert("context".to_owned(), kit.remote.clone().unwrap_or(context));
     let mut inputs = BTreeMap::new();
     for (path, name) in ids.context_paths(kit) {
         attributes.insert(format!("context:{name}"), format!("input:{name}"));
-        inputs.insert(name.clone(), unpacked(&name, &format!("{SESSION_HOST}{path}")));
+        inputs.insert(name.clone(), unpack_ops(&name, &format!("{SESSION_HOST}{path}")));
     }
     let mut entitlements = kit.entitlements.clone();
     let needs_host = build.network.as_deref() == Some("host");
@@ -146,14 +146,14 @@ fn cache_entry(text: &str) -> CacheEntry {
 }
 
 /// Returns operations that download a tar file from `address` and unpack it.
-fn unpacked(name: &str, address: &str) -> Definition {
-    let attributes = BTreeMap::from([("http.filename".to_owned(), FILE.to_owned())]);
+fn unpack_ops(name: &str, address: &str) -> Definition {
+    let attributes = BTreeMap::from([("http.filename".to_owned(), CONTEXT_FILE.to_owned())]);
     let download = Operation {
         source: Some(Source { identifier: address.to_owned(), attributes }),
         ..Operation::default()
     };
     let unpack = Copy {
-        source: format!("/{FILE}"),
+        source: format!("/{CONTEXT_FILE}"),
         target: "/".to_owned(),
         mode: -1,
         unpack: true,
@@ -190,8 +190,8 @@ fn unpacked(name: &str, address: &str) -> Definition {
 mod tests {
     use super::*;
 
-    fn ids() -> Ids {
-        Ids { build: "b".to_owned(), session: "s".to_owned() }
+    fn ids() -> BuildIds {
+        BuildIds { build: "b".to_owned(), session: "s".to_owned() }
     }
 
     fn strings(items: &[&str]) -> Vec<String> {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_network_is_allowed_where_it_is_asked_for() {
+    fn host_network_is_allowed_only_on_request() {
         let mut build = BuildImage { network: Some("host".to_owned()), ..BuildImage::default() };
         assert_eq!(solve(&build, &ids()).entitlements, [HOST_NETWORK]);
         build.kit.entitlements = strings(&[HOST_NETWORK]);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cache_is_a_reference_or_has_a_type() {
+    fn cache_entry_parses_reference_or_type() {
         let entry = cache_entry("type=registry,ref=a/b:1,mode=max");
         assert_eq!((entry.kind.as_str(), entry.attributes["mode"].as_str()), ("registry", "max"));
         assert_eq!(cache_entry("a/b:1").attributes["ref"], "a/b:1");
@@ -241,10 +241,11 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_asked_for_and_unpacked() {
+    fn folder_context_is_requested_and_unpacked() {
         let address = Some("docker-image://busybox:1".to_owned());
         let contexts = [("base".to_owned(), address), ("docs".to_owned(), None)];
-        let kit = KitOptions { contexts: BTreeMap::from(contexts), ..KitOptions::default() };
+        let kit =
+            BuildKitOptions { contexts: BTreeMap::from(contexts), ..BuildKitOptions::default() };
         let request = solve(&BuildImage { kit, ..BuildImage::default() }, &ids());
         let attributes = &request.frontend_attributes;
         assert_eq!(attributes["context:base"], "docker-image://busybox:1");

@@ -12,7 +12,7 @@ use prost::Message;
 /// Maximum size of a received message in bytes. BuildKit splits its progress at 1 MiB.
 const MESSAGE_MAX: usize = 16 * 1024 * 1024;
 /// Size of the header of each message: a compression flag and the length.
-const HEAD: usize = 5;
+const HEADER_LEN: usize = 5;
 
 /// Status codes of gRPC.
 pub(super) const NOT_FOUND: u32 = 5;
@@ -33,7 +33,7 @@ impl Status {
     }
 
     /// Parses the gRPC status of a call from its trailers.
-    fn of(headers: &HeaderMap) -> Result<(), Self> {
+    fn from_trailers(headers: &HeaderMap) -> Result<(), Self> {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let code = text("grpc-status").and_then(|code| code.parse().ok()).unwrap_or(INTERNAL);
         if code == 0 {
@@ -112,13 +112,13 @@ impl Inbox {
     /// Returns the next message without decoding it, or `None` at the end.
     pub(super) async fn next_bytes(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(mut head) = self.held.get(..HEAD) {
+            if let Some(mut head) = self.held.get(..HEADER_LEN) {
                 let (is_compressed, length) = (head.get_u8() != 0, head.get_u32() as usize);
                 if is_compressed || length > MESSAGE_MAX {
                     return Err(Status::new(INTERNAL, "invalid message"));
                 }
-                if self.held.len() >= HEAD + length {
-                    self.held.advance(HEAD);
+                if self.held.len() >= HEADER_LEN + length {
+                    self.held.advance(HEADER_LEN);
                     return Ok(Some(self.held.split_to(length).freeze()));
                 }
             }
@@ -143,7 +143,7 @@ impl Inbox {
     /// Returns the result of a call after its last message.
     pub(super) async fn end(&mut self) -> Result<(), Status> {
         match self.stream.trailers().await? {
-            Some(trailers) => Status::of(&trailers),
+            Some(trailers) => Status::from_trailers(&trailers),
             None => Err(Status::new(UNAVAILABLE, "the connection closed")),
         }
     }
@@ -171,7 +171,7 @@ impl Outbox {
 
 fn encode(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(HEAD + length);
+    let mut bytes = BytesMut::with_capacity(HEADER_LEN + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).expect("messages are at most a few megabytes"));
     message.encode(&mut bytes).expect("the buffer grows");
@@ -212,7 +212,7 @@ pub(super) async fn receive(response: ResponseFuture) -> Result<Inbox, Status> {
     let response = response.await?;
     // A call that fails immediately has its result in the response headers.
     if response.headers().contains_key("grpc-status") {
-        Status::of(response.headers())?;
+        Status::from_trailers(response.headers())?;
     }
     Ok(Inbox::new(response.into_body()))
 }
@@ -222,17 +222,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_survives_its_headers() {
+    fn status_round_trips_through_trailers() {
         for message in ["", "exit code: 7", "100 % of `ü`\n%41"] {
             let status = Err(Status::new(NOT_FOUND, message));
-            assert_eq!(Status::of(&Status::trailers(&status)), status);
+            assert_eq!(Status::from_trailers(&Status::trailers(&status)), status);
         }
-        assert_eq!(Status::of(&Status::trailers(&Ok(()))), Ok(()));
-        assert_eq!(Status::of(&HeaderMap::new()), Err(Status::new(INTERNAL, "")));
+        assert_eq!(Status::from_trailers(&Status::trailers(&Ok(()))), Ok(()));
+        assert_eq!(Status::from_trailers(&HeaderMap::new()), Err(Status::new(INTERNAL, "")));
     }
 
     #[test]
-    fn a_percent_sign_without_digits_is_kept() {
+    fn percent_sign_without_digits_is_kept() {
         assert_eq!(unescape("5 %, 10%"), "5 %, 10%");
     }
 }

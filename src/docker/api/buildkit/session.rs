@@ -12,10 +12,10 @@ use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use tokio::sync::mpsc;
 
-use super::messages::{Credentials, Empty, Healthy, Named, Piece};
+use super::messages::{BytesMessage, Credentials, Empty, HealthCheckResponse, NameRequest};
 use super::rpc::{INTERNAL, Inbox, NOT_FOUND, Outbox, Status, UNIMPLEMENTED};
 use super::transport::Connection;
-use crate::{Answer, BoxStream, BuildAsk, BuildEvent, EngineError, Wanted, logins};
+use crate::{Answer, BoxStream, BuildEvent, BuildInput, BuildInputRequest, EngineError, logins};
 use muster_core::model::{DOCKER_HUB, RegistryLogin};
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
@@ -33,12 +33,12 @@ const HUB_HOST: &str = "registry-1.docker.io";
 /// Maximum size of a secret in bytes. BuildKit has the same limit.
 const SECRET_MAX: usize = 500 * 1024;
 /// Maximum size of a message with a part of a context, in bytes. Engines reject messages larger than 4 MiB.
-const PIECE: usize = 64 * 1024;
+const CHUNK_SIZE: usize = 64 * 1024;
 /// Number of buffered messages of an answer. A larger buffer would not speed up a slow reader.
-const PIECES_WAITING_MAX: usize = 2;
+const CHUNK_QUEUE_MAX: usize = 2;
 
 /// The data that a build provides to BuildKit.
-pub(super) struct Offer {
+pub(super) struct SessionData {
     pub(super) logins: Vec<RegistryLogin>,
     pub(super) secrets: BTreeSet<String>,
     pub(super) ssh: BTreeSet<String>,
@@ -52,7 +52,10 @@ pub(super) struct Offer {
 }
 
 /// Answers BuildKit's calls until the connection closes.
-pub(super) async fn serve(connection: Box<dyn Connection>, offer: &Offer) -> Result<(), h2::Error> {
+pub(super) async fn serve(
+    connection: Box<dyn Connection>,
+    offer: &SessionData,
+) -> Result<(), h2::Error> {
     let mut connection = h2::server::handshake(connection).await?;
     let mut calls = FuturesUnordered::new();
     loop {
@@ -60,7 +63,7 @@ pub(super) async fn serve(connection: Box<dyn Connection>, offer: &Offer) -> Res
             call = connection.accept() => match call {
                 Some(call) => {
                     let (request, response) = call?;
-                    calls.push(answer(offer, request, response));
+                    calls.push(handle_call(offer, request, response));
                 }
                 None => return Ok(()),
             },
@@ -69,7 +72,11 @@ pub(super) async fn serve(connection: Box<dyn Connection>, offer: &Offer) -> Res
     }
 }
 
-async fn answer(offer: &Offer, request: Request<RecvStream>, mut response: SendResponse<Bytes>) {
+async fn handle_call(
+    offer: &SessionData,
+    request: Request<RecvStream>,
+    mut response: SendResponse<Bytes>,
+) {
     let head = Response::builder().header("content-type", "application/grpc").body(());
     let head = head.expect("the header is a constant");
     // Fails only if the call was cancelled.
@@ -85,7 +92,7 @@ async fn answer(offer: &Offer, request: Request<RecvStream>, mut response: SendR
 }
 
 struct Call<'o> {
-    offer: &'o Offer,
+    offer: &'o SessionData,
     parts: Parts,
     inbox: Inbox,
     outbox: Outbox,
@@ -95,12 +102,12 @@ impl Call<'_> {
     async fn run(&mut self) -> Result<(), Status> {
         let method = self.parts.uri.path().to_owned();
         match method.as_str() {
-            HEALTH => self.outbox.send(&Healthy { status: 1 }).await,
+            HEALTH => self.outbox.send(&HealthCheckResponse { status: 1 }).await,
             CREDENTIALS => self.credentials().await,
             SECRET => self.secret().await,
             SSH_CHECK => {
                 let id = self.name().await?;
-                self.known_agent(id)?;
+                self.ssh_agent_id(id)?;
                 self.outbox.send(&Empty {}).await
             }
             SSH => self.ssh().await,
@@ -110,7 +117,7 @@ impl Call<'_> {
     }
 
     async fn name(&mut self) -> Result<String, Status> {
-        let request = self.inbox.next::<Named>().await?;
+        let request = self.inbox.next::<NameRequest>().await?;
         request.map(|request| request.name).ok_or_else(|| Status::new(INTERNAL, "empty request"))
     }
 
@@ -143,7 +150,7 @@ impl Call<'_> {
             Ok(None) => {}
             Err(reason) => tracing::warn!(registry, reason, "cannot use this host's login"),
         }
-        let json = self.collect(Wanted::Login(registry.to_owned())).await?;
+        let json = self.collect(BuildInput::Login(registry.to_owned())).await?;
         // An empty answer means that there is no login.
         Ok(serde_json::from_slice(&json).ok())
     }
@@ -153,12 +160,12 @@ impl Call<'_> {
         if !self.offer.secrets.contains(&id) {
             return Err(Status::new(NOT_FOUND, format!("the build has no secret `{id}`")));
         }
-        let data = self.collect(Wanted::Secret(id)).await?;
-        self.outbox.send(&Piece { data }).await
+        let data = self.collect(BuildInput::Secret(id)).await?;
+        self.outbox.send(&BytesMessage { data }).await
     }
 
     /// Returns the id of the requested SSH agent. Build steps may omit it.
-    fn known_agent(&self, id: String) -> Result<String, Status> {
+    fn ssh_agent_id(&self, id: String) -> Result<String, Status> {
         let id = if id.is_empty() { "default".to_owned() } else { id };
         match self.offer.ssh.contains(&id) {
             true => Ok(id),
@@ -167,13 +174,13 @@ impl Call<'_> {
     }
 
     async fn ssh(&mut self) -> Result<(), Status> {
-        let id = self.known_agent(self.header("buildkit.ssh.id").unwrap_or_default())?;
-        let (input_sender, mut answers) = self.ask(Wanted::Ssh(id)).await?;
+        let id = self.ssh_agent_id(self.header("buildkit.ssh.id").unwrap_or_default())?;
+        let (input_sender, mut answers) = self.request_data(BuildInput::Ssh(id)).await?;
         let mut input_sender = Some(input_sender);
         loop {
             tokio::select! {
                 // Both branches are cancel-safe: received bytes stay in the inbox.
-                piece = self.inbox.next::<Piece>(), if input_sender.is_some() => match piece? {
+                piece = self.inbox.next::<BytesMessage>(), if input_sender.is_some() => match piece? {
                     Some(piece) => {
                         if let Some(input_sender) = &input_sender {
                             // If this fails, the reason follows as an answer.
@@ -182,8 +189,8 @@ impl Call<'_> {
                     }
                     None => input_sender = None,
                 },
-                answer = answers.recv() => match piece_of(answer)? {
-                    Some(data) => self.outbox.send(&Piece { data }).await?,
+                answer = answers.recv() => match next_chunk(answer)? {
+                    Some(data) => self.outbox.send(&BytesMessage { data }).await?,
                     None => return Ok(()),
                 },
             }
@@ -202,8 +209,8 @@ impl Call<'_> {
             return Ok(());
         }
         let name = self.offer.contexts.get(&path).ok_or_else(unknown)?;
-        let (_typing, mut answers) = self.ask(Wanted::Context(name.clone())).await?;
-        while let Some(piece) = piece_of(answers.recv().await)? {
+        let (_typing, mut answers) = self.request_data(BuildInput::Context(name.clone())).await?;
+        while let Some(piece) = next_chunk(answers.recv().await)? {
             self.send_context(piece).await?;
         }
         Ok(())
@@ -211,31 +218,31 @@ impl Call<'_> {
 
     async fn send_context(&mut self, mut bytes: Bytes) -> Result<(), Status> {
         while !bytes.is_empty() {
-            let data = bytes.split_to(bytes.len().min(PIECE));
-            self.outbox.send(&Piece { data }).await?;
+            let data = bytes.split_to(bytes.len().min(CHUNK_SIZE));
+            self.outbox.send(&BytesMessage { data }).await?;
         }
         Ok(())
     }
 
-    async fn ask(
+    async fn request_data(
         &self,
-        wanted: Wanted,
+        wanted: BuildInput,
     ) -> Result<(mpsc::Sender<Bytes>, mpsc::Receiver<Answer>), Status> {
-        let (input_sender, input) = mpsc::channel(PIECES_WAITING_MAX);
-        let (output, answers) = mpsc::channel(PIECES_WAITING_MAX);
-        let ask = BuildEvent::Ask(BuildAsk { wanted, input, output });
+        let (input_sender, input) = mpsc::channel(CHUNK_QUEUE_MAX);
+        let (output, answers) = mpsc::channel(CHUNK_QUEUE_MAX);
+        let ask = BuildEvent::Ask(BuildInputRequest { wanted, input, output });
         let sent = self.offer.events.send(Ok(ask)).await;
         sent.map_err(|_| Status::new(INTERNAL, "the build was cancelled"))?;
         Ok((input_sender, answers))
     }
 
-    async fn collect(&self, wanted: Wanted) -> Result<Bytes, Status> {
-        let (_typing, mut answers) = self.ask(wanted).await?;
+    async fn collect(&self, wanted: BuildInput) -> Result<Bytes, Status> {
+        let (_typing, mut answers) = self.request_data(wanted).await?;
         let mut all = BytesMut::new();
-        while let Some(piece) = piece_of(answers.recv().await)? {
+        while let Some(piece) = next_chunk(answers.recv().await)? {
             if all.len() + piece.len() > SECRET_MAX {
-                let words = format!("a secret is larger than {} KiB", SECRET_MAX / 1024);
-                return Err(Status::new(INTERNAL, words));
+                let message = format!("a secret is larger than {} KiB", SECRET_MAX / 1024);
+                return Err(Status::new(INTERNAL, message));
             }
             all.extend_from_slice(&piece);
         }
@@ -244,7 +251,7 @@ impl Call<'_> {
 }
 
 /// Returns the next bytes of an answer, or `None` at its end.
-fn piece_of(answer: Option<Answer>) -> Result<Option<Bytes>, Status> {
+fn next_chunk(answer: Option<Answer>) -> Result<Option<Bytes>, Status> {
     match answer {
         Some(Answer::Piece(bytes)) => Ok(Some(bytes)),
         Some(Answer::End) => Ok(None),

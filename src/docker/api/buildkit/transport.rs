@@ -5,12 +5,12 @@ use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use super::messages::Piece;
+use super::messages::BytesMessage;
 use super::rpc::{self, Status};
-use super::session::{self, Offer};
+use super::session::{self, SessionData};
 use crate::EngineError;
 use crate::api::hijack::{Hijacked, http2};
-use crate::api::session::{ApiVersion, Link};
+use crate::api::session::{ApiVersion, Daemon};
 
 /// The version that deprecates `/grpc` and `/session`.
 const NATIVE_GRPC_SINCE: ApiVersion = ApiVersion::minor(53);
@@ -31,7 +31,7 @@ pub(super) enum SessionConnection {
 
 /// Returns the connections for the session and for the build itself.
 pub(super) async fn open(
-    link: &Link,
+    link: &Daemon,
     session_id: &str,
 ) -> Result<(SessionConnection, Box<dyn Connection>), EngineError> {
     if link.session().await?.api >= NATIVE_GRPC_SINCE {
@@ -42,7 +42,7 @@ pub(super) async fn open(
     Ok((SessionConnection::Upgraded(session), Box::new(http2(link, action, "/grpc", &[]).await?)))
 }
 
-async fn dial(link: &Link) -> Result<UnixStream, EngineError> {
+async fn dial(link: &Daemon) -> Result<UnixStream, EngineError> {
     UnixStream::connect(link.socket()).await.map_err(|error| link.unreachable(&error))
 }
 
@@ -57,7 +57,7 @@ fn headers(session_id: &str) -> Vec<(&str, &str)> {
 
 impl SessionConnection {
     /// Answers BuildKit's calls until the connection closes.
-    pub(super) async fn serve(self, session_id: &str, offer: &Offer) -> Result<(), Status> {
+    pub(super) async fn serve(self, session_id: &str, offer: &SessionData) -> Result<(), Status> {
         match self {
             Self::Upgraded(connection) => Ok(session::serve(Box::new(connection), offer).await?),
             Self::Tunnelled(socket) => {
@@ -84,12 +84,12 @@ async fn tunnel(
         loop {
             let mut data = BytesMut::with_capacity(TUNNEL_BUFFER_SIZE);
             let Ok(1..) = reader.read_buf(&mut data).await else { return Ok(()) };
-            outbox.send(&Piece { data: data.freeze() }).await?;
+            outbox.send(&BytesMessage { data: data.freeze() }).await?;
         }
     };
     let receive = async {
         let mut inbox = rpc::receive(response).await?;
-        while let Some(Piece { data }) = inbox.next().await? {
+        while let Some(BytesMessage { data }) = inbox.next().await? {
             let Ok(()) = writer.write_all(&data).await else { return Ok(()) };
         }
         inbox.end().await

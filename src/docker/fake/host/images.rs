@@ -6,7 +6,7 @@ use crate::{EngineError, RegistryImage};
 use muster_core::model::{LocalImage, stable_hash};
 
 /// Size of every image in bytes.
-const SIZE: u64 = 50_000_000;
+const IMAGE_SIZE: u64 = 50_000_000;
 
 fn digest(image: &FakeImage) -> String {
     format!("sha256:{:064x}", stable_hash(&[format!("{image:?}")]))
@@ -42,8 +42,8 @@ impl FakeHost {
             LocalImage {
                 id: format!("fake:{reference}"),
                 references: [reference.clone()].into(),
-                size: SIZE,
-                own_size: SIZE,
+                size: IMAGE_SIZE,
+                own_size: IMAGE_SIZE,
                 containers: users.count() as u32,
                 ..LocalImage::default()
             }

@@ -9,7 +9,10 @@ impl FakeHost {
     /// # Errors
     ///
     /// If another container has the name.
-    pub(super) fn holder(&self, made: &CreateContainer) -> Result<Option<String>, EngineError> {
+    pub(super) fn find_existing(
+        &self,
+        made: &CreateContainer,
+    ) -> Result<Option<String>, EngineError> {
         let is_same = |of: &CreateContainer| {
             (&of.replica, of.generation, of.step) == (&made.replica, made.generation, made.step)
         };

@@ -7,7 +7,7 @@ use crate::EngineError;
 use muster_core::model::Moment;
 
 /// Signals that always end a fake process.
-const DEADLY: [&str; 2] = ["SIGKILL", "9"];
+const FATAL_SIGNALS: [&str; 2] = ["SIGKILL", "9"];
 
 impl FakeHost {
     /// Stops a container within `timeout` seconds, or the grace period of its spec. Returns the time of its exit.
@@ -33,7 +33,7 @@ impl FakeHost {
     /// Implements [`Engine::signal`](crate::Engine::signal). All signals but SIGKILL are only recorded.
     pub fn signal(&mut self, id: &str, signal: &str) -> Result<(), EngineError> {
         self.check()?;
-        if DEADLY.contains(&signal) {
+        if FATAL_SIGNALS.contains(&signal) {
             self.kill(id);
         } else if self.containers.get(id).is_some_and(|one| one.process.is_running(self.now)) {
             self.signals.push((id.to_owned(), signal.to_owned()));

@@ -9,7 +9,7 @@ use muster_core::logic::Rng;
 const TABLE: u8 = 7;
 
 /// Returns all keys and values.
-fn all(journal: &Journal<FakeFiles>) -> BTreeMap<String, Vec<u8>> {
+fn read_all(journal: &Journal<FakeFiles>) -> BTreeMap<String, Vec<u8>> {
     let entries = journal.scan(TABLE).map(|entry| entry.unwrap());
     entries.map(|(key, value)| (key.to_owned(), value)).collect()
 }
@@ -29,7 +29,7 @@ fn change(n: u64) -> Batch {
 }
 
 /// Returns the expected state after the first `n` changes.
-fn after(n: u64) -> BTreeMap<String, Vec<u8>> {
+fn expected_after(n: u64) -> BTreeMap<String, Vec<u8>> {
     let mut state = BTreeMap::new();
     for ((_, key), value) in (0..n).flat_map(|n| change(n).changes) {
         match value {
@@ -41,7 +41,7 @@ fn after(n: u64) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Creates two generations of files. Returns the number of changes before the second one.
-fn written() -> (BTreeMap<u64, Vec<u8>>, u64, u64) {
+fn write_two_generations() -> (BTreeMap<u64, Vec<u8>>, u64, u64) {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     for n in 0..20 {
@@ -51,15 +51,15 @@ fn written() -> (BTreeMap<u64, Vec<u8>>, u64, u64) {
     for n in 20..40 {
         journal.commit(&change(n), true).unwrap();
     }
-    assert_eq!(all(&journal), after(40));
+    assert_eq!(read_all(&journal), expected_after(40));
     let contents = files.contents();
     assert_eq!(contents.len(), 2);
     (contents, 20, 40)
 }
 
 #[test]
-fn row_25_a_newest_file_cut_at_any_byte_opens_with_what_was_before() {
-    let (contents, first, all_changes) = written();
+fn row_25_truncation_at_any_byte_recovers_earlier_changes() {
+    let (contents, first, all_changes) = write_two_generations();
     let (newest, whole) = contents.last_key_value().unwrap();
     let mut n_seen = 0;
     for length in 0..=whole.len() {
@@ -67,23 +67,23 @@ fn row_25_a_newest_file_cut_at_any_byte_opens_with_what_was_before() {
         cut.get_mut(newest).unwrap().truncate(length);
         let files = FakeFiles::of(cut);
         let (mut journal, _) = open(&files);
-        let state = all(&journal);
+        let state = read_all(&journal);
         // After each truncation, the state is that after some number of changes, which increases with the length.
-        let n = (n_seen.max(first)..=all_changes).find(|n| after(*n) == state);
+        let n = (n_seen.max(first)..=all_changes).find(|n| expected_after(*n) == state);
         n_seen = n.unwrap_or_else(|| panic!("cut at {length}: no state that ever was: {state:?}"));
         journal.commit(&change(n_seen), true).unwrap();
         drop(journal);
         let (journal, damaged) = open(&files);
         assert!(!damaged, "cut at {length}: it was repaired");
-        assert_eq!(all(&journal), after(n_seen + 1), "cut at {length}");
+        assert_eq!(read_all(&journal), expected_after(n_seen + 1), "cut at {length}");
     }
     assert_eq!(n_seen, all_changes);
 }
 
 #[test]
-fn row_25_a_flipped_bit_loses_at_most_one_change() {
-    let (contents, _, all_changes) = written();
-    let known: Vec<BTreeMap<String, Vec<u8>>> = (0..=all_changes).map(after).collect();
+fn row_25_flipped_bit_loses_at_most_one_change() {
+    let (contents, _, all_changes) = write_two_generations();
+    let known: Vec<BTreeMap<String, Vec<u8>>> = (0..=all_changes).map(expected_after).collect();
     let ever = |key: &String, value: &Vec<u8>| known.iter().any(|s| s.get(key) == Some(value));
     let newest = *contents.last_key_value().unwrap().0;
     let mut n_noticed = 0;
@@ -91,24 +91,27 @@ fn row_25_a_flipped_bit_loses_at_most_one_change() {
         let mut flipped = contents.clone();
         flipped.get_mut(&newest).unwrap()[at] ^= 1 << (at % 8);
         let (journal, damaged) = open(&FakeFiles::of(flipped));
-        let state = all(&journal);
+        let state = read_all(&journal);
         n_noticed += usize::from(damaged);
         for (key, value) in &state {
             assert!(ever(key, value), "flipped at {at}: `{key}` has a value that never was");
         }
-        let wanted = after(all_changes);
+        let wanted = expected_after(all_changes);
         let differ = wanted.iter().filter(|(key, value)| state.get(*key) != Some(*value)).count();
         // A change sets one key and deletes at most one.
         assert!(differ <= 1, "flipped at {at}: {differ} keys differ");
-        assert!(damaged || state == wanted || state == after(all_changes - 1), "flipped at {at}");
+        assert!(
+            damaged || state == wanted || state == expected_after(all_changes - 1),
+            "flipped at {at}"
+        );
     }
     // Damage in the last change looks like a power failure.
     assert!(n_noticed * 10 > contents[&newest].len() * 9, "only {n_noticed} flips were noticed");
 }
 
 #[test]
-fn row_25_both_files_damaged_still_open() {
-    let (contents, ..) = written();
+fn row_25_journal_opens_with_both_files_corrupt() {
+    let (contents, ..) = write_two_generations();
     let mut rng = Rng::new(25);
     for _ in 0..300 {
         let mut damaged = contents.clone();
@@ -121,13 +124,13 @@ fn row_25_both_files_damaged_still_open() {
         let files = FakeFiles::of(damaged);
         let (mut journal, _) = open(&files);
         journal.commit(&change(99), true).unwrap();
-        let state = all(&journal);
-        assert_eq!(all(&open(&files).0), state);
+        let state = read_all(&journal);
+        assert_eq!(read_all(&open(&files).0), state);
     }
 }
 
 #[test]
-fn files_of_nothing_that_can_be_read_are_told_and_kept() {
+fn unreadable_files_are_reported_and_kept() {
     for content in [&b""[..], b"hello", &[0; 8192], &[0xf5; 4096]] {
         let contents = BTreeMap::from([(1, content.to_vec())]);
         let files = FakeFiles::of(contents.clone());
@@ -138,16 +141,16 @@ fn files_of_nothing_that_can_be_read_are_told_and_kept() {
 }
 
 #[test]
-fn a_newer_form_is_refused() {
+fn newer_format_is_rejected() {
     let mut head = FrameWriter::new(Kind::Head);
-    head.push(OWN.0, OWN.1, Some(&7_u32.to_le_bytes()));
+    head.push(INTERNAL_KEY.0, INTERNAL_KEY.1, Some(&7_u32.to_le_bytes()));
     let files = FakeFiles::of(BTreeMap::from([(1, head.finish(0))]));
     let error = Journal::open(files, Encryption::default()).unwrap_err();
     assert!(matches!(error, OpenError::Newer(7)), "{error:?}");
 }
 
 #[test]
-fn a_file_full_of_beginnings_is_read_in_bounded_time() {
+fn file_full_of_frame_markers_is_read_in_bounded_time() {
     // Each looks like a frame that is nearly as long as the file.
     let mut bytes = Vec::new();
     for _ in 0..50_000 {
@@ -162,7 +165,7 @@ fn a_file_full_of_beginnings_is_read_in_bounded_time() {
 }
 
 #[test]
-fn row_20_a_full_disk_refuses_and_then_goes_on() {
+fn row_20_writes_fail_on_a_full_disk_then_recover() {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     for n in 0..10 {
@@ -172,30 +175,30 @@ fn row_20_a_full_disk_refuses_and_then_goes_on() {
     files.set_room(Some(used + 50));
     for _ in 0..5 {
         assert!(journal.commit(&change(10), true).is_err());
-        assert_eq!(all(&journal), after(10));
+        assert_eq!(read_all(&journal), expected_after(10));
     }
     // An agent that starts with a full disk finds all of its data.
-    assert_eq!(all(&open(&files).0), after(10));
+    assert_eq!(read_all(&open(&files).0), expected_after(10));
     files.set_room(None);
     journal.commit(&change(10), true).unwrap();
-    assert_eq!(all(&open(&files).0), after(11));
+    assert_eq!(read_all(&open(&files).0), expected_after(11));
 }
 
 #[test]
-fn row_22_a_disk_that_became_read_only_refuses_and_then_goes_on() {
+fn row_22_writes_fail_on_a_read_only_disk_then_recover() {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     journal.commit(&change(0), true).unwrap();
     files.set_read_only(true);
     assert!(journal.commit(&change(1), true).is_err());
-    assert_eq!(all(&journal), after(1));
+    assert_eq!(read_all(&journal), expected_after(1));
     files.set_read_only(false);
     journal.commit(&change(1), true).unwrap();
-    assert_eq!(all(&open(&files).0), after(2));
+    assert_eq!(read_all(&open(&files).0), expected_after(2));
 }
 
 #[test]
-fn row_23_a_sync_that_fails_is_not_taken_for_done_when_tried_again() {
+fn row_23_failed_sync_is_not_treated_as_durable_on_retry() {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     journal.commit(&change(0), true).unwrap();
@@ -207,22 +210,22 @@ fn row_23_a_sync_that_fails_is_not_taken_for_done_when_tried_again() {
     journal.commit(&change(2), true).unwrap();
     files.restart(|_| 0);
     let (journal, damaged) = open(&files);
-    assert_eq!((all(&journal), damaged), (after(3), false));
+    assert_eq!((read_all(&journal), damaged), (expected_after(3), false));
 }
 
 #[test]
-fn row_23_a_new_file_that_may_have_its_name_hides_no_later_change() {
+fn row_23_failed_publish_does_not_hide_later_changes() {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     journal.commit(&change(0), true).unwrap();
     files.fail_next_publish();
     assert!(journal.rotate().is_err());
     journal.commit(&change(1), true).unwrap();
-    assert_eq!(all(&open(&files).0), after(2));
+    assert_eq!(read_all(&open(&files).0), expected_after(2));
 }
 
 #[test]
-fn generations_follow_each_other_and_two_are_kept() {
+fn rotation_keeps_two_generations() {
     let files = FakeFiles::default();
     let (mut journal, _) = open(&files);
     let large = vec![b'x'; 100_000];
@@ -234,8 +237,8 @@ fn generations_follow_each_other_and_two_are_kept() {
     let contents = files.contents();
     assert_eq!(contents.len(), 2);
     let longest = contents.values().map(Vec::len).max().unwrap() as u64;
-    assert!(longest < GARBAGE + 5 * 100_100, "{longest} bytes");
-    assert_eq!(all(&open(&files).0).len(), 3);
+    assert!(longest < GARBAGE_BYTES_MIN + 5 * 100_100, "{longest} bytes");
+    assert_eq!(read_all(&open(&files).0).len(), 3);
 }
 
 fn encrypted(byte: u8) -> Encryption {
@@ -247,7 +250,7 @@ fn decrypted(byte: u8) -> Encryption {
 }
 
 /// Returns true if a key or value of the tests is in the files as plaintext.
-fn shows(files: &FakeFiles) -> bool {
+fn contains_plaintext(files: &FakeFiles) -> bool {
     let has = |bytes: &Vec<u8>, word: &[u8]| bytes.windows(word.len()).any(|found| found == word);
     files.contents().values().any(|bytes| has(bytes, b"value") || has(bytes, b"key1"))
 }
@@ -258,7 +261,7 @@ fn formats(files: &FakeFiles) -> Vec<Option<u32>> {
 }
 
 #[test]
-fn row_55_no_key_or_value_is_in_the_files_as_plaintext() {
+fn row_55_encrypted_files_contain_no_plaintext() {
     let files = FakeFiles::default();
     let (mut journal, _) = Journal::open(files.clone(), encrypted(1)).unwrap();
     for n in 0..20 {
@@ -267,11 +270,11 @@ fn row_55_no_key_or_value_is_in_the_files_as_plaintext() {
             journal.rotate().unwrap();
         }
     }
-    assert_eq!(all(&journal), after(20));
-    assert!(!shows(&files));
+    assert_eq!(read_all(&journal), expected_after(20));
+    assert!(!contains_plaintext(&files));
     let (journal, damaged) = Journal::open(files.clone(), encrypted(1)).unwrap();
-    assert_eq!((all(&journal), damaged), (after(20), false));
-    assert!(shows(&FakeFiles::of(written().0)), "it would be found");
+    assert_eq!((read_all(&journal), damaged), (expected_after(20), false));
+    assert!(contains_plaintext(&FakeFiles::of(write_two_generations().0)), "it would be found");
 }
 
 /// Converts the files repeatedly, with a power failure one call later each time, until the conversion completes.
@@ -282,14 +285,18 @@ fn convert(contents: &BTreeMap<u64, Vec<u8>>, encryption: &Encryption, wanted: u
         files.power_for(calls);
         // The files are usable at any time.
         let (journal, damaged) = Journal::open(files.clone(), encryption.clone()).unwrap();
-        assert_eq!((all(&journal), damaged), (after(40), false), "{calls} calls");
+        assert_eq!((read_all(&journal), damaged), (expected_after(40), false), "{calls} calls");
         let was_cut = files.is_off();
         n_cuts += usize::from(was_cut);
         files.restart(|_| 0);
         let (journal, damaged) = Journal::open(files.clone(), encryption.clone()).unwrap();
-        assert_eq!((all(&journal), damaged), (after(40), false), "{calls} calls, then a start");
+        assert_eq!(
+            (read_all(&journal), damaged),
+            (expected_after(40), false),
+            "{calls} calls, then a start"
+        );
         assert_eq!(formats(&files), [Some(wanted); 2], "{calls} calls");
-        assert_eq!(shows(&files), wanted == PLAIN, "{calls} calls");
+        assert_eq!(contains_plaintext(&files), wanted == PLAIN, "{calls} calls");
         if !was_cut {
             break;
         }
@@ -298,8 +305,8 @@ fn convert(contents: &BTreeMap<u64, Vec<u8>>, encryption: &Encryption, wanted: u
 }
 
 #[test]
-fn row_26_power_goes_at_any_step_of_the_conversion_and_nothing_is_lost() {
-    let (contents, ..) = written();
+fn row_26_power_failure_during_conversion_loses_no_data() {
+    let (contents, ..) = write_two_generations();
     convert(&contents, &encrypted(1), ENCRYPTED);
     let files = FakeFiles::of(contents);
     Journal::open(files.clone(), encrypted(1)).unwrap();
@@ -307,8 +314,8 @@ fn row_26_power_goes_at_any_step_of_the_conversion_and_nothing_is_lost() {
 }
 
 #[test]
-fn without_the_right_key_nothing_is_opened_or_changed() {
-    let files = FakeFiles::of(written().0);
+fn open_without_the_right_key_fails_without_changes() {
+    let files = FakeFiles::of(write_two_generations().0);
     Journal::open(files.clone(), encrypted(1)).unwrap();
     let contents = files.contents();
     for other in [encrypted(2), decrypted(2), Encryption::default()] {
@@ -319,16 +326,16 @@ fn without_the_right_key_nothing_is_opened_or_changed() {
 }
 
 #[test]
-fn a_full_disk_delays_the_conversion() {
-    let files = FakeFiles::of(written().0);
+fn full_disk_delays_the_conversion() {
+    let files = FakeFiles::of(write_two_generations().0);
     let used: usize = files.contents().values().map(Vec::len).sum();
     files.set_room(Some(used + 300));
     let (mut journal, _) = Journal::open(files.clone(), encrypted(1)).unwrap();
     journal.commit(&change(40), true).unwrap();
     // The released version can read the file as well.
-    assert_eq!(all(&open(&files).0), after(41));
+    assert_eq!(read_all(&open(&files).0), expected_after(41));
     files.set_room(None);
     let (journal, _) = Journal::open(files.clone(), encrypted(1)).unwrap();
-    assert_eq!(all(&journal), after(41));
-    assert!(!shows(&files));
+    assert_eq!(read_all(&journal), expected_after(41));
+    assert!(!contains_plaintext(&files));
 }

@@ -1,11 +1,11 @@
 //! Malicious peers: invalid frames, endless streams, and floods.
 
 use super::*;
-use crate::audit::By;
-use crate::join::{JoinAsk, join};
+use crate::audit::Actor;
+use crate::join::{JoinParams, join};
 
 /// Returns the number of pending incoming messages.
-async fn quiet(host: &mut Host) -> usize {
+async fn count_pending(host: &mut Host) -> usize {
     let mut taken = 0;
     while host.inbox.try_recv().is_ok() {
         taken += 1;
@@ -14,7 +14,7 @@ async fn quiet(host: &mut Host) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_37_frames_without_sense_are_refused_and_harm_nobody() {
+async fn row_37_malformed_frames_are_rejected_safely() {
     let mut a = founder();
     let b = member(&a);
     let link = dialled(&b, &a).await;
@@ -33,7 +33,7 @@ async fn row_37_frames_without_sense_are_refused_and_harm_nobody() {
         let (mut send, mut receive) = link.connection.open_bi().await.unwrap();
         send.write_all(frame).await.unwrap();
         send.finish().unwrap();
-        let answer = soon("a refusal", receive.read_to_end(100)).await;
+        let answer = with_timeout("a refusal", receive.read_to_end(100)).await;
         assert!(answer.is_err(), "{frame:?} was answered with {answer:?}");
         let mut uni = link.connection.open_uni().await.unwrap();
         // A message can have any content, which the agent interprets.
@@ -45,13 +45,13 @@ async fn row_37_frames_without_sense_are_refused_and_harm_nobody() {
             link.connection.send_datagram(Bytes::from(frame.clone())).unwrap();
         }
     }
-    reaches(&b, &mut a).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
     assert!(link.is_live());
-    assert_eq!(quiet(&mut a).await, 0, "something without sense came through");
+    assert_eq!(count_pending(&mut a).await, 0, "something without sense came through");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_37_a_member_cannot_open_more_streams_than_allowed_nor_hold_up_others() {
+async fn row_37_member_cannot_exceed_the_stream_limit_or_block_others() {
     let mut a = founder();
     let b = member(&a);
     let c = member(&a);
@@ -68,50 +68,50 @@ async fn row_37_a_member_cannot_open_more_streams_than_allowed_nor_hold_up_other
     let stopped = tokio::time::timeout(Duration::from_millis(500), flood).await;
     assert!(stopped.is_err(), "streams have no bound");
     assert_eq!(open.len(), endpoint::STREAMS_MAX as usize);
-    reaches(&c, &mut a).await.unwrap();
-    reaches(&b, &mut a).await.unwrap();
+    can_reach(&c, &mut a).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_37_a_flood_of_handshakes_leaves_members_alone() {
+async fn row_37_handshake_flood_does_not_affect_members() {
     let mut a = founder();
     let b = member(&a);
-    reaches(&b, &mut a).await.unwrap();
+    can_reach(&b, &mut a).await.unwrap();
     let mut flood = Vec::new();
     for _ in 0..4 {
         let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
         for _ in 0..500 {
-            let tls = tls::joiner(Arc::new(PinVerifier::new([0; 32]))).unwrap();
+            let tls = tls::join_client(Arc::new(PinVerifier::new([0; 32]))).unwrap();
             let config = endpoint::client_config(tls).unwrap();
             flood.push(client.connect_with(config, a.address(), "join.muster").unwrap());
         }
         flood.truncate(1000);
-        reaches(&b, &mut a).await.unwrap();
+        can_reach(&b, &mut a).await.unwrap();
     }
     drop(flood);
     // A new member is admitted afterwards.
     let c = member(&a);
-    reaches(&c, &mut a).await.unwrap();
+    can_reach(&c, &mut a).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_37_questions_without_sense_spend_no_token() {
+async fn row_37_malformed_requests_do_not_consume_the_token() {
     let mut a = founder();
-    let terms = crate::Terms { now: now(), lifetime: LIMIT, uses: 1 };
-    let token = a.tokens.issue(&a.identity, vec![a.address()], terms, &By::local()).unwrap();
+    let terms = crate::TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
+    let token = a.tokens.issue(&a.identity, vec![a.address()], terms, &Actor::local()).unwrap();
     for question in [&b""[..], b"{", b"{\"version\":1}", &[0xff; 70_000], b"[1,2,3]"] {
-        let tls = tls::joiner(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
+        let tls = tls::join_client(Arc::new(PinVerifier::new(a.identity.pin()))).unwrap();
         let client = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
         let config = endpoint::client_config(tls).unwrap();
         let connecting = client.connect_with(config, a.address(), "join.muster").unwrap();
-        let connection = soon("a connection", connecting).await.unwrap();
+        let connection = with_timeout("a connection", connecting).await.unwrap();
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         // It may be reset while data is still being sent.
         let _ = send.write_all(question).await;
         let _ = send.finish();
-        let _ = soon("an end", receive.read_to_end(10_000)).await;
+        let _ = with_timeout("an end", receive.read_to_end(10_000)).await;
     }
-    let ask = JoinAsk { name: None, port: 7400, advertise: None, agent_version: String::new() };
+    let ask = JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let agent = async {
         while let Some(incoming) = a.inbox.recv().await {
             if let Incoming::Join { reply, .. } = incoming {
@@ -120,20 +120,20 @@ async fn row_37_questions_without_sense_spend_no_token() {
         }
     };
     tokio::select! {
-        joined = soon("an answer", join(&token, ask)) => { joined.unwrap(); }
+        joined = with_timeout("an answer", join(&token, ask)) => { joined.unwrap(); }
         () = agent => panic!("the inbox ended"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_36_a_certificate_of_another_role_does_not_speak_as_a_host() {
+async fn row_36_certificate_with_another_role_cannot_act_as_a_host() {
     let mut a = founder();
     for role in ["operator", "viewer", "", "Member"] {
         let mut b = Host::start(a.identity.with_role(role, now()), WallClock::system());
         a.transport.set_known(BTreeSet::from([b.id().clone()]));
-        let error = reaches(&b, &mut a).await.unwrap_err();
+        let error = can_reach(&b, &mut a).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "`{role}`: {error:?}");
-        let error = reaches(&a, &mut b).await.unwrap_err();
+        let error = can_reach(&a, &mut b).await.unwrap_err();
         assert!(matches!(error, TransportError::Refused { .. }), "`{role}`: {error:?}");
     }
 }

@@ -1,13 +1,13 @@
 //! Rotating the authority while hosts join and leave. A stolen old key admits nobody.
 
 use super::*;
-use crate::audit::By;
+use crate::audit::Actor;
 use crate::encryption::Encryption;
 use crate::identity::{Credentials, HostKey, Identity, Succession};
 use crate::incoming::Caller;
-use crate::join::{JoinAsk, JoinError, join};
+use crate::join::{JoinError, JoinParams, join};
 use crate::remote::{Remote, RemoteError};
-use crate::tokens::Terms;
+use crate::tokens::TokenLimits;
 
 fn ids(hosts: &[&Host]) -> BTreeSet<HostId> {
     hosts.iter().map(|host| host.id().clone()).collect()
@@ -36,13 +36,13 @@ fn adopt(host: &mut Host, succession: &Succession) -> bool {
 }
 
 /// Closes all connections of a host, so that the next one is checked again.
-async fn anew(host: &mut Host) {
+async fn close_connections(host: &mut Host) {
     let address = host.address();
     host.restart(address).await;
 }
 
-async fn is_let_in(from: &Host, to: &mut Host) -> bool {
-    match reaches(from, to).await {
+async fn is_accepted(from: &Host, to: &mut Host) -> bool {
+    match can_reach(from, to).await {
         Ok(()) => true,
         Err(TransportError::Refused { .. }) => false,
         Err(error) => panic!("neither let in nor refused: {error}"),
@@ -50,7 +50,7 @@ async fn is_let_in(from: &Host, to: &mut Host) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_three_is_rotated_while_one_is_away() {
+async fn rotation_succeeds_with_one_of_three_hosts_offline() {
     let mut a = founder();
     let (mut b, mut c) = (member(&a), member(&a));
     let cluster = a.identity.cluster().to_owned();
@@ -60,17 +60,17 @@ async fn a_cluster_of_three_is_rotated_while_one_is_away() {
     assert!(!adopt(&mut b, &succession), "twice is once");
     // The host that was away only knows the old one, and both sides accept each other.
     for host in [&mut a, &mut b, &mut c] {
-        anew(host).await;
+        close_connections(host).await;
     }
-    assert!(is_let_in(&a, &mut c).await && is_let_in(&c, &mut a).await);
-    assert!(is_let_in(&c, &mut b).await && is_let_in(&a, &mut b).await);
+    assert!(is_accepted(&a, &mut c).await && is_accepted(&c, &mut a).await);
+    assert!(is_accepted(&c, &mut b).await && is_accepted(&a, &mut b).await);
     assert!(adopt(&mut c, &succession));
     for host in [&mut a, &mut b, &mut c] {
-        anew(host).await;
+        close_connections(host).await;
         assert_eq!(host.identity.cluster(), cluster);
         assert_eq!(host.identity.authority_id(), a_id(&succession));
     }
-    assert!(is_let_in(&b, &mut c).await && is_let_in(&c, &mut a).await);
+    assert!(is_accepted(&b, &mut c).await && is_accepted(&c, &mut a).await);
     // The state can be stored, and the next rotation continues from it. Even a host that missed both can follow.
     let mut late = c;
     let first = late.identity.clone();
@@ -82,9 +82,9 @@ async fn a_cluster_of_three_is_rotated_while_one_is_away() {
     let third = rotate(&mut a, known);
     assert_eq!(a_id(&third).number, 4);
     for host in [&mut a, &mut late] {
-        anew(host).await;
+        close_connections(host).await;
     }
-    assert!(is_let_in(&late, &mut a).await && is_let_in(&a, &mut late).await);
+    assert!(is_accepted(&late, &mut a).await && is_accepted(&a, &mut late).await);
     assert!(adopt(&mut late, &third));
     assert!(!adopt(&mut late, &second), "an older one does not count");
 }
@@ -94,21 +94,21 @@ fn a_id(succession: &Succession) -> muster_core::model::AuthorityId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_35_a_thief_with_the_old_key_lets_in_nobody_after_a_rotation() {
+async fn row_35_stolen_ca_key_admits_nobody_after_rotation() {
     let mut a = founder();
     let mut b = member(&a);
     let old = a.identity.clone();
     let stolen = |old: &Identity| {
-        let key = HostKey::make().unwrap();
-        let admission = old.admit(key.public().try_into().unwrap(), now()).unwrap();
-        Host::start(Identity::admitted(key, &admission).unwrap(), WallClock::system())
+        let key = HostKey::generate().unwrap();
+        let admission = old.admit(key.public_key().try_into().unwrap(), now()).unwrap();
+        Host::start(Identity::from_admission(key, &admission).unwrap(), WallClock::system())
     };
     let mut before = stolen(&old);
-    assert!(is_let_in(&before, &mut a).await, "that is what rotating is for");
+    assert!(is_accepted(&before, &mut a).await, "that is what rotating is for");
     let operator = |old: &Identity| {
-        let key = HostKey::make().unwrap();
+        let key = HostKey::generate().unwrap();
         let grant = old.grant(
-            key.public().try_into().unwrap(),
+            key.public_key().try_into().unwrap(),
             "eve",
             muster_core::model::Role::Operator,
             now(),
@@ -121,17 +121,17 @@ async fn row_35_a_thief_with_the_old_key_lets_in_nobody_after_a_rotation() {
     let succession = rotate(&mut a, known);
     adopt(&mut b, &succession);
     for host in [&mut a, &mut b] {
-        anew(host).await;
+        close_connections(host).await;
     }
     // Certificates from before the rotation whose keys are unknown, and new ones, in both directions.
-    anew(&mut before).await;
+    close_connections(&mut before).await;
     let mut after = stolen(&old);
     for thief in [&mut before, &mut after] {
-        assert!(!is_let_in(thief, &mut a).await);
-        assert!(!is_let_in(thief, &mut b).await);
-        assert!(!is_let_in(&a, thief).await);
+        assert!(!is_accepted(thief, &mut a).await);
+        assert!(!is_accepted(thief, &mut b).await);
+        assert!(!is_accepted(&a, thief).await);
         a.transport.set_known(ids(&[&b, &*thief]));
-        assert!(!is_let_in(thief, &mut a).await, "gossip of members makes nobody known");
+        assert!(!is_accepted(thief, &mut a).await, "gossip of members makes nobody known");
     }
     let calls = async |credentials: &Credentials, a: &mut Host| -> Result<String, RemoteError> {
         let members = [(a.id().clone(), a.address())];
@@ -140,9 +140,9 @@ async fn row_35_a_thief_with_the_old_key_lets_in_nobody_after_a_rotation() {
             assert!(remote.has_other_authority(credentials));
             let mut stream = remote.open().await?;
             stream.write_all(b"x").await.ok();
-            let mut words = String::new();
-            match stream.read_to_string(&mut words).await {
-                Ok(_) => Ok(words),
+            let mut message = String::new();
+            match stream.read_to_string(&mut message).await {
+                Ok(_) => Ok(message),
                 Err(_) => Err(remote.end().expect("it has ended")),
             }
         };
@@ -155,7 +155,7 @@ async fn row_35_a_thief_with_the_old_key_lets_in_nobody_after_a_rotation() {
             }
         };
         tokio::select! {
-            called = soon("an answer", call) => called,
+            called = with_timeout("an answer", call) => called,
             () = serve => panic!("the inbox ended"),
         }
     };
@@ -165,7 +165,7 @@ async fn row_35_a_thief_with_the_old_key_lets_in_nobody_after_a_rotation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_rotations_at_once_end_in_one_on_every_host() {
+async fn concurrent_rotations_converge_on_one_ca() {
     for order in [[0, 1], [1, 0]] {
         let mut a = founder();
         let (mut b, mut c) = (member(&a), member(&a));
@@ -173,9 +173,9 @@ async fn two_rotations_at_once_end_in_one_on_every_host() {
         let made = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
         // They connect before the new authority is sent.
         for host in [&mut a, &mut b] {
-            anew(host).await;
+            close_connections(host).await;
         }
-        assert!(is_let_in(&a, &mut b).await && is_let_in(&b, &mut a).await);
+        assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut a).await);
         for index in order {
             adopt(&mut c, &made[index]);
         }
@@ -187,26 +187,27 @@ async fn two_rotations_at_once_end_in_one_on_every_host() {
             (winner.clone(), winner)
         );
         for host in [&mut a, &mut b, &mut c] {
-            anew(host).await;
+            close_connections(host).await;
         }
-        assert!(is_let_in(&a, &mut b).await && is_let_in(&b, &mut c).await);
-        assert!(is_let_in(&c, &mut a).await);
+        assert!(is_accepted(&a, &mut b).await && is_accepted(&b, &mut c).await);
+        assert!(is_accepted(&c, &mut a).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_the_old_authority_is_void_and_a_new_one_admits_under_the_new() {
+async fn rotation_invalidates_old_tokens_and_new_tokens_work() {
     let mut a = founder();
     let b = member(&a);
     let token = |host: &Host| {
-        let terms = Terms { now: now(), lifetime: LIMIT, uses: 1 };
-        host.tokens.issue(&host.identity, vec![host.address()], terms, &By::local()).unwrap()
+        let terms = TokenLimits { now: now(), lifetime: REQUEST_TIMEOUT, uses: 1 };
+        host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
     };
-    let ask = || JoinAsk { name: None, port: 7400, advertise: None, agent_version: String::new() };
+    let ask =
+        || JoinParams { name: None, port: 7400, advertise: None, agent_version: String::new() };
     let old = token(&a);
     let known = ids(&[&a, &b]);
     rotate(&mut a, known);
-    let error = soon("an answer", join(&old, ask())).await.unwrap_err();
+    let error = with_timeout("an answer", join(&old, ask())).await.unwrap_err();
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
     assert!(error.hint().unwrap().contains("`muster ca rotate` invalidates"), "{:?}", error.hint());
     let new = token(&a);
@@ -218,18 +219,18 @@ async fn a_token_of_the_old_authority_is_void_and_a_new_one_admits_under_the_new
         }
     };
     let joined = tokio::select! {
-        joined = soon("an answer", join(&new, ask())) => joined.unwrap(),
+        joined = with_timeout("an answer", join(&new, ask())) => joined.unwrap(),
         () = agent => panic!("the inbox ended"),
     };
     assert_eq!(joined.identity.authority_id(), a.identity.authority_id());
     assert_eq!(joined.identity.cluster(), a.identity.cluster());
     // It has the list of earlier keys, so it also accepts a host that missed the rotation.
     let mut c = Host::start(joined.identity, WallClock::system());
-    assert!(is_let_in(&b, &mut c).await);
+    assert!(is_accepted(&b, &mut c).await);
 }
 
 #[test]
-fn a_crash_leaves_the_old_authority_or_the_new_one_with_a_certificate_of_it() {
+fn crash_during_rotation_leaves_a_matching_ca_and_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let old = Identity::make(now()).unwrap();
     old.save(dir.path(), &Encryption::default()).unwrap();
@@ -248,7 +249,7 @@ fn a_crash_leaves_the_old_authority_or_the_new_one_with_a_certificate_of_it() {
 }
 
 #[test]
-fn an_authority_of_another_cluster_or_that_does_not_fit_together_is_refused() {
+fn foreign_or_inconsistent_ca_is_rejected() {
     let (one, two) = (Identity::make(now()).unwrap(), Identity::make(now()).unwrap());
     let known = || BTreeSet::from([one.host().clone()]);
     let stray = two.rotated(known(), now()).unwrap().succession();
@@ -261,6 +262,6 @@ fn an_authority_of_another_cluster_or_that_does_not_fit_together_is_refused() {
         let mixed: Succession = serde_json::from_value(mixed).unwrap();
         one.adopting(&mixed, BTreeSet::new(), now()).unwrap_err();
     }
-    let words = format!("{:?}", one.succession());
-    assert!(!words.contains(good["authority_key"].as_str().unwrap()), "{words}");
+    let message = format!("{:?}", one.succession());
+    assert!(!message.contains(good["authority_key"].as_str().unwrap()), "{message}");
 }

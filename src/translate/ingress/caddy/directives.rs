@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::BASE64;
 
-use super::super::COOKIE;
-use super::super::values::{is_header_value, is_token, is_user, problem_of_server};
+use super::super::DEFAULT_COOKIE;
+use super::super::values::{auth_server_problem, is_header_value, is_token, is_user};
 use super::syntax::{Directive, name};
 use muster_core::model::{ForwardAuth, Redirect, Route, Upstream};
 
@@ -40,7 +40,7 @@ pub(super) fn proxy(
             "header_up" => headers("header_up", option, &mut filters.request_headers, lost),
             "header_down" => headers("header_down", option, &mut filters.response_headers, lost),
             "lb_policy" if option.arguments.starts_with("cookie") => {
-                let name = option.arguments.split_whitespace().nth(1).unwrap_or(COOKIE);
+                let name = option.arguments.split_whitespace().nth(1).unwrap_or(DEFAULT_COOKIE);
                 filters.sticky = Some(name.to_owned());
             }
             name @ ("rewrite" | "method") => {
@@ -65,7 +65,7 @@ pub(super) fn forward_auth(
     };
     let uri = of("uri").first().map_or("", |uri| uri.arguments);
     let address = format!("http://{}{uri}", arguments.trim_start_matches("http://"));
-    if let Some(reason) = problem_of_server(&address, names) {
+    if let Some(reason) = auth_server_problem(&address, names) {
         return Err(format!("the ingress cannot reach its `forward_auth`: {reason}"));
     }
     let copied = of("copy_headers").into_iter().flat_map(|list| {

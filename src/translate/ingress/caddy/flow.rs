@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::super::budget::Budget;
 use super::super::conditions::{self, all, is_impossible};
 use super::directives::{forward_auth, headers, proxy, redirect, users};
-use super::matchers::{Named, Selection};
+use super::matchers::{NamedMatchers, Selection};
 use super::order;
 use super::syntax::{Directive, name};
 use muster_compose::project::parse_bytes;
@@ -15,13 +15,13 @@ use muster_core::model::{Filters, Matcher, Route};
 /// Maximum number of directives in a block, and of branches of a site.
 const BRANCHES_MAX: usize = 100;
 /// Directives without which a site works and is as safe.
-const OPTIONAL: [&str; 5] = ["handle_errors", "log", "log_skip", "metrics", "tracing"];
+const OPTIONAL_DIRECTIVES: [&str; 5] = ["handle_errors", "log", "log_skip", "metrics", "tracing"];
 /// Directives that let every request pass. Their matchers do not split requests.
-const PASSIVE: [&str; 4] = ["encode", "header", "request_body", "request_header"];
+const PASSIVE_DIRECTIVES: [&str; 4] = ["encode", "header", "request_body", "request_header"];
 /// Directives that lead to the container.
-const LEADING: [&str; 4] = ["handle", "handle_path", "reverse_proxy", "route"];
+const ROUTING_DIRECTIVES: [&str; 4] = ["handle", "handle_path", "reverse_proxy", "route"];
 /// Other directives whose first argument can be a matcher. In the remaining ones, it may be a file.
-const SELECTIVE: [&str; 9] = [
+const MATCHER_DIRECTIVES: [&str; 9] = [
     "abort",
     "basic_auth",
     "basicauth",
@@ -83,13 +83,17 @@ struct Progress {
 
 /// Returns true for a directive that may refuse requests before they get to the container.
 pub(super) fn is_guard(name: &str, directive: &Directive<'_>) -> bool {
-    !is_passive(name, directive) && !LEADING.contains(&name)
+    !is_passive(name, directive) && !ROUTING_DIRECTIVES.contains(&name)
 }
 
 fn is_passive(name: &str, directive: &Directive<'_>) -> bool {
     match name {
         "tls" => !directive.block.keys().any(|key| self::name(key) == "client_auth"),
-        name => name.starts_with('@') || PASSIVE.contains(&name) || OPTIONAL.contains(&name),
+        name => {
+            name.starts_with('@')
+                || PASSIVE_DIRECTIVES.contains(&name)
+                || OPTIONAL_DIRECTIVES.contains(&name)
+        }
     }
 }
 
@@ -100,9 +104,13 @@ impl Branch {
     }
 
     /// Moves it to the place of a directive of the site that has applied to it.
-    fn raise_rank<'a>(&mut self, (name, directive): (&str, &Directive<'a>), named: &Named<'_, 'a>) {
+    fn raise_rank<'a>(
+        &mut self,
+        (name, directive): (&str, &Directive<'a>),
+        named: &NamedMatchers<'_, 'a>,
+    ) {
         if is_guard(name, directive) && !self.is_done {
-            self.rank = order::GUARDED;
+            self.rank = order::GUARDED_RANK;
         } else if !is_passive(name, directive) {
             self.rank =
                 self.rank.max(order::rank((name, directive), named, self.route.is_protected()));
@@ -110,7 +118,7 @@ impl Branch {
     }
 
     /// Returns the prefix that has been removed from the path.
-    fn stripped(&self) -> &str {
+    fn stripped_prefix(&self) -> &str {
         self.route.filters.strip_prefixes.first().map_or("", String::as_str)
     }
 
@@ -132,10 +140,10 @@ impl<'n> Flow<'n> {
         let mut flow = Self { names, problems: BTreeSet::new(), lost: BTreeSet::new(), budget };
         let (condition, route) = (Matcher::constant(true), Route::default());
         let mut whole = Branch { condition, route, rank: 0, is_done: false };
-        let all = flow.block((site, Block::Site), whole.clone(), &Named::default());
+        let all = flow.block((site, Block::Site), whole.clone(), &NamedMatchers::default());
         let all = all.unwrap_or_else(|| {
             flow.problems = ["it has too many directives with matchers".to_owned()].into();
-            whole.rank = order::GUARDED;
+            whole.rank = order::GUARDED_RANK;
             vec![whole]
         });
         let mut branches: Vec<Branch> = Vec::new();
@@ -164,7 +172,7 @@ impl<'n> Flow<'n> {
         &mut self,
         (block, kind): (&'d Directive<'a>, Block),
         branch: Branch,
-        outer: &Named<'d, 'a>,
+        outer: &NamedMatchers<'d, 'a>,
     ) -> Option<Vec<Branch>> {
         if block.block.len() > BRANCHES_MAX {
             return None;
@@ -211,7 +219,7 @@ impl<'n> Flow<'n> {
         &mut self,
         (name, directive): (&str, &'d Directive<'a>),
         (mut branch, is_selected): (Branch, bool),
-        named: &Named<'d, 'a>,
+        named: &NamedMatchers<'d, 'a>,
     ) -> Option<(Vec<Branch>, Option<Branch>)> {
         self.budget.spend_on(&(directive, &branch.route, &branch.condition))?;
         if is_passive(name, directive) {
@@ -219,12 +227,14 @@ impl<'n> Flow<'n> {
             return Some((vec![branch], None));
         }
         let (token, arguments) = match directive.split_matcher() {
-            split if LEADING.contains(&name) || SELECTIVE.contains(&name) => split,
+            split if ROUTING_DIRECTIVES.contains(&name) || MATCHER_DIRECTIVES.contains(&name) => {
+                split
+            }
             split if name == "rewrite" && !split.1.is_empty() => split,
             _ => ("", directive.arguments),
         };
         let Selection { matcher, is_exact } =
-            named.select(if is_selected { "" } else { token }, branch.stripped());
+            named.select(if is_selected { "" } else { token }, branch.stripped_prefix());
         self.budget.spend_on_matcher(&matcher)?;
         let rest = (!branch.is_within(&matcher)).then(|| branch.clone());
         branch.condition = all([branch.condition, matcher]);
@@ -233,7 +243,7 @@ impl<'n> Flow<'n> {
         }
         let result = match name {
             _ if !is_exact => Err(format!("its matcher `{token}` is not supported")),
-            "handle_path" if is_selected && !branch.stripped().is_empty() => {
+            "handle_path" if is_selected && !branch.stripped_prefix().is_empty() => {
                 Err(format!("`handle_path {token}` follows a block with the same matcher"))
             }
             "handle" | "handle_path" | "route" => {
@@ -301,7 +311,7 @@ impl<'n> Flow<'n> {
                 let size = directive.block.get("max_size").map_or("", |size| size.arguments);
                 filters.body_max = parse_bytes(size);
             }
-            name if OPTIONAL.contains(&name) => _ = self.lost.insert(name.to_owned()),
+            name if OPTIONAL_DIRECTIVES.contains(&name) => _ = self.lost.insert(name.to_owned()),
             _ => {}
         }
     }
@@ -318,7 +328,7 @@ fn enter(
         return Err(format!("`{name}` has an argument that is not supported"));
     }
     if name == "handle_path" && !prefix.is_empty() {
-        let whole = format!("{}{}", branch.stripped(), prefix.trim_end_matches('/'));
+        let whole = format!("{}{}", branch.stripped_prefix(), prefix.trim_end_matches('/'));
         branch.route.filters.strip_prefixes = vec![whole.to_ascii_lowercase()];
     }
     Ok(if name == "route" { Block::Route } else { Block::Handle })

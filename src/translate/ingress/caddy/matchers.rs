@@ -11,7 +11,7 @@ use muster_core::model::Matcher;
 const PRIVATE_RANGES: [&str; 6] =
     ["192.168.0.0/16", "172.16.0.0/12", "10.0.0.0/8", "127.0.0.1/8", "fd00::/8", "::1"];
 /// Maximum number of words in a condition.
-const WORDS_MAX: usize = 200;
+const TOKENS_MAX: usize = 200;
 
 /// A condition of a named matcher, such as `path /a /b`.
 #[derive(Debug, Clone)]
@@ -24,7 +24,7 @@ struct Line<'d, 'a> {
 
 /// The named matchers that a block can use.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Named<'d, 'a>(BTreeMap<&'a str, Vec<Line<'d, 'a>>>);
+pub(super) struct NamedMatchers<'d, 'a>(BTreeMap<&'a str, Vec<Line<'d, 'a>>>);
 
 /// The requests that a directive applies to.
 pub(super) struct Selection {
@@ -33,12 +33,12 @@ pub(super) struct Selection {
     pub(super) is_exact: bool,
 }
 
-impl<'d, 'a> Named<'d, 'a> {
+impl<'d, 'a> NamedMatchers<'d, 'a> {
     /// Returns these matchers with those that a block defines.
     pub(super) fn with(&self, block: &'d Directive<'a>) -> Self {
         let mut own: BTreeMap<&str, Vec<Line<'_, '_>>> = BTreeMap::new();
         for (name, directive) in block.children().into_iter().filter(|it| it.0.starts_with('@')) {
-            own.entry(name).or_default().extend(lines(words(directive.arguments), directive));
+            own.entry(name).or_default().extend(lines(tokens(directive.arguments), directive));
         }
         let mut all = self.clone();
         all.0.extend(own);
@@ -66,7 +66,7 @@ impl<'d, 'a> Named<'d, 'a> {
     }
 }
 
-fn words(text: &str) -> Vec<&str> {
+fn tokens(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()
 }
 
@@ -77,7 +77,7 @@ fn lines<'d, 'a>(words: Vec<&'a str>, directive: &'d Directive<'a>) -> Vec<Line<
     }
     let line = |(name, directive): (&'a str, &'d Directive<'a>)| Line {
         name,
-        words: self::words(directive.arguments),
+        words: self::tokens(directive.arguments),
         directive,
     };
     directive.children().into_iter().map(line).collect()
@@ -100,7 +100,7 @@ impl Reader<'_> {
         let mut negations = Vec::new();
         let mut kinds: BTreeMap<(&str, String), Vec<Matcher>> = BTreeMap::new();
         for line in lines {
-            let is_bounded = line.words.len() <= WORDS_MAX;
+            let is_bounded = line.words.len() <= TOKENS_MAX;
             if line.name == "not" && is_bounded {
                 let inner = self::lines(line.words.clone(), line.directive);
                 negations.push(not(self.set(&inner, !is_negated)));

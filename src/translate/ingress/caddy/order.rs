@@ -1,6 +1,6 @@
 //! The order in which Caddy runs the directives of a block.
 
-use super::matchers::Named;
+use super::matchers::NamedMatchers;
 use super::syntax::Directive;
 
 /// Caddy's default order, as far as it matters here. Other directives count as the first ones.
@@ -24,9 +24,9 @@ const ORDER: [&str; 15] = [
 /// Paths of this length and longer ones have the same rank.
 const LENGTH_MAX: usize = 4096;
 /// Distance between ranks. The branches of one directive get the numbers in between.
-const STEP: i64 = 1000;
+const RANK_STEP: i64 = 1000;
 /// Rank of the requests that a directive for the whole site protects. They come before those of all other sites.
-pub(super) const GUARDED: i64 = 1 << 40;
+pub(super) const GUARDED_RANK: i64 = 1 << 40;
 
 fn position(name: &str) -> Option<usize> {
     let name = match name {
@@ -38,7 +38,10 @@ fn position(name: &str) -> Option<usize> {
 }
 
 /// Sorts directives with their names: by kind, then those with the more specific path first.
-pub(super) fn sort<'a>(directives: &mut [(&'a str, &Directive<'a>)], named: &Named<'_, 'a>) {
+pub(super) fn sort<'a>(
+    directives: &mut [(&'a str, &Directive<'a>)],
+    named: &NamedMatchers<'_, 'a>,
+) {
     let is_before = |one: (&str, &Directive<'a>), other: (&str, &Directive<'a>)| {
         if position(one.0) != position(other.0) {
             return position(one.0) < position(other.0);
@@ -46,7 +49,7 @@ pub(super) fn sort<'a>(directives: &mut [(&'a str, &Directive<'a>)], named: &Nam
         let (one, other) = (one.1.split_matcher().0, other.1.split_matcher().0);
         match (named.single_path(one), named.single_path(other)) {
             (Some(one), Some(other)) => specificity(one) > specificity(other),
-            _ => !is_everything(one) && is_everything(other),
+            _ => !is_catch_all(one) && is_catch_all(other),
         }
     };
     // This is not a total order, so the result depends on the algorithm. Caddy's is an insertion sort.
@@ -58,7 +61,7 @@ pub(super) fn sort<'a>(directives: &mut [(&'a str, &Directive<'a>)], named: &Nam
     }
 }
 
-fn is_everything(token: &str) -> bool {
+fn is_catch_all(token: &str) -> bool {
     matches!(token, "" | "*")
 }
 
@@ -72,16 +75,16 @@ fn specificity(path: &str) -> usize {
 /// The place of a matcher without a single path depends on the other sites: it counts as first if it protects requests.
 pub(super) fn rank<'a>(
     (name, directive): (&str, &Directive<'a>),
-    named: &Named<'_, 'a>,
+    named: &NamedMatchers<'_, 'a>,
     is_protected: bool,
 ) -> i64 {
     let (token, kind_size) = (directive.split_matcher().0, 2 * LENGTH_MAX + 3);
     let within_kind = match named.single_path(token) {
         Some(path) => specificity(path),
-        None if is_everything(token) => 0,
+        None if is_catch_all(token) => 0,
         None if is_protected => kind_size - 1,
         None => 1,
     };
     let kind = ORDER.len() - position(name).unwrap_or(0);
-    i64::try_from(kind * kind_size + within_kind).map_or(GUARDED, |place| place * STEP)
+    i64::try_from(kind * kind_size + within_kind).map_or(GUARDED_RANK, |place| place * RANK_STEP)
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::super::labels::{Options, is_off, list};
+use super::super::labels::{Options, is_false, list};
 
 const HTTP: [&str; 2] = ["web", "http"];
 const HTTPS: [&str; 2] = ["websecure", "https"];
 
 /// Which connections a router accepts.
-pub(super) struct Entry {
+pub(super) struct EntryPoints {
     pub(super) http: bool,
     pub(super) https: bool,
     /// Whether it has options for TLS.
@@ -19,12 +19,12 @@ pub(super) struct Entry {
     pub(super) unknown: Vec<String>,
 }
 
-impl Entry {
+impl EntryPoints {
     /// Reads the options of a router.
     pub(super) fn of(options: &Options<'_>) -> Self {
-        let has_tls = options
-            .iter()
-            .any(|(option, value)| option.starts_with("tls.") || option == "tls" && !is_off(value));
+        let has_tls = options.iter().any(|(option, value)| {
+            option.starts_with("tls.") || option == "tls" && !is_false(value)
+        });
         let names = names(options);
         if names.is_empty() {
             return Self {
@@ -38,7 +38,7 @@ impl Entry {
         let has = |usual: [&str; 2]| names.iter().any(|name| usual.contains(&name.as_str()));
         // With TLS, a router ignores requests over HTTP.
         let (http, https) = (has(HTTP) && !has_tls, has(HTTPS) || has(HTTP) && has_tls);
-        let unknown = names.into_iter().filter(|name| !is_usual(name)).collect();
+        let unknown = names.into_iter().filter(|name| !is_standard(name)).collect();
         Self { http, https, has_tls, asks_for_tls: https, unknown }
     }
 
@@ -49,7 +49,7 @@ impl Entry {
             if names.is_empty() {
                 return None;
             }
-            if names.iter().any(|name| is_usual(name)) {
+            if names.iter().any(|name| is_standard(name)) {
                 shared.extend(names);
             }
         }
@@ -68,6 +68,6 @@ fn names(options: &Options<'_>) -> Vec<String> {
         .collect()
 }
 
-fn is_usual(name: &str) -> bool {
+fn is_standard(name: &str) -> bool {
     HTTP.contains(&name) || HTTPS.contains(&name)
 }

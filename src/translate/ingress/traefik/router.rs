@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use super::super::Address;
 use super::super::budget::Budget;
 use super::super::conditions::{self, any, for_host, group_by_hosts, is_impossible};
-use super::super::labels::{Options, is_on};
-use super::super::middlewares::{Effect, Middlewares, Visit};
+use super::super::labels::{Options, is_true};
+use super::super::middlewares::{Effect, Middlewares, RequestTarget};
 use super::super::rule::{self, Rule};
-use super::entry::Entry;
+use super::entry::EntryPoints;
 use super::services::{Backend, Services};
 use muster_core::model::{
     Filters, Matcher, Redirect, RegexRedirect, Route, RouteOrigin, RouteTls, host_matches,
 };
 
 /// Options of a router that are read, or make no difference here.
-const OPTIONS: [&str; 8] = [
+const KNOWN_OPTIONS: [&str; 8] = [
     "entrypoints",
     "middlewares",
     "observability",
@@ -34,7 +34,7 @@ pub(super) struct Context<'a> {
     pub(super) middlewares: Middlewares<'a>,
     /// Whether a router has a priority. Then priorities also count against routes from `x-ingress`.
     pub(super) has_priorities: bool,
-    /// See [`Entry::shared`].
+    /// See [`EntryPoints::shared`].
     pub(super) shared_entry_points: Option<BTreeSet<String>>,
     /// The hosts that the routers serve.
     pub(super) hosts: BTreeSet<String>,
@@ -44,7 +44,7 @@ pub(super) struct Context<'a> {
 
 /// What becomes of a router.
 #[derive(Default)]
-pub(super) struct Routed {
+pub(super) struct RouterOutcome {
     /// Its routes, including closed ones.
     pub(super) addresses: Vec<Address>,
     /// Why requests are not served.
@@ -61,23 +61,23 @@ impl Context<'_> {
         options: &Options<'_>,
         services: &Services<'_>,
         (names, budget): (&BTreeSet<&str>, &Budget),
-    ) -> Option<Routed> {
+    ) -> Option<RouterOutcome> {
         budget.spend_on(options)?;
         if get(options, "rule").is_empty() {
-            return Some(Routed {
+            return Some(RouterOutcome {
                 problem: Some("it has no rule".to_owned()),
-                ..Routed::default()
+                ..RouterOutcome::default()
             });
         }
-        let mut routed = Routed::default();
+        let mut routed = RouterOutcome::default();
         let Rule { matcher, unsupported } = self.rule(options);
         budget.spend_on_matcher(&matcher)?;
-        let entry = Entry::of(options);
+        let entry = EntryPoints::of(options);
         routed.lost.extend(entry.unknown.iter().map(|name| format!("entrypoints={name}")));
         let backend = backend(options, services, &mut routed.lost);
         let backend = unsupported.clone().map_or(backend, Err);
         if unsupported.is_some() && !may_refuse(options) {
-            return Some(Routed { problem: unsupported, ..Routed::default() });
+            return Some(RouterOutcome { problem: unsupported, ..RouterOutcome::default() });
         }
         let mut routes = Vec::new();
         let candidates = self.candidates(options, &matcher, (names, budget))?;
@@ -127,7 +127,7 @@ impl Context<'_> {
         options: &Options<'_>,
         matcher: &Matcher,
         (names, budget): (&'v BTreeSet<&'v str>, &'v Budget),
-    ) -> Option<Vec<(Route, Visit<'v>)>> {
+    ) -> Option<Vec<(Route, RequestTarget<'v>)>> {
         let rank = rank(options);
         let priority = u32::try_from(rank.max(0)).unwrap_or(u32::MAX);
         let mut found = Vec::new();
@@ -146,7 +146,7 @@ impl Context<'_> {
                     origin: RouteOrigin::Traefik,
                     ..conditions::route(&matcher, rank)
                 };
-                found.push((route, Visit { host: host.clone(), is_secure, names, budget }));
+                found.push((route, RequestTarget { host: host.clone(), is_secure, names, budget }));
             }
         }
         Some(found)
@@ -154,7 +154,7 @@ impl Context<'_> {
 
     /// Returns true if a router may refuse requests of a scheme on an unknown entry point that it shares with a router
     /// that muster serves.
-    fn may_compete(&self, options: &Options<'_>, entry: &Entry, is_secure: bool) -> bool {
+    fn may_compete(&self, options: &Options<'_>, entry: &EntryPoints, is_secure: bool) -> bool {
         let shared = self.shared_entry_points.as_ref();
         let is_shared = |name: &String| shared.is_none_or(|shared| shared.contains(name));
         entry.unknown.iter().any(is_shared) && (is_secure || !entry.has_tls) && may_refuse(options)
@@ -165,7 +165,7 @@ impl Context<'_> {
     /// # Errors
     ///
     /// Why something could protect it that is not known here.
-    fn effect(&self, options: &Options<'_>, visit: &Visit<'_>) -> Result<Effect, String> {
+    fn effect(&self, options: &Options<'_>, visit: &RequestTarget<'_>) -> Result<Effect, String> {
         // They can demand certificates of clients.
         let tls = get(options, "tls.options");
         if visit.is_secure && !is_default_tls(tls) {
@@ -232,7 +232,9 @@ fn is_default_tls(options: &str) -> bool {
 
 /// Returns an option that muster does not know. It may be a misspelled `middlewares`.
 fn unknown_option<'o>(options: &'o Options<'_>) -> Option<&'o String> {
-    options.keys().find(|option| !OPTIONS.contains(&option.split('.').next().unwrap_or(option)))
+    options
+        .keys()
+        .find(|option| !KNOWN_OPTIONS.contains(&option.split('.').next().unwrap_or(option)))
 }
 
 /// Returns true if a router may do anything else than pass its requests to a container.
@@ -266,12 +268,12 @@ fn backend(
 }
 
 /// Translates a router for TCP. Only those that leave TLS to the container are web addresses.
-pub(super) fn passthrough(options: &Options<'_>, services: &Services<'_>) -> Routed {
+pub(super) fn passthrough(options: &Options<'_>, services: &Services<'_>) -> RouterOutcome {
     let hosts = match passthrough_hosts(options) {
         Ok(hosts) => hosts,
-        Err(reason) => return Routed { problem: Some(reason), ..Routed::default() },
+        Err(reason) => return RouterOutcome { problem: Some(reason), ..RouterOutcome::default() },
     };
-    let mut routed = Routed::default();
+    let mut routed = RouterOutcome::default();
     let (tls, origin) = (RouteTls::Passthrough, RouteOrigin::Traefik);
     let mut route = Route { hosts, tls, origin, ..Route::default() };
     let backend = match options.contains_key("middlewares") {
@@ -289,7 +291,7 @@ pub(super) fn passthrough(options: &Options<'_>, services: &Services<'_>) -> Rou
 }
 
 fn passthrough_hosts(options: &Options<'_>) -> Result<BTreeSet<String>, String> {
-    if !is_on(get(options, "tls.passthrough")) || !Entry::of(options).https {
+    if !is_true(get(options, "tls.passthrough")) || !EntryPoints::of(options).https {
         let reason = "muster only forwards TCP connections with `tls.passthrough` on port 443";
         return Err(reason.to_owned());
     }

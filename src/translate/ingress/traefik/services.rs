@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::COOKIE;
-use super::super::labels::{Options, is_off, is_on, objects};
+use super::super::DEFAULT_COOKIE;
+use super::super::labels::{Options, is_false, is_true, objects};
 use muster_compose::project::Service;
 use muster_core::model::Upstream;
 
@@ -65,16 +65,16 @@ impl<'a> Services<'a> {
                 }
                 "loadbalancer.sticky.cookie.name" => backend.sticky = Some((*value).to_owned()),
                 option if option.starts_with("loadbalancer.sticky") => {
-                    if !is_off(value) {
-                        backend.sticky.get_or_insert_with(|| COOKIE.to_owned());
+                    if !is_false(value) {
+                        backend.sticky.get_or_insert_with(|| DEFAULT_COOKIE.to_owned());
                     }
                 }
                 option if option.starts_with("loadbalancer.proxyprotocol") => {
-                    backend.proxy_protocol = !is_off(value);
+                    backend.proxy_protocol = !is_false(value);
                 }
                 // Certificates of containers are not verified.
                 "loadbalancer.serverstransport" => {}
-                "loadbalancer.passhostheader" if is_on(value) => {}
+                "loadbalancer.passhostheader" if is_true(value) => {}
                 option => _ = lost.insert(option.to_owned()),
             }
         }

@@ -19,7 +19,7 @@ use tokio::runtime::Runtime;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 /// Time for one attempt. TCP repeats its first packet once in it.
-const ATTEMPT: Duration = Duration::from_millis(1500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Attempts for an address that must be reachable. Rules may take a moment on a busy machine.
 const ATTEMPTS_MAX: usize = 20;
 
@@ -37,7 +37,7 @@ pub(super) struct Probe {
 
 impl Probe {
     /// Returns a probe for TCP and one for UDP. Without `from`, the kernel chooses the source address.
-    pub(super) fn both(
+    pub(super) fn tcp_and_udp(
         name: &str,
         namespace: &Path,
         from: Option<IpAddr>,
@@ -60,11 +60,12 @@ impl Probe {
 
     /// Returns true if a server sends the id back.
     async fn is_answered(&self) -> bool {
-        let mut attempts = interval(ATTEMPT);
+        let mut attempts = interval(ATTEMPT_TIMEOUT);
         attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for _ in 0..if self.is_open { ATTEMPTS_MAX } else { 1 } {
             attempts.tick().await;
-            if matches!(timeout(ATTEMPT, self.exchange()).await, Ok(Ok(id)) if id == self.id) {
+            if matches!(timeout(ATTEMPT_TIMEOUT, self.exchange()).await, Ok(Ok(id)) if id == self.id)
+            {
                 return true;
             }
         }
@@ -74,7 +75,7 @@ impl Probe {
     async fn exchange(&self) -> io::Result<u64> {
         if self.is_tcp {
             let new = if self.to.is_ipv4() { TcpSocket::new_v4 } else { TcpSocket::new_v6 };
-            let socket = inside(&self.namespace, new);
+            let socket = in_namespace(&self.namespace, new);
             socket.bind(self.from).expect("the namespace has the address");
             let mut stream = socket.connect(self.to).await?;
             stream.write_u64(self.id).await?;
@@ -104,13 +105,13 @@ impl Servers {
     pub(super) fn listen(&self, namespace: &Path, port: u16) {
         let _context = self.runtime.enter();
         let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-        let listener = inside(namespace, || std::net::TcpListener::bind(address));
+        let listener = in_namespace(namespace, || std::net::TcpListener::bind(address));
         listener.set_nonblocking(true).expect("it is a socket");
         let listener = TcpListener::from_std(listener).expect("there is a runtime");
         let received = Arc::clone(&self.received);
         self.runtime.spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                if let Ok(Ok(id)) = timeout(ATTEMPT, stream.read_u64()).await {
+                if let Ok(Ok(id)) = timeout(ATTEMPT_TIMEOUT, stream.read_u64()).await {
                     received.lock().expect("nobody panics with it").insert(id);
                     stream.write_u64(id).await.ok();
                 }
@@ -142,13 +143,13 @@ impl Servers {
 }
 
 fn udp(namespace: &Path, address: SocketAddr) -> UdpSocket {
-    let socket = inside(namespace, || std::net::UdpSocket::bind(address));
+    let socket = in_namespace(namespace, || std::net::UdpSocket::bind(address));
     socket.set_nonblocking(true).expect("it is a socket");
     UdpSocket::from_std(socket).expect("there is a runtime")
 }
 
 /// Creates a socket in a network namespace. It stays there, whichever thread uses it.
-fn inside<T: Send>(namespace: &Path, create: impl FnOnce() -> io::Result<T> + Send) -> T {
+fn in_namespace<T: Send>(namespace: &Path, create: impl FnOnce() -> io::Result<T> + Send) -> T {
     let file = File::open(namespace).expect("its process runs");
     let work = || {
         move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;

@@ -7,14 +7,14 @@ use crate::logic::testing::{Cluster, deployment, facts, host, revision, running,
 use crate::logic::{Probe, ProbeKind, Rng};
 use crate::model::StandbyRules;
 
-struct Bench {
+struct Harness {
     cluster: Cluster,
     membership: Membership,
     fence: Fence,
     runs: bool,
 }
 
-impl Bench {
+impl Harness {
     /// Creates a cluster in which this host has the volume.
     fn new(hosts: usize, auto: bool) -> Self {
         let mut cluster = Cluster::new(hosts);
@@ -65,29 +65,29 @@ impl Bench {
 }
 
 #[test]
-fn after_a_start_services_wait_until_most_members_have_answered_for_a_moment() {
+fn services_wait_for_a_stable_quorum_after_startup() {
     for (hosts, auto) in [(2, false), (2, true), (3, false), (3, true)] {
-        let mut bench = Bench::new(hosts, auto);
+        let mut bench = Harness::new(hosts, auto);
         assert!(!bench.may_run(60_000), "{hosts} hosts");
         bench.answer(60_000, 2);
         assert!(!bench.may_run(60_001), "a takeover may not be known yet");
         bench.answer(65_000, 2);
         assert!(bench.may_run(65_001));
     }
-    assert!(Bench::new(1, true).may_run(1));
+    assert!(Harness::new(1, true).may_run(1));
 }
 
 #[test]
-fn without_contact_services_stop_before_a_copy_takes_over() {
-    let mut bench = Bench::new(3, true);
+fn isolated_services_stop_before_takeover() {
+    let mut bench = Harness::new(3, true);
     bench.answer(0, 2);
     bench.may_run(1);
     bench.answer(10_000, 2);
     assert!(bench.may_run(10_000));
     assert!(bench.may_run(39_999));
     assert!(!bench.may_run(40_000));
-    let stops = Duration::from_secs(30 + u64::from(STOP));
-    assert!(stops < crate::logic::standby::TAKE_OVER);
+    let stops = Duration::from_secs(30 + u64::from(STOP_TIMEOUT_SECS));
+    assert!(stops < crate::logic::standby::TAKEOVER_DELAY);
     bench.answer(50_000, 3);
     assert!(!bench.may_run(50_000));
     bench.answer(55_000, 3);
@@ -95,8 +95,8 @@ fn without_contact_services_stop_before_a_copy_takes_over() {
 }
 
 #[test]
-fn a_service_that_does_not_stop_in_time_is_killed() {
-    let mut bench = Bench::new(3, true);
+fn service_is_killed_after_the_stop_timeout() {
+    let mut bench = Harness::new(3, true);
     bench.runs = true;
     bench.answer(10_000, 2);
     assert!(bench.may_run(10_000));
@@ -104,19 +104,19 @@ fn a_service_that_does_not_stop_in_time_is_killed() {
         bench.runs = true;
         assert_eq!(bench.hold(at), Some(held));
     }
-    assert!(ALONE_MAX + KILL < crate::logic::standby::TAKE_OVER);
+    assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::logic::standby::TAKEOVER_DELAY);
 }
 
 #[test]
-fn without_a_majority_to_decide_services_go_on_alone() {
+fn services_keep_running_if_no_majority_can_take_over() {
     for (hosts, auto) in [(2, true), (3, false)] {
-        let mut bench = Bench::new(hosts, auto);
+        let mut bench = Harness::new(hosts, auto);
         // They survived a restart of the agent.
         bench.runs = true;
         assert!(bench.may_run(1));
         assert!(bench.may_run(1_000_000), "{hosts} hosts");
     }
-    let mut cut_off = Bench::new(3, true);
+    let mut cut_off = Harness::new(3, true);
     cut_off.runs = true;
     assert!(cut_off.may_run(9_999));
     assert!(!cut_off.may_run(10_000), "the agent may have been off for a while");

@@ -20,7 +20,7 @@ fn delta(records: Vec<Record>) -> Message {
 }
 
 /// Returns the relevant state as text.
-fn all_of(core: &Core) -> String {
+fn dump_state(core: &Core) -> String {
     let members = core.membership().members().iter();
     let members: Vec<_> =
         members.map(|(id, m)| (id.clone(), m.address, m.incarnation, m.liveness)).collect();
@@ -29,7 +29,7 @@ fn all_of(core: &Core) -> String {
 
 /// Captures the messages about host 2 as it joins, runs a replica, is declared dead, and refutes that.
 fn capture(core: &Core) -> Vec<Message> {
-    let news = |n: usize, incarnation, liveness| MemberNews {
+    let news = |n: usize, incarnation, liveness| MemberUpdate {
         host: host(n),
         address: facts(n).address,
         incarnation,
@@ -49,8 +49,8 @@ fn capture(core: &Core) -> Vec<Message> {
 }
 
 #[test]
-fn row_38_a_capture_played_again_an_hour_later_changes_nothing() {
-    let mut core = settled();
+fn row_38_replayed_messages_change_nothing() {
+    let mut core = synced_core();
     let messages = capture(&core);
     for (index, message) in messages.iter().enumerate() {
         handle(&mut core, 10 + index as u64, from(2, message.clone()));
@@ -63,20 +63,20 @@ fn row_38_a_capture_played_again_an_hour_later_changes_nothing() {
     // An hour passes, during which host 2 is alive.
     let hour = 3_600_000;
     handle(&mut core, hour, from(2, ping(Vec::new())));
-    let before = all_of(&core);
+    let before = dump_state(&core);
     for (index, message) in messages.iter().enumerate() {
         let out = handle(&mut core, hour + 1 + index as u64, from(2, message.clone()));
         let kept = out.iter().find(|effect| matches!(effect, Effect::Persist { .. }));
         assert!(kept.is_none(), "message {index} wrote {kept:?}");
         let done = out.iter().find(|effect| matches!(effect, Effect::Execute(..)));
         assert!(done.is_none(), "message {index} did {done:?}");
-        assert_eq!(all_of(&core), before, "message {index} changed something");
+        assert_eq!(dump_state(&core), before, "message {index} changed something");
     }
 }
 
 #[test]
-fn row_36_nobody_says_what_the_host_that_receives_it_is_and_runs() {
-    let mut core = settled();
+fn row_36_peers_cannot_forge_the_receivers_records() {
+    let mut core = synced_core();
     // Its decisions are different: its disk may have lost them, and any member may make the same decision in a record
     // of its own.
     let forged = HostFacts { name: "mine now".to_owned(), ..facts(1) };
@@ -97,9 +97,9 @@ fn row_36_nobody_says_what_the_host_that_receives_it_is_and_runs() {
 }
 
 #[test]
-fn row_36_nobody_makes_a_fact_of_the_death_of_this_host() {
-    let mut core = settled();
-    let news = MemberNews {
+fn row_36_peers_cannot_declare_the_receiver_dead() {
+    let mut core = synced_core();
+    let news = MemberUpdate {
         host: host(1),
         address: facts(1).address,
         incarnation: 5,
@@ -133,9 +133,9 @@ fn poison(value: &mut Value, n: &mut usize, with: &Value) -> bool {
 }
 
 #[test]
-fn row_37_no_number_and_no_text_in_a_message_ends_the_agent() {
-    let mut honest = settled();
-    let revision = mine(&honest);
+fn row_37_corrupt_message_values_never_panic() {
+    let mut honest = synced_core();
+    let revision = coordinated_app(&honest);
     let submitted = handle(&mut honest, 10, Event::Submitted(Box::new(revision.clone())));
     let sent = submitted.into_iter().filter_map(|effect| match effect {
         Effect::Send { message, .. } => Some(message),
@@ -186,7 +186,7 @@ fn row_37_no_number_and_no_text_in_a_message_ends_the_agent() {
                 tried += 1;
                 let Ok(message) = serde_json::from_value::<Message>(value) else { continue };
                 read += 1;
-                let mut core = settled();
+                let mut core = synced_core();
                 handle(&mut core, 20, Event::Submitted(Box::new(revision.clone())));
                 for (round, millis) in [30, 40, 5_000, 10_000].into_iter().enumerate() {
                     let event = if round == 2 { Event::Timer } else { from(2, message.clone()) };

@@ -16,7 +16,7 @@ fn record_of(n: usize) -> Record {
 }
 
 /// Returns a core that knows all hosts.
-fn large() -> Core {
+fn large_cluster() -> Core {
     let peers: Vec<usize> = (2..=HOSTS).collect();
     let mut core = start(&peers);
     handle(&mut core, 2, Event::Observed(Observation::default()));
@@ -35,8 +35,8 @@ fn sent(out: Vec<Effect>) -> Vec<(HostId, Message)> {
 }
 
 #[test]
-fn a_new_host_requests_each_record_from_one_host_and_tells_nobody() {
-    let mut old = large();
+fn new_host_fetches_each_record_once_without_gossiping() {
+    let mut old = large_cluster();
     let records = (2..=HOSTS).map(record_of).collect();
     handle(&mut old, 4, from(2, Message::Delta(Delta { records, revisions: Vec::new() })));
     let owners = (2..=HOSTS).map(|n| (host(n), Vec::new())).collect();
@@ -47,7 +47,7 @@ fn a_new_host_requests_each_record_from_one_host_and_tells_nobody() {
     };
     let (_, offer) = offered.iter().find(offers).expect("it offers what the host lacks");
 
-    let mut new = large();
+    let mut new = large_cluster();
     let mut requests = Vec::new();
     for n in [2, 3] {
         let messages = sent(handle(&mut new, 1000, from(n, offer.clone())));
@@ -72,8 +72,8 @@ fn a_new_host_requests_each_record_from_one_host_and_tells_nobody() {
 }
 
 #[test]
-fn rules_are_derived_at_intervals_while_this_host_has_news() {
-    let mut core = large();
+fn rule_updates_are_batched_during_local_changes() {
+    let mut core = large_cluster();
     let changes = |core: &mut Core, millis: u64, subnet: &str| {
         let facts = HostFacts { subnet: subnet.parse().unwrap(), ..facts(1) };
         let out = handle(core, millis, Event::Facts(Box::new(facts)));

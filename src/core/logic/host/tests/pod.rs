@@ -5,10 +5,10 @@ use super::*;
 const RUNNING: ContainerState = ContainerState::Running;
 
 /// `app/1` shares the network of `web/1`.
-fn bench() -> Bench {
+fn setup() -> Harness {
     let app = ReplicaId { service: ServiceName::from("app"), ..replica(1) };
     let mut bench =
-        Bench::new(&[assignment(1, 1), Assignment { replica: app, ..assignment(1, 1) }]);
+        Harness::new(&[assignment(1, 1), Assignment { replica: app, ..assignment(1, 1) }]);
     let joins = Some(ServiceName::from("web"));
     bench.companion = Some(Deployment { joins, ..deployment("app", 1) });
     bench
@@ -25,7 +25,7 @@ fn companion(state: ContainerState, started: i64) -> Container {
 }
 
 /// Returns a short form of the operations: the created service, or the affected container.
-fn said(operations: &[(OperationId, Operation)]) -> Vec<String> {
+fn summarize(operations: &[(OperationId, Operation)]) -> Vec<String> {
     let one = |(_, operation): &(OperationId, Operation)| match operation {
         Operation::Run(run) => format!("run {}", run.replica.service),
         Operation::Start { container, secrets: _ } => format!("start {container}"),
@@ -46,55 +46,58 @@ fn said(operations: &[(OperationId, Operation)]) -> Vec<String> {
 }
 
 #[test]
-fn a_companion_is_made_when_its_leader_runs() {
-    let mut bench = bench();
-    let first = bench.seen(&[]);
-    assert_eq!(said(&first), ["run web"]);
+fn companion_is_created_once_its_leader_runs() {
+    let mut bench = setup();
+    let first = bench.observe(&[]);
+    assert_eq!(summarize(&first), ["run web"]);
     let reason = bench.statuses().into_iter().find(|s| s.replica.service.as_str() == "app");
     let reason = reason.and_then(|status| status.reason);
     assert_eq!(reason.as_deref(), Some("waiting for `web`, whose network it shares"));
-    assert_eq!(said(&bench.seen(&[leader(ContainerState::Created, 0)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(ContainerState::Created, 0)])), [""; 0]);
     bench.finish(first[0].0, Ok(()));
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 5)])), ["run app"]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5)])), ["run app"]);
 }
 
 #[test]
-fn a_companion_is_started_again_after_its_leader_was() {
-    let mut bench = bench();
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 5), companion(RUNNING, 6)])), [""; 0]);
-    let again = bench.seen(&[leader(RUNNING, 7), companion(RUNNING, 6)]);
-    assert_eq!(said(&again), ["restart app"]);
+fn companion_restarts_after_its_leader() {
+    let mut bench = setup();
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)])), [""; 0]);
+    let again = bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)]);
+    assert_eq!(summarize(&again), ["restart app"]);
     bench.finish(again[0].0, Ok(()));
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 7), companion(RUNNING, 8)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 8)])), [""; 0]);
 }
 
 #[test]
-fn a_companion_that_ended_waits_for_a_leader_that_ended() {
-    let mut bench = bench();
-    bench.seen(&[leader(RUNNING, 5), companion(RUNNING, 6)]);
+fn exited_companion_waits_for_its_exited_leader() {
+    let mut bench = setup();
+    bench.observe(&[leader(RUNNING, 5), companion(RUNNING, 6)]);
     let ended = [leader(EXITED, 5), companion(EXITED, 6)];
-    bench.seen(&ended);
+    bench.observe(&ended);
     bench.wait(5_000);
     let first = bench.step();
-    assert_eq!(said(&first), ["start c1.1"], "the leader alone");
+    assert_eq!(summarize(&first), ["start c1.1"], "the leader alone");
     bench.finish(first[0].0, Ok(()));
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 7), companion(EXITED, 6)])), ["start app"]);
+    assert_eq!(
+        summarize(&bench.observe(&[leader(RUNNING, 7), companion(EXITED, 6)])),
+        ["start app"]
+    );
 }
 
 #[test]
-fn a_companion_is_replaced_with_its_leader() {
-    let mut bench = bench();
+fn companion_is_replaced_with_its_leader() {
+    let mut bench = setup();
     let joined = |id: &str| Container { joins: Some(id.to_owned()), ..companion(RUNNING, 6) };
     for there in ["c1.1", "shop-web-1"] {
-        assert_eq!(said(&bench.seen(&[leader(RUNNING, 5), joined(there)])), [""; 0]);
+        assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 5), joined(there)])), [""; 0]);
     }
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 7), joined("gone")])), ["remove app"]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), joined("gone")])), ["remove app"]);
 }
 
 #[test]
-fn a_companion_joins_the_container_of_its_leader() {
-    let mut bench = bench();
-    let run = bench.seen(&[leader(RUNNING, 5)]);
+fn companion_joins_its_leaders_network() {
+    let mut bench = setup();
+    let run = bench.observe(&[leader(RUNNING, 5)]);
     let [(_, Operation::Run(run))] = run.as_slice() else { panic!("{run:?}") };
     assert_eq!(
         (run.joins.as_deref(), run.usual_name.as_deref()),
@@ -103,9 +106,9 @@ fn a_companion_joins_the_container_of_its_leader() {
 }
 
 #[test]
-fn a_one_shot_is_not_run_again_for_its_leader() {
-    let mut bench = bench();
+fn one_shot_companion_does_not_rerun_with_its_leader() {
+    let mut bench = setup();
     let companion_spec = bench.companion.as_mut().expect("there is one");
     companion_spec.restart = RestartPolicy::Never;
-    assert_eq!(said(&bench.seen(&[leader(RUNNING, 7), companion(RUNNING, 6)])), [""; 0]);
+    assert_eq!(summarize(&bench.observe(&[leader(RUNNING, 7), companion(RUNNING, 6)])), [""; 0]);
 }

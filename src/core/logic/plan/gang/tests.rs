@@ -34,7 +34,7 @@ fn phases(cluster: &mut Cluster, of: impl Fn(u32) -> (Phase, Option<i64>)) {
 }
 
 #[test]
-fn all_are_placed_at_once_or_none_and_what_is_missing_is_said() {
+fn gang_is_placed_atomically_or_waits_with_the_reason() {
     let mut cluster = Cluster::new(3);
     // Two members fit on each host with 8 GiB.
     cluster.submit(train(7, 4 * GIB, None));
@@ -53,7 +53,7 @@ fn all_are_placed_at_once_or_none_and_what_is_missing_is_said() {
 }
 
 #[test]
-fn when_one_fails_all_begin_again_but_not_beside_what_is_left_of_them() {
+fn member_failure_restarts_the_gang_after_all_have_stopped() {
     let mut cluster = Cluster::new(3);
     cluster.submit(train(3, GIB, Some(1)));
     cluster.plan().unwrap();
@@ -80,7 +80,7 @@ fn when_one_fails_all_begin_again_but_not_beside_what_is_left_of_them() {
 }
 
 #[test]
-fn a_host_that_dies_takes_all_along_and_costs_no_try() {
+fn host_failure_restarts_the_gang_without_using_an_attempt() {
     let mut cluster = Cluster::new(4);
     cluster.submit(train(3, GIB, Some(0)));
     let first = cluster.plan().unwrap();
@@ -96,7 +96,7 @@ fn a_host_that_dies_takes_all_along_and_costs_no_try() {
 }
 
 #[test]
-fn when_all_have_ended_well_it_is_done_for_good() {
+fn gang_completes_when_all_members_succeed() {
     let mut cluster = Cluster::new(3);
     cluster.submit(train(2, GIB, None));
     let first = cluster.plan().unwrap();
@@ -118,7 +118,7 @@ fn when_all_have_ended_well_it_is_done_for_good() {
 }
 
 #[test]
-fn each_member_knows_its_rank_and_where_the_first_is() {
+fn members_get_their_rank_and_leader_address() {
     let revision = train(4, GIB, None);
     let deployment = &revision.deployments[&"train".into()];
     let replica = ReplicaId { app: "shop".into(), service: "train".into(), index: 3 };
@@ -136,7 +136,7 @@ fn each_member_knows_its_rank_and_where_the_first_is() {
 proptest! {
     /// Whatever happens to the hosts, a plan contains either all members or none.
     #[test]
-    fn a_plan_has_all_members_or_none(
+    fn plan_has_all_members_or_none(
         sizes in prop::collection::vec(1_u64..16, 2..6),
         size in 1_u32..12,
         memory in 1_u64..8,

@@ -5,7 +5,7 @@ use data_encoding::BASE64;
 use crate::logic::quota::{Cost, Quota, used};
 use crate::logic::testing::{Cluster, app, deployment, host, revision, short, volume};
 use crate::model::{
-    Bounds, Deployment, Plan, ProjectAmounts, ProjectEntry, Replicas, RunRequest, RunWish, Size,
+    Bounds, Deployment, Plan, ProjectAmounts, ProjectEntry, Replicas, RunAction, RunRequest, Size,
     StoredChange, StoredInfo, Variant, Vertical, Waiting, WallSeconds,
 };
 
@@ -48,7 +48,7 @@ fn replicas_beyond_a_limit_wait_until_it_is_raised() {
 }
 
 #[test]
-fn a_container_without_a_limit_waits_if_the_project_has_one() {
+fn container_without_a_limit_waits_if_the_project_has_one() {
     let mut cluster = Cluster::new(1);
     limit(&mut cluster, |limits| limits.cpu_millis = Some(1000));
     cluster.submit(revision(1, &[("web", sized("a", 1, 0))]));
@@ -59,7 +59,7 @@ fn a_container_without_a_limit_waits_if_the_project_has_one() {
 }
 
 #[test]
-fn a_lowered_limit_stops_neither_replicas_nor_updates_nor_failover() {
+fn lowered_limit_does_not_block_replicas_updates_or_failover() {
     let mut cluster = Cluster::new(3);
     cluster.submit(revision(1, &[("web", sized("a", 3, 500))]));
     cluster.settle();
@@ -75,7 +75,7 @@ fn a_lowered_limit_stops_neither_replicas_nor_updates_nor_failover() {
 }
 
 #[test]
-fn a_replica_keeps_its_old_size_if_the_new_one_does_not_fit() {
+fn replica_keeps_its_old_size_if_the_new_one_does_not_fit() {
     let mut cluster = Cluster::new(1);
     limit(&mut cluster, |limits| limits.cpu_millis = Some(1000));
     cluster.submit(revision(1, &[("web", sized("a", 1, 500))]));
@@ -86,7 +86,7 @@ fn a_replica_keeps_its_old_size_if_the_new_one_does_not_fit() {
 }
 
 #[test]
-fn a_global_service_and_a_pod_count_every_container() {
+fn global_services_and_pods_count_every_container() {
     let mut cluster = Cluster::new(3);
     limit(&mut cluster, |limits| limits.replicas = Some(5));
     let global = Deployment { replicas: Replicas::Global, ..deployment("a", 1) };
@@ -97,13 +97,13 @@ fn a_global_service_and_a_pod_count_every_container() {
 }
 
 #[test]
-fn runs_wait_for_room() {
+fn runs_wait_for_quota() {
     let mut cluster = Cluster::new(1);
     cluster.wall = Some(WallSeconds(1_800_000_000));
     limit(&mut cluster, |limits| limits.replicas = Some(2));
     cluster.submit(revision(1, &[("web", deployment("a", 1))]));
     cluster.settle();
-    let wish = RunWish::Run { of: "web".into(), variant: Variant::default() };
+    let wish = RunAction::Run { of: "web".into(), variant: Variant::default() };
     cluster.ask(1, &[1, 2].map(|number| RunRequest { number, wish: wish.clone(), by: None }));
     assert_eq!(
         waiting(&cluster.settle()),
@@ -112,7 +112,7 @@ fn runs_wait_for_room() {
 }
 
 #[test]
-fn full_volumes_only_hold_back_new_replicas_that_mount_one() {
+fn volume_quota_blocks_only_new_replicas_with_volumes() {
     let mut cluster = Cluster::new(1);
     limit(&mut cluster, |limits| limits.volume_size = Some(1 << 20));
     store(&mut cluster, &ProjectEntry::Volumes { app: app(), bytes: 2 << 20 });
@@ -126,7 +126,7 @@ fn full_volumes_only_hold_back_new_replicas_that_mount_one() {
 }
 
 #[test]
-fn vertical_scaling_grows_into_the_free_part_of_a_limit_and_is_never_forced_to_shrink() {
+fn quota_caps_vertical_scaling_but_never_forces_a_shrink() {
     let bounds = Some(Bounds { min: 100, max: 4000 });
     let vertical = Vertical { cpu_millis: bounds, memory: None, window_ms: 0 };
     let used = Cost { cpu_millis: 1000, ..Cost::default() };
@@ -139,7 +139,7 @@ fn vertical_scaling_grows_into_the_free_part_of_a_limit_and_is_never_forced_to_s
 }
 
 #[test]
-fn the_reason_is_a_variant_that_older_agents_can_read() {
+fn waiting_reason_is_readable_by_older_agents() {
     let waiting =
         Waiting::Dependency { service: "web".into(), until: "x".into(), over_limit: true };
     let json =

@@ -26,7 +26,7 @@ fn pod(
 }
 
 /// Returns host and generation of a service's replicas.
-fn places(plan: &Plan, service: &str) -> Vec<String> {
+fn placements(plan: &Plan, service: &str) -> Vec<String> {
     let mine = plan.assignments.iter().filter(|a| a.replica.service.as_str() == service);
     let place = |a: &Assignment| format!("{}@{}.g{}", a.replica.index, a.host, a.generation);
     mine.map(place).collect()
@@ -40,25 +40,25 @@ fn depends(on: &str, condition: Condition) -> BTreeMap<ServiceName, Dependency> 
 }
 
 #[test]
-fn companions_are_where_their_leaders_are_and_change_with_them() {
+fn companions_are_placed_and_updated_with_their_leader() {
     let mut cluster = Cluster::new(3);
     cluster.submit(pod(1, 3, "app:1", |_| {}));
     let plan = cluster.settle();
     assert_eq!(plan.assignments.len(), 6, "{:?}", short(&plan));
-    assert_eq!(places(&plan, "app"), places(&plan, "vpn"));
+    assert_eq!(placements(&plan, "app"), placements(&plan, "vpn"));
     assert_eq!(cluster.plan(), None, "a state that is as wanted gives no plan");
     // A change of only the companion replaces both, one after the other.
     cluster.submit(pod(2, 3, "app:2", |_| {}));
     let first = cluster.plan().unwrap();
-    assert_eq!(places(&first, "app"), places(&first, "vpn"));
+    assert_eq!(placements(&first, "app"), placements(&first, "vpn"));
     assert_eq!(first.assignments.iter().filter(|a| a.outgoing).count(), 2, "{:?}", short(&first));
     let last = cluster.settle();
-    assert_eq!(places(&last, "app"), places(&last, "vpn"));
+    assert_eq!(placements(&last, "app"), placements(&last, "vpn"));
     assert!(last.assignments.iter().all(|a| a.generation == Generation(2)), "{:?}", short(&last));
 }
 
 #[test]
-fn a_pod_goes_where_all_of_it_can_be() {
+fn pod_is_placed_where_all_members_fit() {
     let mut cluster = Cluster::new(3);
     cluster.change(3, |facts| {
         facts.labels.insert("disk".to_owned(), "ssd".to_owned());
@@ -70,7 +70,7 @@ fn a_pod_goes_where_all_of_it_can_be() {
             value: "ssd".to_owned(),
         }];
     }));
-    assert_eq!(places(&cluster.settle(), "vpn"), ["1@h3.g1"]);
+    assert_eq!(placements(&cluster.settle(), "vpn"), ["1@h3.g1"]);
     // The companion's data ties the leader to the host too.
     let mut pinned = Cluster::new(3);
     pinned.submit(pod(1, 1, "app:1", |app| app.container.mounts = vec![bind("/srv")]));
@@ -78,7 +78,7 @@ fn a_pod_goes_where_all_of_it_can_be() {
 }
 
 #[test]
-fn the_volume_of_a_companion_is_pinned_with_its_leader() {
+fn companion_volume_is_pinned_with_its_leader() {
     let mut cluster = Cluster::new(2);
     cluster.submit(pod(1, 1, "app:1", |app| app.container.mounts = vec![volume("data")]));
     let plan = cluster.settle();
@@ -88,18 +88,18 @@ fn the_volume_of_a_companion_is_pinned_with_its_leader() {
 }
 
 #[test]
-fn companions_move_with_a_leader_whose_host_is_gone() {
+fn companions_fail_over_with_their_leader() {
     let mut cluster = Cluster::new(2);
     cluster.submit(pod(1, 2, "app:1", |_| {}));
     cluster.settle();
     cluster.kill(2);
     let plan = cluster.settle();
-    assert_eq!(places(&plan, "app"), places(&plan, "vpn"));
+    assert_eq!(placements(&plan, "app"), placements(&plan, "vpn"));
     assert!(plan.assignments.iter().all(|a| a.host.as_str() == "h1"), "{:?}", short(&plan));
 }
 
 #[test]
-fn a_companion_waits_for_its_own_leader_each_time() {
+fn companion_waits_for_its_own_leader_each_time() {
     let mut cluster = Cluster::new(1);
     let waits = |app: &mut Deployment| app.depends_on = depends("vpn", Condition::Healthy);
     cluster.submit(pod(1, 1, "app:1", waits));
@@ -120,7 +120,7 @@ fn a_companion_waits_for_its_own_leader_each_time() {
 }
 
 #[test]
-fn others_can_wait_for_a_companion() {
+fn services_can_depend_on_a_companion() {
     let mut cluster = Cluster::new(1);
     let mut all = pod(1, 1, "app:1", |_| {});
     let mut web = deployment("web:1", 1);
@@ -132,7 +132,7 @@ fn others_can_wait_for_a_companion() {
 }
 
 #[test]
-fn a_companion_that_fails_has_the_whole_pod_rolled_back() {
+fn failed_companion_rolls_back_the_pod() {
     let mut cluster = Cluster::new(2);
     cluster.submit(pod(1, 2, "app:1", |_| {}));
     let old = cluster.settle().assignments[0].spec_hash.clone();
@@ -155,11 +155,11 @@ fn a_companion_that_fails_has_the_whole_pod_rolled_back() {
     let reason = rollout.reason.as_deref().unwrap_or_default();
     assert!(reason.contains("failed companion: `app`"), "{reason}");
     assert!(plan.assignments.iter().all(|a| a.spec_hash == old), "{:?}", short(&plan));
-    assert_eq!(places(&plan, "app"), places(&plan, "vpn"));
+    assert_eq!(placements(&plan, "app"), placements(&plan, "vpn"));
 }
 
 #[test]
-fn a_service_that_comes_to_join_another_begins_above_both() {
+fn joining_a_pod_starts_above_both_generations() {
     let mut cluster = Cluster::new(1);
     let alone = |sequence, image: &str| {
         revision(sequence, &[("vpn", deployment("vpn:1", 1)), ("app", deployment(image, 1))])
@@ -180,7 +180,7 @@ fn a_service_that_comes_to_join_another_begins_above_both() {
 }
 
 #[test]
-fn a_companion_that_ran_to_its_end_is_done() {
+fn completed_companion_stays_completed() {
     let mut cluster = Cluster::new(1);
     cluster.submit(pod(1, 1, "app:1", |app| app.restart = crate::model::RestartPolicy::Never));
     cluster.plan();
@@ -195,7 +195,7 @@ fn a_companion_that_ran_to_its_end_is_done() {
 }
 
 #[test]
-fn a_pod_serves_once_all_of_it_came_up_and_goes_on_when_one_fails() {
+fn pod_serves_once_all_members_start_and_survives_one_failing() {
     let mut cluster = Cluster::new(1);
     cluster.submit(pod(1, 1, "app:1", |_| {}));
     let plan = cluster.settle();

@@ -42,14 +42,14 @@ fn reserving(memory: u64, replicas: u32) -> Deployment {
 }
 
 #[test]
-fn a_host_that_joins_gets_its_share_one_replica_at_a_time() {
+fn new_host_gets_its_share_one_replica_at_a_time() {
     let mut cluster = joined(3, &[("web", deployment("a", 6))]);
     let (plan, moves) = settle(&mut cluster);
     assert_eq!((counts(&plan, 3), moves), (vec![2, 2, 2], 2), "{:?}", short(&plan));
 }
 
 #[test]
-fn row_07_a_host_that_returns_gets_its_share_back_and_nothing_moves_then() {
+fn row_07_recovered_host_regains_its_share_and_converges() {
     let mut cluster = Cluster::new(3);
     cluster.submit(revision(1, &[("api", deployment("b", 3)), ("web", deployment("a", 5))]));
     let before = cluster.settle();
@@ -67,14 +67,14 @@ fn row_07_a_host_that_returns_gets_its_share_back_and_nothing_moves_then() {
 }
 
 #[test]
-fn one_replica_more_is_no_reason_to_move() {
+fn imbalance_of_one_replica_is_tolerated() {
     let mut cluster = joined(3, &[("one", deployment("a", 1)), ("two", deployment("b", 2))]);
     let (_, moves) = settle(&mut cluster);
     assert_eq!(moves, 0);
 }
 
 #[test]
-fn what_has_data_or_ends_by_itself_stays() {
+fn stateful_and_one_shot_replicas_do_not_move() {
     let mut once = deployment("once", 4);
     once.restart = RestartPolicy::Never;
     let mut db = deployment("db", 4);
@@ -90,7 +90,7 @@ fn what_has_data_or_ends_by_itself_stays() {
 }
 
 #[test]
-fn nothing_moves_beside_what_is_not_well_or_on_its_way() {
+fn unhealthy_or_starting_replicas_block_rebalancing() {
     let mut cluster = joined(2, &[("web", deployment("a", 4))]);
     cluster.report(|status| status.ready = status.replica.index != 3);
     assert_eq!(cluster.plan(), None, "one is not ready");
@@ -104,7 +104,7 @@ fn nothing_moves_beside_what_is_not_well_or_on_its_way() {
 }
 
 /// Reports replicas on host `n` as failing, and all others as healthy.
-fn report_ill_on(cluster: &mut Cluster, n: usize) {
+fn report_unhealthy_on(cluster: &mut Cluster, n: usize) {
     let there = cluster.current().assignments;
     let there: Vec<_> = there.into_iter().filter(|a| a.host == host(n)).collect();
     cluster.report(|status| {
@@ -119,7 +119,7 @@ fn report_ill_on(cluster: &mut Cluster, n: usize) {
 }
 
 #[test]
-fn a_copy_that_does_not_come_up_is_given_up_and_others_move_on() {
+fn failed_move_is_cancelled_and_others_continue() {
     let both = [("api", deployment("b", 2)), ("web", deployment("a", 6))];
     let mut cluster = joined(3, &both);
     let before = cluster.current();
@@ -127,7 +127,7 @@ fn a_copy_that_does_not_come_up_is_given_up_and_others_move_on() {
     let first = cluster.plan().expect("one moves").clone();
     let moved = first.moves().map(|(new, _)| new.clone()).next().expect("it is on its way");
     assert_eq!((moved.host.clone(), moved.replica.service.as_str()), (host(3), "web"));
-    report_ill_on(&mut cluster, 3);
+    report_unhealthy_on(&mut cluster, 3);
     let given_up = cluster.plan().expect("it is given up");
     let of = |plan: &Plan| plan.of_replica(&moved.replica).to_vec();
     assert_eq!(of(&given_up), of(&before), "it stays as it was: {:?}", short(&given_up));
@@ -153,7 +153,7 @@ fn a_copy_that_does_not_come_up_is_given_up_and_others_move_on() {
 }
 
 #[test]
-fn what_leaves_a_drained_host_goes_to_the_next_or_stays_with_the_reason() {
+fn failed_eviction_tries_the_next_host_or_reports_the_reason() {
     let mut cluster = Cluster::new(3);
     cluster.submit(revision(1, &[("web", deployment("a", 1))]));
     let before = cluster.settle().assignments.remove(0);
@@ -169,19 +169,19 @@ fn what_leaves_a_drained_host_goes_to_the_next_or_stays_with_the_reason() {
         let to = (1..=3).find(|n| host(*n) == to).expect("one of them");
         assert!(to != from && !tried.contains(&to), "{tried:?} {to}");
         tried.push(to);
-        report_ill_on(&mut cluster, to);
+        report_unhealthy_on(&mut cluster, to);
     }
     let plan = cluster.plan().expect("it stays");
     assert_eq!(plan.assignments, [before], "{:?}", short(&plan));
-    let words = plan.waiting["shop/web/1"].to_string();
-    assert!(words.starts_with("not moved yet: on `name"), "{words}");
-    assert!(words.ends_with("it cannot start: no such image"), "{words}");
+    let message = plan.waiting["shop/web/1"].to_string();
+    assert!(message.starts_with("not moved yet: on `name"), "{message}");
+    assert!(message.ends_with("it cannot start: no such image"), "{message}");
     cluster.report(|_| {});
     assert_eq!(cluster.plan(), None, "it is not tried again at once");
 }
 
 #[test]
-fn a_host_that_is_strained_or_drained_or_does_not_fit_gets_nothing() {
+fn overloaded_drained_or_unsuitable_host_gets_no_replicas() {
     type Change = fn(&mut crate::model::HostFacts);
     let changes: [Change; 4] = [
         |facts| facts.inventory.busy = 3,
@@ -199,7 +199,7 @@ fn a_host_that_is_strained_or_drained_or_does_not_fit_gets_nothing() {
 }
 
 #[test]
-fn what_is_spread_over_zones_is_evened_out_over_zones() {
+fn zone_spread_is_rebalanced_across_zones() {
     let mut web = deployment("a", 8);
     web.placement.spread = vec!["node.labels.zone".to_owned()];
     let mut cluster = joined(3, &[("web", web)]);
@@ -213,7 +213,7 @@ fn what_is_spread_over_zones_is_evened_out_over_zones() {
 }
 
 #[test]
-fn a_crowded_host_gives_small_replicas_to_an_empty_one_and_keeps_large_ones() {
+fn only_small_replicas_move_off_a_crowded_host() {
     let small: Vec<(String, Deployment)> =
         (0..12).map(|n| (format!("s{n}"), reserving(600 << 20, 1))).collect();
     let small: Vec<(&str, Deployment)> =
@@ -229,7 +229,7 @@ fn a_crowded_host_gives_small_replicas_to_an_empty_one_and_keeps_large_ones() {
 
 /// In arbitrary clusters, rebalancing terminates, and a further call changes nothing.
 #[test]
-fn it_always_comes_to_an_end() {
+fn rebalancing_always_terminates() {
     let mut rng = crate::logic::Rng::new(3);
     for round in 0..20 {
         let n = 2 + rng.below(4) as usize;

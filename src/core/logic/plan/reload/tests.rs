@@ -49,7 +49,7 @@ fn changed(plan: &Plan, hash: &str) -> Vec<bool> {
 }
 
 #[test]
-fn replicas_get_a_new_secret_one_after_the_other_and_keep_their_containers() {
+fn new_secret_rolls_out_without_replacing_containers() {
     let mut cluster = cluster(Some("SIGHUP"));
     let before = cluster.current();
     let old = before.assignments[0].spec_hash.clone();
@@ -75,7 +75,7 @@ fn replicas_get_a_new_secret_one_after_the_other_and_keep_their_containers() {
 }
 
 #[test]
-fn what_does_not_differ_in_files_alone_is_replaced() {
+fn non_file_changes_replace_the_container() {
     let hup = Some("SIGHUP");
     let mut moved = web("new", hup);
     moved.container.files[0].target = "/key".to_owned();
@@ -95,7 +95,7 @@ fn what_does_not_differ_in_files_alone_is_replaced() {
 }
 
 #[test]
-fn a_host_of_an_older_version_gets_another_container() {
+fn older_host_replaces_instead_of_reloading() {
     let mut cluster = cluster(Some("SIGHUP"));
     let before = cluster.current();
     let older = before.assignments[0].host.clone();
@@ -109,7 +109,7 @@ fn a_host_of_an_older_version_gets_another_container() {
 }
 
 #[test]
-fn a_reload_that_makes_replicas_ill_is_undone() {
+fn unhealthy_reload_is_rolled_back() {
     let mut cluster = cluster(Some("SIGHUP"));
     let old = cluster.current().assignments[0].spec_hash.clone();
     cluster.submit(with(2, web("bad", Some("SIGHUP"))));
@@ -138,7 +138,7 @@ fn a_reload_that_makes_replicas_ill_is_undone() {
 }
 
 #[test]
-fn services_that_are_replaced_with_it_go_on() {
+fn reload_does_not_restart_dependents() {
     let both = |sequence, content| {
         let mut app = deployment("app", 1);
         let on = Dependency { condition: Condition::Started, required: true, restart: true };

@@ -35,7 +35,7 @@ fn cluster() -> Cluster {
 }
 
 /// The host of each replica, and of its volume.
-fn places(plan: &Plan) -> BTreeMap<u32, (HostId, HostId)> {
+fn placements(plan: &Plan) -> BTreeMap<u32, (HostId, HostId)> {
     let current = plan.assignments.iter().filter(|one| !one.outgoing);
     let place = |index: u32| plan.pins[&format!("data-{index}")].clone();
     let places =
@@ -46,7 +46,7 @@ fn places(plan: &Plan) -> BTreeMap<u32, (HostId, HostId)> {
 #[test]
 fn replicas_are_spread_and_each_keeps_its_volume() {
     let mut cluster = cluster();
-    let first = places(&cluster.current());
+    let first = placements(&cluster.current());
     let hosts: BTreeSet<&HostId> = first.values().map(|(host, _)| host).collect();
     assert_eq!((first.len(), hosts.len()), (3, 3), "{first:?}");
     assert!(first.values().all(|(host, volume)| host == volume), "{first:?}");
@@ -56,13 +56,13 @@ fn replicas_are_spread_and_each_keeps_its_volume() {
     assert!(plan.assignments.iter().all(|one| !one.outgoing), "{:?}", short(&plan));
     let n_later = plan.waiting.values().filter(|why| **why == Waiting::RollingUpdate).count();
     assert_eq!(n_later, 2, "{:?}", plan.waiting);
-    assert_eq!(places(&cluster.settle()), first);
+    assert_eq!(placements(&cluster.settle()), first);
 }
 
 #[test]
-fn a_replica_waits_for_the_host_with_its_volume() {
+fn replica_waits_for_the_host_with_its_volume() {
     let mut cluster = cluster();
-    let before = places(&cluster.current());
+    let before = placements(&cluster.current());
     let (index, _) = before.iter().find(|(_, (on, _))| *on == host(3)).unwrap();
     let name = format!("shop/db/{index}");
     cluster.kill(3);
@@ -70,48 +70,48 @@ fn a_replica_waits_for_the_host_with_its_volume() {
     let expected =
         Waiting::DataOnDeadHost { data: format!("data-{index}"), host: "name3".to_owned() };
     assert_eq!(plan.waiting.get(&name), Some(&expected));
-    assert_eq!(places(&plan), before, "nothing starts elsewhere");
+    assert_eq!(placements(&plan), before, "nothing starts elsewhere");
     // Neither does an update start it elsewhere.
     cluster.submit(app(2, &[("db", db("db:2"))]));
-    assert_eq!(places(&cluster.settle()), before);
+    assert_eq!(placements(&cluster.settle()), before);
     cluster.revive(3);
     let plan = cluster.settle();
-    assert_eq!((places(&plan), plan.waiting.len()), (before, 0));
+    assert_eq!((placements(&plan), plan.waiting.len()), (before, 0));
     // Once the user has given up the host, it starts empty.
     cluster.kill(3);
     cluster.remove(3);
     cluster.plan().unwrap();
-    let after = places(&cluster.settle());
+    let after = placements(&cluster.settle());
     assert_eq!(after.len(), 3);
     assert!(after.values().all(|(on, volume)| on == volume && *on != host(3)), "{after:?}");
 }
 
 #[test]
-fn a_replica_that_returns_finds_its_volume() {
+fn recreated_replica_reuses_its_volume() {
     let mut cluster = cluster();
-    let before = places(&cluster.current());
+    let before = placements(&cluster.current());
     let scale = |cluster: &mut Cluster, sequence, replicas| {
         let mut db = db("db:1");
         db.replicas = Replicas::Count(replicas);
         cluster.submit(app(sequence, &[("db", db)]));
         cluster.settle()
     };
-    assert_eq!(places(&scale(&mut cluster, 2, 1)).len(), 1);
-    assert_eq!(places(&scale(&mut cluster, 3, 3)), before);
+    assert_eq!(placements(&scale(&mut cluster, 2, 1)).len(), 1);
+    assert_eq!(placements(&scale(&mut cluster, 3, 3)), before);
 }
 
 #[test]
-fn a_drained_host_keeps_replicas_with_data() {
+fn drained_host_keeps_replicas_with_data() {
     let mut cluster = cluster();
-    let before = places(&cluster.current());
+    let before = placements(&cluster.current());
     cluster.change(2, |facts| facts.availability = Availability::Drain);
-    assert_eq!(places(&cluster.settle()), before);
+    assert_eq!(placements(&cluster.settle()), before);
 }
 
 #[test]
-fn a_replica_follows_its_volume_to_another_host() {
+fn replica_follows_its_volume_to_another_host() {
     let mut cluster = cluster();
-    let before = places(&cluster.current());
+    let before = placements(&cluster.current());
     let (index, (from, _)) = before.first_key_value().unwrap();
     let to = before.values().map(|(on, _)| on).find(|on| *on != from).unwrap();
     let mut moved = app(2, &[("db", db("db:1"))]);
@@ -121,22 +121,22 @@ fn a_replica_follows_its_volume_to_another_host() {
     cluster.submit(moved);
     let mut expected = before.clone();
     expected.insert(*index, (to.clone(), to.clone()));
-    assert_eq!(places(&cluster.settle()), expected, "the others stay");
+    assert_eq!(placements(&cluster.settle()), expected, "the others stay");
 }
 
 #[test]
-fn volumes_that_exist_attract_their_replicas() {
+fn replicas_are_placed_with_existing_volumes() {
     let mut cluster = Cluster::new(3);
     for (n, volume) in [(3, "data-1"), (1, "data-2")] {
         cluster.change(n, |facts| _ = facts.volumes.insert(volume.to_owned()));
     }
     cluster.submit(app(1, &[("db", db("db:1"))]));
-    let places = places(&cluster.settle());
+    let places = placements(&cluster.settle());
     assert_eq!((&places[&1].0, &places[&2].0), (&host(3), &host(1)));
 }
 
 #[test]
-fn services_with_the_same_volumes_are_together_replica_by_replica() {
+fn services_sharing_volumes_are_colocated_by_index() {
     let mut cluster = Cluster::new(3);
     let mut backup = db("backup:1");
     backup.container.templates.as_mut().unwrap().service = "backup".into();
@@ -152,7 +152,7 @@ fn services_with_the_same_volumes_are_together_replica_by_replica() {
 }
 
 #[test]
-fn room_is_kept_on_the_host_with_the_volume() {
+fn capacity_is_reserved_on_the_volume_host() {
     let mut cluster = Cluster::new(3);
     for (n, volume) in [(1, "data-1"), (2, "data-2"), (3, "data-3")] {
         cluster.change(n, |facts| _ = facts.volumes.insert(volume.to_owned()));
@@ -174,7 +174,7 @@ fn room_is_kept_on_the_host_with_the_volume() {
 }
 
 #[test]
-fn a_run_of_the_service_uses_the_volume_of_the_first_replica() {
+fn one_off_run_uses_the_first_replicas_volume() {
     let cluster = cluster();
     let plan = cluster.current();
     let state = &cluster.state;
@@ -197,10 +197,10 @@ fn a_run_of_the_service_uses_the_volume_of_the_first_replica() {
 }
 
 #[test]
-fn hosts_with_an_older_version_get_no_such_replicas() {
+fn older_hosts_get_no_replicas_with_templated_volumes() {
     let mut cluster = Cluster::new(3);
     cluster.change(3, |facts| facts.templates = false);
     cluster.submit(app(1, &[("db", db("db:1"))]));
-    let places = places(&cluster.settle());
+    let places = placements(&cluster.settle());
     assert!(places.len() == 3 && places.values().all(|(on, _)| *on != host(3)), "{places:?}");
 }

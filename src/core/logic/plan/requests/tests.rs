@@ -73,7 +73,7 @@ fn dependents_stop_first_and_start_last() {
 }
 
 #[test]
-fn a_service_starts_without_a_dependency_that_stays_stopped() {
+fn service_starts_without_a_dependency_that_stays_stopped() {
     let mut cluster = Cluster::new(1);
     cluster.submit(shop(1, |one| one.held = STOPPED));
     cluster.plan();
@@ -87,7 +87,7 @@ fn a_service_starts_without_a_dependency_that_stays_stopped() {
 }
 
 #[test]
-fn a_stopped_replica_moves_off_a_dead_host_and_stays_stopped() {
+fn stopped_replica_moves_off_a_dead_host_and_stays_stopped() {
     let mut cluster = Cluster::new(2);
     cluster.submit(shop(1, |one| one.held = STOPPED));
     cluster.plan();
@@ -102,7 +102,7 @@ fn a_stopped_replica_moves_off_a_dead_host_and_stays_stopped() {
 }
 
 #[test]
-fn a_stopped_service_gets_another_spec_at_once_and_without_a_rollout() {
+fn stopped_service_is_updated_without_a_rollout() {
     let mut cluster = Cluster::new(1);
     cluster.submit(shop(1, |_| {}));
     cluster.settle();
@@ -121,7 +121,7 @@ fn a_stopped_service_gets_another_spec_at_once_and_without_a_rollout() {
 }
 
 #[test]
-fn replicas_restart_one_after_another_and_after_their_dependency() {
+fn replicas_restart_sequentially_after_their_dependency() {
     let mut cluster = Cluster::new(2);
     cluster.submit(shop(1, |_| {}));
     cluster.settle();
@@ -151,7 +151,7 @@ fn replicas_restart_one_after_another_and_after_their_dependency() {
 }
 
 #[test]
-fn a_restart_stops_at_a_replica_that_does_not_come_back() {
+fn rolling_restart_halts_at_an_unready_replica() {
     let mut cluster = Cluster::new(1);
     cluster.submit(revision(1, &[("web", deployment("a", 3))]));
     cluster.settle();
@@ -170,7 +170,7 @@ fn a_restart_stops_at_a_replica_that_does_not_come_back() {
 }
 
 #[test]
-fn a_one_shot_runs_again_when_it_is_restarted() {
+fn restart_reruns_a_one_shot() {
     let mut cluster = Cluster::new(1);
     let job = |request| {
         let restart = RestartPolicy::Never;
@@ -196,7 +196,7 @@ fn a_one_shot_runs_again_when_it_is_restarted() {
 }
 
 #[test]
-fn dependents_wait_for_a_one_shot_that_runs_again() {
+fn dependents_wait_for_a_one_shot_rerun() {
     let mut cluster = Cluster::new(1);
     let app = |sequence, held, request| {
         let restart = RestartPolicy::Never;

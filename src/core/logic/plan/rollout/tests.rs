@@ -17,7 +17,7 @@ fn stage(plan: &Plan) -> Option<Stage> {
 }
 
 /// Reports every replica with this spec as unhealthy, and all others as ready.
-fn ill(hash: &str) -> impl Fn(&mut ReplicaStatus) + '_ {
+fn report_unhealthy(hash: &str) -> impl Fn(&mut ReplicaStatus) + '_ {
     move |status| {
         if status.spec_hash == hash {
             (status.health, status.ready) = (Health::Unhealthy, false);
@@ -46,9 +46,9 @@ fn updating(policy: UpdatePolicy) -> (Cluster, String, String) {
 }
 
 /// Plans until nothing changes while all replicas with the spec `bad` are unhealthy.
-fn settle_ill(cluster: &mut Cluster, bad: &str) -> Plan {
+fn settle_unhealthy(cluster: &mut Cluster, bad: &str) -> Plan {
     for _ in 0..50 {
-        cluster.report(ill(bad));
+        cluster.report(report_unhealthy(bad));
         if cluster.plan().is_none() {
             return cluster.current();
         }
@@ -57,15 +57,15 @@ fn settle_ill(cluster: &mut Cluster, bad: &str) -> Plan {
 }
 
 #[test]
-fn row_31_a_spec_that_is_never_healthy_is_undone_and_stays_so() {
+fn row_31_never_healthy_spec_stays_rolled_back() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    let plan = settle_ill(&mut cluster, &new);
+    let plan = settle_unhealthy(&mut cluster, &new);
     assert_eq!(stage(&plan), Some(Stage::RolledBack));
     assert_eq!(count(&plan, &old), (4, 0), "{:?}", short(&plan));
     assert_eq!(plan.revision, *cluster.state.winner(&plan.app).unwrap().id());
-    let words = "replica `web/1` is not healthy: its health check fails";
-    assert_eq!(plan.rollouts[&"web".into()].reason.as_deref(), Some(words));
-    assert_eq!(plan.undone[&plan.revision], format!("`web`: {words}"));
+    let message = "replica `web/1` is not healthy: its health check fails";
+    assert_eq!(plan.rollouts[&"web".into()].reason.as_deref(), Some(message));
+    assert_eq!(plan.undone[&plan.revision], format!("`web`: {message}"));
     // Additional replicas get the spec that is running.
     cluster.submit(web(3, 6, "b", UpdatePolicy::default()));
     let plan = cluster.settle();
@@ -79,9 +79,9 @@ fn row_31_a_spec_that_is_never_healthy_is_undone_and_stays_so() {
 }
 
 #[test]
-fn another_try_is_made_when_it_is_asked_for() {
+fn rollout_is_retried_on_request() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
-    settle_ill(&mut cluster, &new);
+    settle_unhealthy(&mut cluster, &new);
     let mut again = web(3, 4, "b", UpdatePolicy::default());
     again.deployments.get_mut(&"web".into()).unwrap().attempt = 1;
     cluster.submit(again);
@@ -91,7 +91,7 @@ fn another_try_is_made_when_it_is_asked_for() {
 }
 
 #[test]
-fn row_28_29_a_copy_may_end_once_and_not_twice() {
+fn row_28_29_rollout_tolerates_one_exit_but_not_two() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
     let ended = |restarts, failures| {
         let new = new.clone();
@@ -115,7 +115,7 @@ fn row_28_29_a_copy_may_end_once_and_not_twice() {
 }
 
 #[test]
-fn row_30_an_image_that_is_nowhere_is_found_out_after_some_tries() {
+fn row_30_missing_image_fails_the_rollout_after_retries() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
     let refused = |failures| {
         let new = new.clone();
@@ -146,11 +146,11 @@ fn row_30_an_image_that_is_nowhere_is_found_out_after_some_tries() {
 }
 
 #[test]
-fn what_is_paused_stands_still_until_somebody_decides() {
+fn paused_rollout_waits_for_a_user_decision() {
     let policy = UpdatePolicy { failure_action: FailureAction::Pause, ..UpdatePolicy::default() };
     let decide = |order: RolloutOrder| {
         let (mut cluster, old, new) = updating(policy);
-        let plan = settle_ill(&mut cluster, &new);
+        let plan = settle_unhealthy(&mut cluster, &new);
         assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Paused), (3, 1)));
         assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 1, "its old copy runs");
         let mut decided = web(3, 4, "b", policy);
@@ -162,14 +162,14 @@ fn what_is_paused_stands_still_until_somebody_decides() {
     let plan = cluster.settle();
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (4, 0)));
     let (mut cluster, old, new) = decide(RolloutOrder::Force);
-    let plan = settle_ill(&mut cluster, &new);
+    let plan = settle_unhealthy(&mut cluster, &new);
     assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Rolling), (0, 4)));
     assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 4, "nothing is lost");
     assert_eq!(stage(&cluster.settle()), None, "they became healthy");
 }
 
 #[test]
-fn so_many_may_fail_as_the_file_says() {
+fn rollout_honors_max_failure_ratio() {
     let policy = |max_failure_ratio| UpdatePolicy { max_failure_ratio, ..UpdatePolicy::default() };
     for (ratio, ends) in [(0.0, Some(Stage::RolledBack)), (0.25, Some(Stage::Rolling))] {
         let (mut cluster, _, new) = updating(policy(ratio));
@@ -192,7 +192,7 @@ fn so_many_may_fail_as_the_file_says() {
 }
 
 #[test]
-fn a_canary_is_a_few_wherever_replicas_go() {
+fn canary_count_holds_when_replicas_move() {
     let policy =
         UpdatePolicy { canary: Some(Canary::Count(1)), parallelism: 3, ..UpdatePolicy::default() };
     let (mut cluster, old, _) = updating(policy);
@@ -213,7 +213,7 @@ fn a_canary_is_a_few_wherever_replicas_go() {
 }
 
 #[test]
-fn an_old_spec_that_does_not_run_any_more_either_is_not_tried_for_ever() {
+fn failing_rollback_is_not_retried_forever() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
     let all_ill = |status: &mut ReplicaStatus| {
         if status.spec_hash == new || status.generation > Generation(1) {
@@ -233,10 +233,10 @@ fn an_old_spec_that_does_not_run_any_more_either_is_not_tried_for_ever() {
 }
 
 #[test]
-fn the_revision_to_go_back_to_is_kept_as_long_as_it_is_needed() {
+fn rollback_revision_is_retained_while_needed() {
     let (mut cluster, old, new) = updating(UpdatePolicy::default());
     let first = cluster.current().rollouts[&"web".into()].from.revision.clone();
-    settle_ill(&mut cluster, &new);
+    settle_unhealthy(&mut cluster, &new);
     for sequence in 3..30 {
         cluster.submit(web(
             sequence,
@@ -255,7 +255,7 @@ fn the_revision_to_go_back_to_is_kept_as_long_as_it_is_needed() {
 }
 
 #[test]
-fn a_successor_of_a_replica_with_data_of_its_own_runs_on_the_same_host() {
+fn replica_with_anonymous_volumes_is_replaced_on_the_same_host() {
     for (own_data, expected) in [(true, 0), (false, 1)] {
         let mut cluster = Cluster::new(2);
         cluster.submit(web(1, 1, "a", UpdatePolicy::default()));

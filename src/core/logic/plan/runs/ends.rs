@@ -3,12 +3,12 @@
 use crate::model::{Assignment, Phase, ReplicaStatus, Run, RunState};
 
 /// Number of failed attempts to create a container after which a run counts as failed; takes about half a minute.
-const TRIES: u32 = 8;
+const CREATE_ATTEMPTS_MAX: u32 = 8;
 
 impl Run {
     /// Processes the status reported by its host.
-    pub(super) fn take_in(&mut self, status: &ReplicaStatus) {
-        let cannot = status.failures >= TRIES;
+    pub(super) fn apply_status(&mut self, status: &ReplicaStatus) {
+        let cannot = status.failures >= CREATE_ATTEMPTS_MAX;
         // For a short run, only the final status may have arrived.
         self.began = self.began.or(status.began);
         match status.phase {
@@ -34,7 +34,7 @@ impl Run {
 }
 
 /// Marks a replica as completed, so that it does not run again.
-pub(super) fn ended(mut assignment: Assignment, run: &Run) -> Assignment {
+pub(super) fn mark_completed(mut assignment: Assignment, run: &Run) -> Assignment {
     (assignment.done, assignment.failed) =
         (run.state == RunState::Succeeded, run.state == RunState::Failed);
     assignment

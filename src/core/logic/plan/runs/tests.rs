@@ -44,10 +44,10 @@ fn cluster(change: impl FnOnce(&mut Job)) -> Cluster {
     cluster
 }
 
-fn ask(number: u64, of: &str, command: Option<&[&str]>) -> RunRequest {
+fn request_run(number: u64, of: &str, command: Option<&[&str]>) -> RunRequest {
     let command = command.map(|words| words.iter().map(|word| (*word).to_owned()).collect());
     let variant = Variant { command, ..Variant::default() };
-    let wish = RunWish::Run { of: of.into(), variant };
+    let wish = RunAction::Run { of: of.into(), variant };
     RunRequest { number, wish, by: None }
 }
 
@@ -63,7 +63,7 @@ fn later(cluster: &mut Cluster, seconds: u64) -> Option<Plan> {
 }
 
 /// Reports this status for all runs, and everything else as ready.
-fn runs_are(cluster: &mut Cluster, phase: Phase, code: Option<i64>) {
+fn report_runs(cluster: &mut Cluster, phase: Phase, code: Option<i64>) {
     let wall = cluster.wall.unwrap_or_default();
     cluster.report(|status| {
         if status.replica.service.as_str() != "web" {
@@ -74,7 +74,7 @@ fn runs_are(cluster: &mut Cluster, phase: Phase, code: Option<i64>) {
 }
 
 #[test]
-fn a_job_runs_at_its_times_each_with_a_number_of_its_own() {
+fn job_runs_on_schedule_with_unique_numbers() {
     let mut cluster = cluster(|_| {});
     let before = cluster.current();
     assert_eq!(runs(&before, "tidy"), [""; 0], "not before its time");
@@ -87,7 +87,7 @@ fn a_job_runs_at_its_times_each_with_a_number_of_its_own() {
     let run = begun.run(&ReplicaId { app: app(), service: "tidy".into(), index: 1 }).unwrap();
     assert_eq!(run.cause, Cause::Clock { due: WallSeconds(DAY + 600) });
     assert_eq!(cluster.plan(), None, "once");
-    runs_are(&mut cluster, Phase::Completed, Some(0));
+    report_runs(&mut cluster, Phase::Completed, Some(0));
     let over = cluster.plan().unwrap();
     assert_eq!(runs(&over, "tidy"), ["1 succeeded"]);
     assert!(over.assignments.iter().any(|a| a.done && a.replica.service.as_str() == "tidy"));
@@ -97,7 +97,7 @@ fn a_job_runs_at_its_times_each_with_a_number_of_its_own() {
 }
 
 #[test]
-fn the_next_coordinator_does_not_begin_what_was_due_again() {
+fn new_coordinator_does_not_repeat_a_scheduled_run() {
     let mut cluster = cluster(|_| {});
     let announced = later(&mut cluster, 601).unwrap();
     // The coordinator that announced it was host 2, which died. Our clock is slightly behind.
@@ -110,7 +110,7 @@ fn the_next_coordinator_does_not_begin_what_was_due_again() {
 }
 
 #[test]
-fn a_run_that_was_only_seen_when_it_had_ended_says_when_it_began() {
+fn run_first_seen_after_exit_has_a_start_time() {
     for (phase, code) in [(Phase::Completed, 0), (Phase::Failed, 3)] {
         let mut cluster = cluster(|_| {});
         later(&mut cluster, 600);
@@ -127,13 +127,13 @@ fn a_run_that_was_only_seen_when_it_had_ended_says_when_it_began() {
 }
 
 #[test]
-fn what_fails_says_so_and_is_not_tried_again() {
+fn failed_run_is_reported_and_not_retried() {
     let mut cluster = cluster(|_| {});
     later(&mut cluster, 600);
     let begun = cluster.plan().unwrap();
     let place = begun.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").unwrap();
     let index = (1..=3).find(|n| host(*n) == place.host).unwrap();
-    runs_are(&mut cluster, Phase::Failed, Some(3));
+    report_runs(&mut cluster, Phase::Failed, Some(3));
     let over = cluster.plan().unwrap();
     let run = &over.runs[&"tidy".into()].runs[&1];
     assert_eq!((run.state, run.exit_code), (RunState::Failed, Some(3)));
@@ -149,7 +149,7 @@ fn what_fails_says_so_and_is_not_tried_again() {
 }
 
 #[test]
-fn a_run_that_goes_on_when_its_host_dies_is_begun_again_elsewhere_with_its_number() {
+fn run_fails_over_with_the_same_number() {
     let mut cluster = cluster(|_| {});
     cluster.change(1, |_| {});
     later(&mut cluster, 600);
@@ -158,7 +158,7 @@ fn a_run_that_goes_on_when_its_host_dies_is_begun_again_elsewhere_with_its_numbe
         plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
     };
     let first = place(&begun);
-    runs_are(&mut cluster, Phase::Running, None);
+    report_runs(&mut cluster, Phase::Running, None);
     cluster.plan();
     let index = (1..=3).find(|n| host(*n) == first.host).unwrap();
     if index == 1 {
@@ -172,7 +172,7 @@ fn a_run_that_goes_on_when_its_host_dies_is_begun_again_elsewhere_with_its_numbe
 }
 
 #[test]
-fn a_time_that_is_due_while_a_run_goes_on_is_left_out_or_waits() {
+fn overlapping_run_is_skipped_or_queued() {
     for (concurrency, expected) in [
         (Concurrency::Forbid, vec!["1 running"]),
         (Concurrency::Queue, vec!["1 running", "2 queued"]),
@@ -187,14 +187,14 @@ fn a_time_that_is_due_while_a_run_goes_on_is_left_out_or_waits() {
         assert_eq!(runs(&plan, "tidy"), expected);
         let left_out = plan.runs[&"tidy".into()].left_out.clone().expect("some were");
         assert_eq!(left_out.at, WallSeconds(DAY + 4 * 600));
-        let words = left_out.why.to_string();
+        let message = left_out.why.to_string();
         let said = if concurrency == Concurrency::Forbid {
             "was still in progress"
         } else {
             "was already queued"
         };
-        assert!(words.contains(said), "{words}");
-        runs_are(&mut cluster, Phase::Completed, Some(0));
+        assert!(message.contains(said), "{message}");
+        report_runs(&mut cluster, Phase::Completed, Some(0));
         cluster.plan();
         let last = cluster.current();
         let waits = last.waiting.values().any(|waiting| matches!(waiting, Waiting::Run { .. }));
@@ -205,7 +205,7 @@ fn a_time_that_is_due_while_a_run_goes_on_is_left_out_or_waits() {
 }
 
 #[test]
-fn times_that_nobody_saw_are_made_up_for_by_one_run_or_by_none() {
+fn missed_fires_trigger_one_run_or_none() {
     for (missed_fires, expected) in [(MissedFires::One, 1), (MissedFires::Skip, 0)] {
         let mut cluster = cluster(|job| job.schedule[0].missed_fires = missed_fires);
         // A day and two minutes have 144 scheduled times. A clock that jumps looks the same.
@@ -216,9 +216,9 @@ fn times_that_nobody_saw_are_made_up_for_by_one_run_or_by_none() {
         let plan = cluster.current();
         assert_eq!(runs(&plan, "tidy").len(), expected, "{missed_fires:?}");
         let left_out = plan.runs[&"tidy".into()].left_out.as_ref();
-        assert_eq!(left_out.map(|one| &one.why), (expected == 0).then_some(&WhyLeftOut::Missed));
+        assert_eq!(left_out.map(|one| &one.why), (expected == 0).then_some(&SkipReason::Missed));
         // The next one is on time.
-        runs_are(&mut cluster, Phase::Completed, Some(0));
+        report_runs(&mut cluster, Phase::Completed, Some(0));
         cluster.plan();
         later(&mut cluster, 480);
         cluster.plan();
@@ -227,14 +227,14 @@ fn times_that_nobody_saw_are_made_up_for_by_one_run_or_by_none() {
 }
 
 #[test]
-fn what_is_asked_for_runs_once_however_often_it_is_heard() {
+fn duplicate_request_runs_once() {
     let mut cluster = cluster(|_| {});
-    cluster.ask(2, &[ask(1, "tidy", None), ask(2, "tidy", None)]);
+    cluster.ask(2, &[request_run(1, "tidy", None), request_run(2, "tidy", None)]);
     let plan = cluster.plan().unwrap();
     assert_eq!(runs(&plan, "tidy"), ["1 running", "2 running"], "an extra run waits for nobody");
     assert_eq!(plan.asked, BTreeMap::from([(host(2), 2)]));
     assert_eq!(cluster.plan(), None);
-    cluster.ask(2, &[ask(2, "tidy", None), ask(3, "tidy", None)]);
+    cluster.ask(2, &[request_run(2, "tidy", None), request_run(3, "tidy", None)]);
     assert_eq!(runs(&cluster.plan().unwrap(), "tidy").len(), 3);
     // After it was removed and started again, earlier requests are forgotten.
     let gone = Revision { intent: Intent::Remove, sequence: 2, ..with_jobs(&[]) };
@@ -246,21 +246,21 @@ fn what_is_asked_for_runs_once_however_often_it_is_heard() {
 }
 
 #[test]
-fn what_may_not_be_asked_for_is_answered_with_no_run() {
+fn disallowed_request_starts_no_run() {
     let mut cluster = cluster(|job| job.manual = false);
-    cluster.ask(2, &[ask(1, "tidy", None), ask(2, "nothing", None)]);
+    cluster.ask(2, &[request_run(1, "tidy", None), request_run(2, "nothing", None)]);
     let plan = cluster.plan().unwrap();
     assert_eq!((runs(&plan, "tidy"), plan.asked[&host(2)]), (Vec::new(), 2));
-    let many: Vec<RunRequest> = (3..=100).map(|n| ask(n, "web", None)).collect();
+    let many: Vec<RunRequest> = (3..=100).map(|n| request_run(n, "web", None)).collect();
     cluster.ask(2, &many);
     let plan = cluster.plan().unwrap();
     assert_eq!(plan.runs[&"web-run".into()].open().count(), OPEN_MAX);
 }
 
 #[test]
-fn one_container_of_a_service_runs_beside_it_under_another_name_and_can_be_forgotten() {
+fn one_off_runs_under_a_separate_name_and_can_be_removed() {
     let mut cluster = cluster(|_| {});
-    cluster.ask(3, &[ask(1, "web", Some(&["sh", "-c", "true"]))]);
+    cluster.ask(3, &[request_run(1, "web", Some(&["sh", "-c", "true"]))]);
     let plan = cluster.plan().unwrap();
     assert_eq!(runs(&plan, "web-run"), ["1 running"]);
     let replica = ReplicaId { app: app(), service: "web-run".into(), index: 1 };
@@ -268,11 +268,11 @@ fn one_container_of_a_service_runs_beside_it_under_another_name_and_can_be_forgo
     let spec = crate::logic::targets::spec_of(&cluster.state, &plan, &one).unwrap();
     assert_eq!(spec.container.command.as_deref().unwrap().join(" "), "sh -c true");
     assert_eq!((spec.restart, spec.container_hash()), (RestartPolicy::Never, one.spec_hash));
-    let forget = RunWish::Forget { name: "web-run".into(), run: 1 };
+    let forget = RunAction::Forget { name: "web-run".into(), run: 1 };
     cluster.ask(3, &[RunRequest { number: 2, wish: forget, by: None }]);
     let plan = cluster.plan().unwrap();
     assert!(plan.assignments.iter().all(|a| a.replica != replica), "{:?}", short(&plan));
-    cluster.ask(3, &[ask(3, "web", None)]);
+    cluster.ask(3, &[request_run(3, "web", None)]);
     assert_eq!(
         runs(&cluster.plan().unwrap(), "web-run"),
         ["2 running"],
@@ -281,12 +281,12 @@ fn one_container_of_a_service_runs_beside_it_under_another_name_and_can_be_forgo
 }
 
 #[test]
-fn the_history_is_bounded_and_goes_with_what_is_in_the_file() {
+fn run_history_is_bounded_and_removed_with_its_job() {
     let mut cluster = cluster(|_| {});
     for round in 1..=(HISTORY as u64 + 5) {
-        cluster.ask(2, &[ask(round, "tidy", None)]);
+        cluster.ask(2, &[request_run(round, "tidy", None)]);
         cluster.plan();
-        runs_are(&mut cluster, Phase::Completed, Some(0));
+        report_runs(&mut cluster, Phase::Completed, Some(0));
         cluster.plan();
     }
     cluster.plan();
@@ -303,9 +303,9 @@ fn the_history_is_bounded_and_goes_with_what_is_in_the_file() {
 }
 
 #[test]
-fn a_run_stays_what_it_was_when_its_job_changes() {
+fn run_keeps_its_spec_when_the_job_changes() {
     let mut cluster = cluster(|_| {});
-    cluster.ask(2, &[ask(1, "tidy", None)]);
+    cluster.ask(2, &[request_run(1, "tidy", None)]);
     let begun = cluster.plan().unwrap();
     let mut changed = job(true, &["*/10 * * * *"]);
     changed.deployment.container.image = "job:2".to_owned();
@@ -315,7 +315,7 @@ fn a_run_stays_what_it_was_when_its_job_changes() {
         plan.assignments.iter().find(|a| a.replica.service.as_str() == "tidy").cloned().unwrap()
     };
     assert_eq!(of(&plan), of(&begun));
-    cluster.ask(2, &[ask(2, "tidy", None)]);
+    cluster.ask(2, &[request_run(2, "tidy", None)]);
     let plan = cluster.plan().unwrap();
     let hashes: Vec<&String> = plan
         .assignments
@@ -327,7 +327,7 @@ fn a_run_stays_what_it_was_when_its_job_changes() {
 }
 
 #[test]
-fn a_run_waits_for_what_its_job_depends_on_and_for_its_data() {
+fn run_waits_for_dependencies_and_data() {
     let mut with_data = job(true, &[]);
     with_data.deployment.container.mounts.push(volume("data"));
     let need = Dependency { condition: Condition::Healthy, required: true, restart: false };
@@ -339,7 +339,7 @@ fn a_run_waits_for_what_its_job_depends_on_and_for_its_data() {
     cluster.submit(revision);
     let plan = cluster.plan().unwrap();
     let pinned = plan.pins["shop_data"].clone();
-    cluster.ask(2, &[ask(1, "tidy", None)]);
+    cluster.ask(2, &[request_run(1, "tidy", None)]);
     let waits = cluster.plan().unwrap();
     assert!(matches!(waits.waiting["shop/tidy/1"], Waiting::Dependency { .. }));
     cluster.report(|_| {});
@@ -355,7 +355,7 @@ fn a_run_waits_for_what_its_job_depends_on_and_for_its_data() {
 }
 
 #[test]
-fn both_sides_of_a_cut_agree_again_and_no_run_is_without_a_trace() {
+fn runs_merge_without_loss_after_a_partition() {
     let mut cluster = cluster(|_| {});
     let common = cluster.current();
     // On one side, the schedule came first, and on the other a request: both created run 1.

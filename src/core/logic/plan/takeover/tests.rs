@@ -47,13 +47,13 @@ fn failed() -> (Cluster, Plan) {
         paused_ms: 0,
     };
     let copies = [("shop_data".to_owned(), copy)].into();
-    cluster.stands_by(1, &HostStandbys { copies, ..HostStandbys::default() });
+    cluster.report_standbys(1, &HostStandbys { copies, ..HostStandbys::default() });
     cluster.kill(3);
     (cluster, before)
 }
 
 #[test]
-fn a_service_continues_with_the_copy_that_a_user_chooses() {
+fn service_fails_over_to_the_promoted_copy() {
     let (mut cluster, before) = failed();
     assert!(next(&cluster, Some(&host(2))).is_none_or(|plan| plan.takeovers.is_empty()));
     let plan = next(&cluster, Some(&host(1))).unwrap();
@@ -76,7 +76,7 @@ fn a_service_continues_with_the_copy_that_a_user_chooses() {
 }
 
 #[test]
-fn a_later_revision_can_move_the_volume_again() {
+fn later_revision_can_move_the_volume_again() {
     let (mut cluster, _) = failed();
     let plan = next(&cluster, Some(&host(1))).unwrap();
     cluster.planned_by(1, plan);
@@ -87,7 +87,7 @@ fn a_later_revision_can_move_the_volume_again() {
     cluster.submit(moved);
     assert_eq!(cluster.settle().pins["shop_data"], host(1), "the copy is not the volume yet");
     let done = [("shop_data".to_owned(), 1)].into();
-    cluster.stands_by(1, &HostStandbys { done, ..HostStandbys::default() });
+    cluster.report_standbys(1, &HostStandbys { done, ..HostStandbys::default() });
     let plan = cluster.settle();
     assert_eq!(plan.assignments[0].host, host(2));
     assert!(plan.takeovers["shop_data"].moved);

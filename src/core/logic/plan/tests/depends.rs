@@ -4,7 +4,7 @@ use super::*;
 use crate::model::{Deployment, Health, Life, ReplicaStatus, RestartPolicy};
 
 /// `web` depends on `db` with `restart: true`; `db` has this image.
-fn followed(sequence: u64, db: &str, web: &str) -> Revision {
+fn with_restart_dependency(sequence: u64, db: &str, web: &str) -> Revision {
     let mut web = deployment(web, 2);
     let dependency = Dependency { condition: Condition::Started, required: true, restart: true };
     web.depends_on.insert(ServiceName::from("db"), dependency);
@@ -17,12 +17,12 @@ fn generations(plan: &Plan, service: &str) -> Vec<u64> {
 }
 
 #[test]
-fn what_follows_another_service_is_replaced_after_it_and_once() {
+fn dependent_with_restart_is_replaced_once_after_its_dependency() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(followed(1, "db:1", "web:1"));
+    cluster.submit(with_restart_dependency(1, "db:1", "web:1"));
     let first = cluster.settle();
     assert_eq!((generations(&first, "db"), generations(&first, "web")), (vec![1, 1], vec![1, 1]));
-    cluster.submit(followed(2, "db:2", "web:1"));
+    cluster.submit(with_restart_dependency(2, "db:2", "web:1"));
     let mut web_began = false;
     for _ in 0..40 {
         let Some(plan) = cluster.plan() else { break };
@@ -35,7 +35,7 @@ fn what_follows_another_service_is_replaced_after_it_and_once() {
     let last = cluster.settle();
     assert_eq!((generations(&last, "db"), generations(&last, "web")), (vec![2, 2], vec![2, 2]));
     // Both change at once: `web` waits for `db`, and is replaced once.
-    cluster.submit(followed(3, "db:3", "web:3"));
+    cluster.submit(with_restart_dependency(3, "db:3", "web:3"));
     let plan = cluster.plan().unwrap();
     let until = "has been updated".to_owned();
     let waiting = Waiting::Dependency { service: "db".into(), until, over_limit: false };
@@ -44,18 +44,18 @@ fn what_follows_another_service_is_replaced_after_it_and_once() {
     assert_eq!((generations(&last, "db"), generations(&last, "web")), (vec![3, 3], vec![3, 3]));
     // A new request replaces nothing.
     let plain = |sequence| {
-        let mut plain = followed(sequence, "db:3", "web:3");
+        let mut plain = with_restart_dependency(sequence, "db:3", "web:3");
         plain.deployments.get_mut(&ServiceName::from("web")).unwrap().depends_on.clear();
         plain
     };
     cluster.submit(plain(4));
     cluster.settle();
-    cluster.submit(followed(5, "db:3", "web:3"));
+    cluster.submit(with_restart_dependency(5, "db:3", "web:3"));
     assert_eq!(generations(&cluster.settle(), "web"), [3, 3]);
 }
 
 #[test]
-fn what_does_not_follow_is_left_alone() {
+fn dependent_without_restart_is_not_replaced() {
     let mut cluster = Cluster::new(2);
     cluster.submit(with_dependency(Condition::Started, true));
     cluster.settle();
@@ -68,9 +68,9 @@ fn what_does_not_follow_is_left_alone() {
 }
 
 #[test]
-fn a_death_of_the_host_of_one_that_is_followed_replaces_nothing_else() {
+fn dependency_failover_does_not_replace_dependents() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(followed(1, "db:1", "web:1"));
+    cluster.submit(with_restart_dependency(1, "db:1", "web:1"));
     cluster.settle();
     cluster.kill(3);
     let last = cluster.settle();
@@ -89,7 +89,7 @@ fn with_migration(n: u64, mut web: Deployment) -> Revision {
 }
 
 #[test]
-fn an_update_waits_until_a_new_migration_has_completed() {
+fn update_waits_until_a_new_migration_has_completed() {
     let release = |n: u64| with_migration(n, deployment(&format!("web:{n}"), 1));
     let mut cluster = Cluster::new(2);
     let mut run = |n: u64, phase: Phase| {
@@ -107,7 +107,7 @@ fn an_update_waits_until_a_new_migration_has_completed() {
 }
 
 #[test]
-fn a_retry_that_waits_for_a_migration_is_not_forgotten() {
+fn retry_waiting_for_a_migration_is_preserved() {
     let release = |n: u64| {
         let (life, restart, attempt) = (Life::OneShot, RestartPolicy::Never, n as u32);
         with_migration(n, Deployment { life, restart, attempt, ..deployment("tests", 1) })
@@ -143,7 +143,7 @@ fn report(cluster: &mut Cluster, change: impl Fn(&mut ReplicaStatus)) {
 }
 
 #[test]
-fn what_is_not_required_may_fail_be_ill_or_find_no_place() {
+fn optional_dependency_may_be_failed_unhealthy_or_unschedulable() {
     type Change = fn(&mut ReplicaStatus);
     let failed: Change = |status| (status.phase, status.ready) = (Phase::Failed, false);
     let ill: Change = |status| (status.health, status.ready) = (Health::Unhealthy, false);
@@ -153,7 +153,7 @@ fn what_is_not_required_may_fail_be_ill_or_find_no_place() {
         (ill, "is healthy; its health check fails", true),
         (starts, "is healthy", false),
     ];
-    for (change, words, is_excused) in cases {
+    for (change, message, is_excused) in cases {
         for required in [true, false] {
             let mut cluster = Cluster::new(1);
             cluster.submit(with_dependency(Condition::Healthy, required));
@@ -161,7 +161,7 @@ fn what_is_not_required_may_fail_be_ill_or_find_no_place() {
             report(&mut cluster, change);
             let plan = cluster.plan().unwrap_or_else(|| cluster.current());
             let waits = plan.waiting.get("shop/web/1").map(ToString::to_string);
-            let expected = format!("waiting until `db` {words}");
+            let expected = format!("waiting until `db` {message}");
             let expected = (required || !is_excused).then_some(expected);
             assert_eq!(waits, expected, "required: {required}");
         }
@@ -193,7 +193,7 @@ fn services(plan: &Plan) -> Vec<&str> {
 }
 
 #[test]
-fn services_go_in_reverse_order_and_those_without_a_container_at_once() {
+fn services_stop_in_reverse_order_unless_they_have_no_container() {
     for intent in [Intent::Remove, Intent::RemoveWithVolumes] {
         let mut cluster = Cluster::new(3);
         cluster.submit(chain());
@@ -223,7 +223,7 @@ fn services_go_in_reverse_order_and_those_without_a_container_at_once() {
 }
 
 #[test]
-fn services_that_leave_an_app_go_in_reverse_order_too_and_dead_hosts_hold_up_nobody() {
+fn removed_services_stop_in_reverse_order_ignoring_dead_hosts() {
     let mut cluster = Cluster::new(3);
     cluster.submit(chain());
     let plan = cluster.settle();
@@ -250,7 +250,7 @@ fn services_that_leave_an_app_go_in_reverse_order_too_and_dead_hosts_hold_up_nob
 }
 
 #[test]
-fn a_pod_goes_as_one_after_those_that_depend_on_it() {
+fn pod_stops_as_a_unit_after_its_dependents() {
     let mut with_pod = chain();
     let mut side = deployment("side:1", 1);
     side.joins = Some("api".into());

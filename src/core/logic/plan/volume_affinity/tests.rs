@@ -64,7 +64,7 @@ fn site(origin: usize) -> Revision {
 }
 
 #[test]
-fn services_that_share_a_volume_are_where_one_of_them_has_to_be() {
+fn services_sharing_a_volume_follow_the_constrained_one() {
     for origin in 1..=3 {
         let mut cluster = Cluster::new(3);
         cluster.submit(site(origin));
@@ -77,7 +77,7 @@ fn services_that_share_a_volume_are_where_one_of_them_has_to_be() {
 }
 
 #[test]
-fn a_host_is_chosen_that_takes_all_of_them() {
+fn chosen_host_fits_the_whole_group() {
     let data = [volume("data")];
     let services = [
         ("a", on_label("ssd", with_memory(3, &data))),
@@ -94,9 +94,9 @@ fn a_host_is_chosen_that_takes_all_of_them() {
     cluster.submit(revision(1, &services));
     cluster.plan().unwrap();
     assert!(cluster.current().assignments.is_empty() && cluster.current().pins.is_empty());
-    let words = "no suitable host: placement constraints not satisfied (`name1`), not enough free \
+    let message = "no suitable host: placement constraints not satisfied (`name1`), not enough free \
                  CPU or memory (`name2`, `name3`, `name4`)";
-    assert_eq!(reasons(&cluster), [words]);
+    assert_eq!(reasons(&cluster), [message]);
     cluster.change(3, |facts| facts.capacity.memory = 9 * GIB);
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(3)].into());
@@ -104,7 +104,7 @@ fn a_host_is_chosen_that_takes_all_of_them() {
 }
 
 #[test]
-fn all_replicas_are_with_the_data_as_far_as_they_fit() {
+fn replicas_are_colocated_with_data_up_to_capacity() {
     let mut one = with_memory(3, &[volume("data")]);
     one.replicas = Replicas::Count(4);
     let mut cluster = Cluster::new(3);
@@ -121,7 +121,7 @@ fn all_replicas_are_with_the_data_as_far_as_they_fit() {
 }
 
 #[test]
-fn data_that_exists_decides_for_all() {
+fn existing_data_pins_the_whole_group() {
     let mut cluster = Cluster::new(3);
     has_volume(&mut cluster, "shop_old");
     let both = with(&[volume("old"), volume("new")]);
@@ -131,7 +131,7 @@ fn data_that_exists_decides_for_all() {
 }
 
 #[test]
-fn data_on_several_hosts_is_named_and_nothing_begins_empty() {
+fn split_data_is_reported_and_nothing_starts_empty() {
     let mut cluster = Cluster::new(3);
     has_volume(&mut cluster, "shop_old");
     let a = with(&[volume("new"), volume("old")]);
@@ -141,12 +141,12 @@ fn data_on_several_hosts_is_named_and_nothing_begins_empty() {
     assert_eq!(plan.assignments.len(), 1, "{:?}", short(&plan));
     assert_eq!(plan.assignments[0].replica.service, ServiceName::from("c"));
     assert!(!plan.pins.contains_key("shop_new"));
-    let words = "no suitable host: its data is on another host (`name1`, `name2`, `name3`)";
-    assert_eq!(reasons(&cluster), [words]);
+    let message = "no suitable host: its data is on another host (`name1`, `name2`, `name3`)";
+    assert_eq!(reasons(&cluster), [message]);
 }
 
 #[test]
-fn an_update_that_adds_a_shared_volume_brings_services_together() {
+fn adding_a_shared_volume_colocates_services() {
     let mut cluster = Cluster::new(3);
     let alone = deployment("a", 1);
     cluster.submit(revision(1, &[("a", alone.clone()), ("b", alone.clone()), ("c", alone)]));
@@ -160,7 +160,7 @@ fn an_update_that_adds_a_shared_volume_brings_services_together() {
 }
 
 #[test]
-fn an_update_that_fits_nowhere_leaves_what_runs() {
+fn unschedulable_update_keeps_running_replicas() {
     let mut cluster = Cluster::new(2);
     let alone = with_memory(5, &[]);
     cluster.submit(revision(1, &[("a", alone.clone()), ("b", alone)]));
@@ -171,12 +171,12 @@ fn an_update_that_fits_nowhere_leaves_what_runs() {
     cluster.report(|_| {});
     cluster.plan();
     assert_eq!(short(&cluster.current()), short(&before));
-    let words = "no suitable host: not enough free CPU or memory (`name1`, `name2`)";
-    assert!(reasons(&cluster).contains(&words.to_owned()), "{:?}", reasons(&cluster));
+    let message = "no suitable host: not enough free CPU or memory (`name1`, `name2`)";
+    assert!(reasons(&cluster).contains(&message.to_owned()), "{:?}", reasons(&cluster));
 }
 
 #[test]
-fn room_is_kept_for_those_that_start_later() {
+fn capacity_is_reserved_for_services_that_start_later() {
     let mut late = with_memory(3, &[volume("data")]);
     let dependency = Dependency { condition: Condition::Healthy, required: true, restart: false };
     late.depends_on.insert("db".into(), dependency);
@@ -215,7 +215,7 @@ fn companions_and_jobs_belong_to_the_group() {
 }
 
 #[test]
-fn what_is_no_data_of_one_host_ties_nobody() {
+fn non_local_data_does_not_pin_services() {
     let anonymous = Mount { source: MountSource::Anonymous, ..volume("cache") };
     let mounts = [
         anonymous,
@@ -253,7 +253,7 @@ fn what_is_no_data_of_one_host_ties_nobody() {
 }
 
 #[test]
-fn memory_that_is_shared_is_that_of_one_host_and_moves_with_its_services() {
+fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
     let one = with(&[volume("sockets")]);
     let mut all = revision(1, &[("a", one.clone()), ("b", one)]);
     let sockets = all.volumes.get_mut("sockets").unwrap();
@@ -275,7 +275,7 @@ fn memory_that_is_shared_is_that_of_one_host_and_moves_with_its_services() {
 }
 
 #[test]
-fn one_program_with_data_on_a_file_server_does_not_run_twice_in_an_update() {
+fn single_writer_never_overlaps_during_an_update() {
     let submit = |cluster: &mut Cluster, sequence, replicas, image: &str| {
         let mut one = with(&[volume("nas")]);
         (one.replicas, one.container.image) = (Replicas::Count(replicas), image.to_owned());
@@ -296,14 +296,14 @@ fn one_program_with_data_on_a_file_server_does_not_run_twice_in_an_update() {
 }
 
 #[test]
-fn a_cpu_limit_needs_a_host_that_docker_would_take_it_on() {
+fn cpu_limit_needs_a_host_with_enough_cpus() {
     let mut one = deployment("a", 1);
     one.container.resources.cpu_limit_millis = Some(6_000);
     let mut cluster = Cluster::new(2);
     cluster.submit(revision(1, &[("a", one)]));
     cluster.plan().unwrap();
-    let words = "no suitable host: not enough free CPU or memory (`name1`, `name2`)";
-    assert_eq!(reasons(&cluster), [words]);
+    let message = "no suitable host: not enough free CPU or memory (`name1`, `name2`)";
+    assert_eq!(reasons(&cluster), [message]);
     cluster.change(2, |facts| facts.capacity.cpu_millis = 8_000);
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(2)].into());

@@ -23,7 +23,7 @@ fn store(state: &mut State, text: &str) {
 }
 
 #[test]
-fn a_draft_has_what_is_written_later() {
+fn draft_matches_the_later_write() {
     let mut a = state(1);
     let file = Some((StoredInfo::default(), text('x', 3)));
     let change = StoredChange { name: name(), file };
@@ -62,7 +62,7 @@ fn bytes(state: &State) -> usize {
 }
 
 #[test]
-fn a_large_content_comes_back_whole_and_its_rows_fit_into_pages() {
+fn large_content_round_trips_in_page_sized_records() {
     let mut a = state(1);
     let text = text('x', 5);
     store(&mut a, &text);
@@ -72,7 +72,7 @@ fn a_large_content_comes_back_whole_and_its_rows_fit_into_pages() {
 }
 
 #[test]
-fn a_new_content_replaces_the_old_one_on_every_host_once_it_is_complete() {
+fn new_content_replaces_old_on_every_host_once_complete() {
     let (mut a, mut b) = (state(1), state(2));
     store(&mut a, &text('a', 3));
     settle(&mut [&mut a, &mut b]);
@@ -90,7 +90,7 @@ fn a_new_content_replaces_the_old_one_on_every_host_once_it_is_complete() {
 }
 
 #[test]
-fn a_removed_one_does_not_come_back_with_a_host_that_was_away() {
+fn returning_host_does_not_resurrect_a_removed_object() {
     let (mut a, mut b, mut away) = (state(1), state(2), state(3));
     store(&mut away, "old");
     settle(&mut [&mut a, &mut b, &mut away]);
@@ -108,7 +108,7 @@ fn a_removed_one_does_not_come_back_with_a_host_that_was_away() {
 }
 
 #[test]
-fn what_a_removed_host_stored_stays_and_older_versions_of_it_go() {
+fn removed_hosts_objects_survive_and_old_versions_are_pruned() {
     for takes_over in [false, true] {
         let (mut a, mut b, mut gone) = (state(1), state(2), state(3));
         store(&mut gone, &text('x', 2));
