@@ -131,7 +131,7 @@ conform: setup build ## Run HTTP conformance suites on a web address: H1SPEC=com
 	@tests/bench/conform.sh
 
 # Optimised, with every assertion on; what it is linked with is as the other tests have it.
-OPTIMISED := $(foreach crate,muster muster-core muster-docker muster-swarm, \
+OPTIMISED := $(foreach crate,muster muster-agent muster-model muster-logic muster-docker muster-swarm, \
 	--config 'profile.dev.package.$(crate).opt-level=3' --config 'profile.dev.package.$(crate).codegen-units=4')
 
 sim: ## Simulate hosts in virtual time: SEEDS=200 SEED=1 HOSTS=5

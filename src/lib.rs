@@ -1,41 +1,45 @@
 //! `muster` runs a Docker Compose file, as it is, on several machines.
 //!
-//! Each layer is a crate in a folder of its own; its `Cargo.toml` says what it may use. In reading order:
-//!
-//! 1. [`compose`]: text to a `Project`. The only user of YAML; knows nothing of clusters.
-//! 2. [`model`]: the nouns everything else speaks in.
-//! 3. [`translate`]: `Project` to `Revision`; holds the verdict table, one row a key.
-//! 4. [`kubernetes`]: `Project` to Kubernetes objects, a Kustomize tree or a Helm chart.
-//! 5. [`logic`]: decides and never does: membership, state, plan, schedule, host diff, names.
-//! 6. [`swarm`]: QUIC between hosts, identity, joining, and the store on disk.
-//! 7. [`docker`]: the container engine behind one trait.
-//! 8. [`network`]: addresses, routes, nftables, published ports; [`overlay`]: packets between hosts.
-//!
-//! This crate is the program made of them:
-//!
-//! 9. [`agent`]: the loop of one host; carries out what `logic` decided.
-//! 10. [`api`]: the HTTP interface of an agent, on a unix socket.
-//! 11. [`dashboard`]: the web page, and the server that connects browsers to the API.
-//! 12. [`doctor`]: what keeps a machine from being a good host.
-//! 13. [`cli`]: one file a command.
-//! 14. [`version`]: the version and commit of this program.
+//! Each layer is a crate in its own folder, and ARCHITECTURE.md describes them. This crate re-exports them for other
+//! programs, and connects the command line to the agent.
 
+pub use muster_agent as agent;
+pub use muster_api as api;
 pub use muster_compose as compose;
-pub use muster_core::{logic, model};
+pub use muster_dashboard as dashboard;
 pub use muster_docker as docker;
+pub use muster_doctor as doctor;
 pub use muster_ingress as ingress;
 pub use muster_kubernetes as kubernetes;
+pub use muster_logic as logic;
+pub use muster_model as model;
 pub use muster_network as network;
 pub use muster_network::overlay;
-pub use muster_runtime::{config, supervisor, telemetry};
+pub use muster_runtime::{config, supervisor, telemetry, version};
 pub use muster_swarm as swarm;
 pub use muster_translate as translate;
 
-pub mod agent;
-pub mod api;
-pub mod cli;
-pub mod dashboard;
-pub mod doctor;
-pub mod version;
+/// The command line, with the agent that `muster agent` runs.
+pub mod cli {
+    use muster_cli::errors::{CliError, Outcome};
+    use muster_cli::printer::Printer;
+    pub use muster_cli::*;
+    use tokio::runtime::Runtime;
 
-mod deprecated;
+    const AGENT: AgentEntry =
+        AgentEntry { run: muster_agent::start, stop_ingress: muster_agent::stop_ingress };
+
+    /// Runs a command. Ctrl-C ends it immediately. Returns the printer, and an error that is not printed yet.
+    pub async fn run(cli: Cli, printer: Printer) -> (Printer, Result<Outcome, CliError>) {
+        run_with(AGENT, cli, printer).await
+    }
+
+    /// Runs a command on a runtime, as [`run()`] does.
+    pub fn run_on(
+        runtime: &Runtime,
+        cli: Cli,
+        printer: Printer,
+    ) -> (Printer, Result<Outcome, CliError>) {
+        runtime.block_on(run(cli, printer))
+    }
+}

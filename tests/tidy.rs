@@ -1,6 +1,5 @@
-//! Rules of the code base that a compiler cannot check: which room may use which crate, what
-//! `logic/` must not know, where tasks are started, how long a file may be. Reads the source as
-//! text; never builds or changes anything.
+//! Rules that a compiler cannot check: what `logic` may use, where tasks start, and how large files and folders may be.
+//! Reads the source as text.
 
 #[path = "tidy/cycles.rs"]
 mod cycles;
@@ -14,35 +13,14 @@ const LINES_MAX: usize = 400;
 
 /// Files that may be longer, each with its reason. One that no longer is must leave the list.
 const LONG_FILES: &[(&str, &str)] = &[
-    ("src/core/logic/host.rs", "the diff of one host is one table of cases"),
-    ("src/core/logic/membership.rs", "one state machine; its handlers share every field"),
-    ("src/core/logic/plan.rs", "one pure function and the steps of it, read top down"),
+    ("src/logic/host.rs", "the diff of one host is one table of cases"),
+    ("src/logic/membership.rs", "one state machine; its handlers share every field"),
+    ("src/logic/plan.rs", "one pure function and the steps of it, read top down"),
     ("src/swarm/transport.rs", "one table of peers and all that changes it"),
 ];
 
 /// Files that may all need each other, directly or not.
 const CYCLE_MAX: usize = 3;
-
-/// Crates that belong to one part of the program. The layers below it say in their own `Cargo.toml` what they use.
-const RESTRICTED_CRATES: &[(&[&str], &[&str])] = &[
-    // A replica may be asked over TLS how it is. Web addresses need certificates. Alerts and logs leave over TLS.
-    // Browsers reach the dashboard over TLS.
-    (
-        &["rustls"],
-        &[
-            "src/agent/probes/tls.rs",
-            "src/agent/certificates/",
-            "src/agent/outbound.rs",
-            "src/dashboard/",
-        ],
-    ),
-    (&["axum", "tower"], &["src/api/", "src/dashboard/"]),
-    (&["clap", "indicatif", "comfy_table", "ratatui", "anstream"], &["src/cli/", "src/main.rs"]),
-    (&["muster_dns"], &["src/agent/"]),
-];
-
-/// The program itself, without its layers.
-const PROGRAM: &[&str] = &["src/agent", "src/api", "src/cli", "src/dashboard", "src/doctor"];
 
 /// What makes a decision depend on more than its arguments, or on the order of a hash.
 const FORBIDDEN_IN_LOGIC: &[&str] = &[
@@ -180,27 +158,15 @@ fn has_word(line: &str, word: &str) -> bool {
     })
 }
 
-/// Whether a line uses a crate: `use name`, or a path that begins with it.
-fn uses_crate(line: &str, name: &str) -> bool {
-    let path = format!("{name}::");
-    let begins = line.match_indices(&path).any(|(at, _)| {
-        let before = line[..at].chars().next_back();
-        !before.is_some_and(|c| c.is_alphanumeric() || c == '_' || c == ':')
-    });
-    begins || line.trim() == format!("use {name};")
-}
-
 #[track_caller]
 fn assert_none(what: &str, found: Vec<String>) {
     assert!(found.is_empty(), "{what}:\n{}", found.join("\n"));
 }
 
 #[test]
-fn scanner_recognizes_words_crates_and_comments() {
+fn scanner_recognizes_words_and_comments() {
     assert!(has_word("let a: Instant = now;", "Instant"));
     assert!(!has_word("let a: InstantLike = now;", "Instant"));
-    assert!(uses_crate("use quinn::Endpoint;", "quinn") && uses_crate("a(quinn::b())", "quinn"));
-    assert!(!uses_crate("use crate::quinn::Endpoint;", "quinn"));
     assert_eq!(uncommented("a(); // tokio::spawn"), "a(); ");
     assert_eq!(uncommented("\"unix:///run\""), "\"unix:///run\"");
     assert_eq!(before_tests(&["fn a() {}", "#[cfg(test)]", "mod tests {", "}"]), 1);
@@ -217,27 +183,9 @@ fn every_file_has_a_module_doc() {
 }
 
 #[test]
-fn restricted_crates_stay_in_their_modules() {
-    let mut found = Vec::new();
-    for source in sources(PROGRAM) {
-        for (crates, places) in RESTRICTED_CRATES {
-            if source.is_in(places) {
-                continue;
-            }
-            let strays = source
-                .code
-                .iter()
-                .filter(|(_, line)| crates.iter().any(|name| uses_crate(line, name)));
-            found.extend(strays.map(|(n, line)| format!("{}:{n}: {}", source.path, line.trim())));
-        }
-    }
-    assert_none("crates used outside their rooms", found);
-}
-
-#[test]
 fn logic_has_no_side_effects() {
     let mut found = Vec::new();
-    for source in sources(&["src/core/logic"]) {
+    for source in sources(&["src/logic"]) {
         for word in FORBIDDEN_IN_LOGIC {
             found.extend(source.lines_with(word));
         }

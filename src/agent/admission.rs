@@ -12,10 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::ask::live_members;
 use super::cluster::Cluster;
 use super::rpc::encode;
-use crate::docker::Engine;
-use crate::logic::core::Event;
-use crate::model::{HostId, Liveness, Overlay};
-use crate::swarm::{JoinHello, JoinRefused};
+use muster_logic::core::Event;
+use muster_model::{HostId, Liveness, Overlay};
+use muster_swarm::{JoinHello, JoinRefused};
 
 /// Data for an admitted host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -37,8 +36,8 @@ pub(super) struct JoinResponse {
 /// # Errors
 ///
 /// The reason for rejecting it, for the user of `muster join`.
-pub(super) async fn admit<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) async fn admit(
+    cluster: &Cluster,
     address: SocketAddr,
     hello: JoinHello,
 ) -> Result<Bytes, JoinRefused> {

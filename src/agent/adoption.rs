@@ -1,4 +1,4 @@
-//! Takes over projects of Docker Compose on this host. [`crate::logic::adoption`] decides when this has worked, and when
+//! Takes over projects of Docker Compose on this host. [`muster_logic::adoption`] decides when this has worked, and when
 //! the old containers have to run again.
 //!
 //! A file says who runs each service. It is written before a container is stopped or started, so that after a crash,
@@ -18,15 +18,16 @@ use super::core_handle::CoreHandle;
 use super::observer::ObserverHandle;
 use super::requests::own_path;
 use super::volumes::{blocking, rename};
-use crate::docker::{Alteration, CreateContainer, CreateVolume, Engine};
-use crate::logic::adoption::{Next, inherited, next};
-use crate::logic::core::Core;
-use crate::logic::operation::Failure;
-use crate::model::{
+use muster_docker::dynamic::Engine;
+use muster_docker::{Alteration, CreateContainer, CreateVolume};
+use muster_logic::adoption::{Next, inherited, next};
+use muster_logic::core::Core;
+use muster_logic::operation::Failure;
+use muster_model::{
     Adoption, AdoptionStage, AppName, DockerRestart, Intent, MountSource, Protocol, ReplicaId,
     ReplicaStatus,
 };
-use crate::swarm::write_private;
+use muster_swarm::write_private;
 
 const FILE: &str = "adoptions.json";
 /// Suffix for the names of old containers that are no longer needed.
@@ -41,8 +42,8 @@ type Ports = BTreeSet<(u16, Protocol)>;
 
 /// The projects that muster takes over. Each leaves the list once it is certain who runs it.
 #[derive(Debug)]
-pub(super) struct Adoptions<E> {
-    engine: Arc<E>,
+pub(super) struct Adoptions {
+    engine: Arc<dyn Engine>,
     file: PathBuf,
     all: Mutex<AdoptionMap>,
     /// Replacing a container needs one permit, and giving a project back all.
@@ -52,9 +53,9 @@ pub(super) struct Adoptions<E> {
     lent: watch::Sender<Ports>,
 }
 
-impl<E: Engine> Adoptions<E> {
+impl Adoptions {
     /// Reads the list from the agent's folder.
-    pub(super) fn load(engine: Arc<E>, folder: &Path) -> Arc<Self> {
+    pub(super) fn load(engine: Arc<dyn Engine>, folder: &Path) -> Arc<Self> {
         let file = folder.join(FILE);
         let all = match std::fs::read(&file) {
             Ok(text) => serde_json::from_slice(&text).unwrap_or_else(|error| {
@@ -230,7 +231,7 @@ impl<E: Engine> Adoptions<E> {
             let id = &one.container.id;
             // First, so that Docker does not start it after a power failure.
             self.engine.alter(id, &Alteration::Restart(DockerRestart::never())).await?;
-            self.engine.stop(id).await?;
+            self.engine.stop_within(id, None).await?;
             for (new, old) in &one.volumes {
                 self.move_data(old, new).await?;
             }
@@ -277,7 +278,7 @@ impl<E: Engine> Adoptions<E> {
         let Some(adoption) = self.get(app) else { return Ok(()) };
         let ours = self.engine.containers().await?.into_iter();
         for one in ours.filter(|one| one.replica.app == *app) {
-            self.engine.stop(&one.id).await?;
+            self.engine.stop_within(&one.id, None).await?;
             self.engine.remove(&one.id).await?;
         }
         let running = self.running(&adoption).await?;

@@ -1,4 +1,4 @@
-//! Alerts. [`crate::logic::alerts`] decides when they are sent.
+//! Alerts. [`muster_logic::alerts`] decides when they are sent.
 //!
 //! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, `markup`
 //! escapes it, and `send` delivers it. This file manages the channels.
@@ -18,16 +18,15 @@ use super::outbound::DELIVERY_TIMEOUT;
 use super::rpc::{Request, Response};
 use super::stored::managed::read_all;
 use super::stored::not_found;
-use crate::api::{
+use muster_api::{
     AddChannel, Alerts, AlertsView, ApiError, ChannelTested, ChannelView, Principal, StoredChanged,
 };
-use crate::docker::Engine;
-use crate::logic::alerts::Notice;
-use crate::logic::core::Core;
-use crate::model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName};
+use muster_logic::alerts::Notice;
+use muster_logic::core::Core;
+use muster_model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName};
 
 #[async_trait]
-impl<E: Engine> Alerts for Agent<E> {
+impl Alerts for Agent {
     async fn alerts(&self) -> Result<AlertsView, ApiError> {
         let cluster = self.cluster()?;
         let (channels, open) = cluster.core.query(rounds::load).await?;
@@ -84,11 +83,11 @@ impl<E: Engine> Alerts for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Sends a test message from the host that currently sends alerts.
     async fn send_test(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         receiver: Receiver,
     ) -> Result<ChannelTested, ApiError> {
         let find = |core: &Core| {
@@ -111,8 +110,8 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Sends a test message from this host.
-pub(super) async fn send_test_local<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) async fn send_test_local(
+    cluster: &Cluster,
     receiver: &Receiver,
 ) -> Result<(), ApiError> {
     let host = &cluster.settings.name;

@@ -9,19 +9,17 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response, decode, encode};
 use super::tokens::{self, validity};
-use crate::api::{ApiError, Submitted};
-use crate::docker::Engine;
-use crate::logic::Delta;
-use crate::logic::core::{Core, Event};
-use crate::model::HostId;
-use crate::network;
-use crate::swarm::Actor;
+use muster_api::{ApiError, Submitted};
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event};
+use muster_model::HostId;
+use muster_swarm::Actor;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Answers an encoded request.
     pub(super) async fn handle_encoded(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         from: HostId,
         request: &[u8],
     ) -> Bytes {
@@ -40,7 +38,7 @@ impl<E: Engine> Agent<E> {
     /// Answers a request of another member.
     pub(super) async fn handle_request(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         from: HostId,
         request: Request,
     ) -> Response {
@@ -61,7 +59,7 @@ impl<E: Engine> Agent<E> {
             Request::CheckPorts(ports) => Response::PortsTaken(cluster.ports_in_use(&ports)),
             Request::CheckProxy => Response::HasProxy(cluster.has_proxy().await),
             Request::CheckAddresses(addresses) => {
-                Response::AddressesHeld(network::addresses_held(&addresses))
+                Response::AddressesHeld(muster_network::addresses_held(&addresses))
             }
             Request::CheckImage(reference) => {
                 // Passed to the core so that all other hosts receive it too.
@@ -220,7 +218,7 @@ fn submit_response(result: Result<Submitted, ApiError>) -> Response {
 }
 
 /// Stores data on behalf of another host.
-async fn store_for_peer<E: Engine>(cluster: &Cluster<E>, delta: Delta) -> Response {
+async fn store_for_peer(cluster: &Cluster, delta: Delta) -> Response {
     match cluster.core.commit(Event::Learned(Box::new(delta))).await {
         Ok(()) => Response::Stored,
         Err(error) => Response::Refused(error),
@@ -230,7 +228,7 @@ async fn store_for_peer<E: Engine>(cluster: &Cluster<E>, delta: Delta) -> Respon
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Record, RecordBody, RecordKey, Version};
+    use muster_model::{Record, RecordBody, RecordKey, Version};
 
     #[test]
     fn row_36_host_can_only_store_its_own_records() {

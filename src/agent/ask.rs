@@ -8,12 +8,11 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::large_requests;
 use super::rpc::{Request, Response, decode, encode};
-use crate::api::{ApiError, SilentHost};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::membership::Member;
-use crate::model::{HostId, Liveness};
-use crate::swarm::TransportError;
+use muster_api::{ApiError, SilentHost};
+use muster_logic::core::Core;
+use muster_logic::membership::Member;
+use muster_model::{HostId, Liveness};
+use muster_swarm::TransportError;
 
 /// Timeout for storing a revision or checking ports.
 pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,11 +36,11 @@ impl From<RpcError> for ApiError {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Sends a request to a member. Returns an error if the member rejects it.
     pub(super) async fn call(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         to: &HostId,
         request: &Request,
         limit: Duration,
@@ -75,7 +74,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Sends a request to all other members. Returns their responses and that of this host, `here`, sorted by host name,
     /// and the hosts without a response that `read` accepts.
     ///
@@ -84,7 +83,7 @@ impl<E: Engine> Agent<E> {
     /// If `here` fails, or the agent is stopping.
     pub(super) async fn call_all<T>(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         here: impl Future<Output = Result<T, ApiError>>,
         request: &Request,
         limit: Duration,
@@ -99,7 +98,7 @@ impl<E: Engine> Agent<E> {
 
     async fn call_others<T>(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &Request,
         limit: Duration,
         read: impl Fn(Response) -> Option<T>,

@@ -4,10 +4,9 @@ pub(super) mod refusals;
 
 use super::clock::Clock;
 use super::handle::Agent;
-use crate::api::{ApiError, AuditEntry, AuditLog};
-use crate::docker::Engine;
-use crate::model::WallSeconds;
-use crate::swarm::{Actor, Audit, Entry, Mutation, VerifiedLog};
+use muster_api::{ApiError, AuditEntry, AuditLog};
+use muster_model::WallSeconds;
+use muster_swarm::{Actor, Audit, Entry, Mutation, VerifiedLog};
 
 /// Maximum number of lines in a response.
 const LINES_MAX: usize = 10_000;
@@ -23,7 +22,7 @@ pub(super) struct AuditChange {
     pub(super) new: String,
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Records a change, or why it was rejected.
     pub(super) async fn audit_change<T>(
         &self,

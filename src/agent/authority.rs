@@ -11,11 +11,10 @@ use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
-use crate::api::{ApiError, Authority, AuthorityHost};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{AuthorityId, HostId, Liveness};
-use crate::swarm::{Actor, Succession, WallClock};
+use muster_api::{ApiError, Authority, AuthorityHost};
+use muster_logic::core::Core;
+use muster_model::{AuthorityId, HostId, Liveness};
+use muster_swarm::{Actor, Succession, WallClock};
 
 /// Interval between checks for members with an older authority.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,7 +37,7 @@ fn host_authorities(core: &Core) -> Vec<(HostId, String, Liveness, Option<Author
     hosts.collect()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Creates a new authority, starts to use it on this host, and sends it to all reachable members.
     ///
     /// # Errors
@@ -46,7 +45,7 @@ impl<E: Engine> Agent<E> {
     /// If it cannot be created or stored; then nothing has changed.
     pub(super) async fn rotate(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         by: &Actor,
     ) -> Result<Authority, ApiError> {
         let known = cluster.core.query(known_keys).await?;
@@ -74,7 +73,7 @@ impl<E: Engine> Agent<E> {
     /// When the agent is stopping.
     pub(super) async fn authority_status(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         handed: &BTreeSet<HostId>,
     ) -> Result<Authority, ApiError> {
         let identity = cluster.transport.identity();
@@ -92,10 +91,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Sends this host's authority to every live member that reports an older one. Returns the members that adopted it.
-    pub(super) async fn distribute(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<BTreeSet<HostId>, ApiError> {
+    pub(super) async fn distribute(&self, cluster: &Cluster) -> Result<BTreeSet<HostId>, ApiError> {
         let identity = cluster.transport.identity();
         let mine = identity.authority_id();
         if mine.number == 1 {
@@ -129,7 +125,7 @@ impl<E: Engine> Agent<E> {
     /// Adopts an authority from another member, unless this host's takes precedence.
     pub(super) async fn adopt(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         from: &HostId,
         succession: Succession,
     ) -> Response {
@@ -140,7 +136,7 @@ impl<E: Engine> Agent<E> {
         let now = WallClock::system().now();
         let old = cluster.transport.identity().authority_id();
         let change =
-            move |identity: &crate::swarm::Identity| identity.adopting(&succession, known, now);
+            move |identity: &muster_swarm::Identity| identity.adopting(&succession, known, now);
         let adopted = cluster.keys.update(change).await;
         if !matches!(&adopted, Ok((_, false))) {
             let new = adopted.as_ref().map(|(identity, _)| identity.authority_id().fingerprint);
@@ -161,7 +157,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Sends this host's authority to members that come back with an older one, until the agent stops.
-pub(super) async fn keep_distributing<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(super) async fn keep_distributing(agent: Agent, cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         match agent.distribute(&cluster).await {

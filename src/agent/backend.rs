@@ -12,7 +12,7 @@ use super::cluster::PEER_DISCOVERY_TIMEOUT;
 use super::handle::Agent;
 use super::projects::confine;
 use super::{history, hosts, networks, operators, setup, tokens, views};
-use crate::api::{
+use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged, HostDetail,
     HostPlan, ImageKnown, InitRequest, JoinRequest, LeaveRequest, LeaveResponse, LogLine,
@@ -21,13 +21,13 @@ use crate::api::{
     Removal, RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport,
     RevisionView, Status, SubmitRequest, Submitted, Token, TokenRequest,
 };
-use crate::docker::{BoxStream, BuildEvent, BuildImage, Engine};
-use crate::logic::core::Core;
-use crate::model::{AppName, HostId, SealedRevision, WallSeconds};
-use crate::swarm::{Caller, Purpose};
+use muster_docker::{BoxStream, BuildEvent, BuildImage};
+use muster_logic::core::Core;
+use muster_model::{AppName, HostId, SealedRevision, WallSeconds};
+use muster_swarm::{Caller, Purpose};
 
 #[async_trait]
-impl<E: Engine> Backend for Agent<E> {
+impl Backend for Agent {
     async fn status(&self) -> Result<Status, ApiError> {
         self.local_status().await
     }

@@ -1,4 +1,4 @@
-//! Creates backups of the cluster's state and keys, and restores a cluster from one. [`crate::logic::backup`] decides
+//! Creates backups of the cluster's state and keys, and restores a cluster from one. [`muster_logic::backup`] decides
 //! what a restored cluster contains and how it treats old hosts. Never writes a backup to disk.
 
 use std::sync::Arc;
@@ -10,17 +10,16 @@ use super::audit::AuditChange;
 use super::cluster::{Cluster, Settings};
 use super::handle::Agent;
 use super::setup::{self, InitialState};
-use crate::api::{ApiError, Backups, RestoreRequest, Status};
-use crate::docker::Engine;
-use crate::logic::Delta;
-use crate::logic::addresses::subnet_for;
-use crate::logic::backup::{Contents, UnknownHost, saved};
-use crate::model::{BACKUP_FORMAT, Backup, RecordBody};
-use crate::swarm::{self, Actor, Identity, SavedKeys, WallClock};
-use crate::telemetry::chain;
+use muster_api::{ApiError, Backups, RestoreRequest, Status};
+use muster_logic::Delta;
+use muster_logic::backup::{Contents, UnknownHost, saved};
+use muster_model::addresses::subnet_for;
+use muster_model::{BACKUP_FORMAT, Backup, RecordBody};
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Actor, Identity, SavedKeys, WallClock};
 
 #[async_trait]
-impl<E: Engine> Backups for Agent<E> {
+impl Backups for Agent {
     async fn backup(&self) -> Result<Backup, ApiError> {
         let cluster = self.cluster()?;
         let made = backup(&cluster).await;
@@ -34,7 +33,7 @@ impl<E: Engine> Backups for Agent<E> {
     }
 }
 
-async fn backup<E: Engine>(cluster: &Cluster<E>) -> Result<Backup, ApiError> {
+async fn backup(cluster: &Cluster) -> Result<Backup, ApiError> {
     let Delta { records, revisions } = cluster.core.query(|core| saved(core.state())).await?;
     let identity = cluster.transport.identity();
     Ok(Backup {
@@ -52,10 +51,7 @@ async fn backup<E: Engine>(cluster: &Cluster<E>) -> Result<Backup, ApiError> {
 }
 
 /// Restores the cluster from a backup, unless one of its hosts is still running.
-async fn restore<E: Engine>(
-    agent: &Agent<E>,
-    request: RestoreRequest,
-) -> Result<Arc<Cluster<E>>, ApiError> {
+async fn restore(agent: &Agent, request: RestoreRequest) -> Result<Arc<Cluster>, ApiError> {
     let RestoreRequest { name, advertise, labels, without, backup } = request;
     let name = setup::validate_name(name)?;
     setup::preflight(backup.pool, backup.overlay)?;
@@ -64,7 +60,7 @@ async fn restore<E: Engine>(
     let identity = Identity::restored(&keys, WallClock::system().now()).map_err(|_| broken())?;
     let contents = Contents::of(&backup);
     let founding = contents.found(identity.host(), &without).map_err(unknown_host)?;
-    let living = swarm::reachable_members(&identity, &founding.members).await;
+    let living = muster_swarm::reachable_members(&identity, &founding.members).await;
     let living = living.map_err(|error| ApiError::cluster(chain(&error)))?;
     if let Some((_, host)) = contents.hosts().iter().find(|(id, _)| living.contains(id)) {
         let message = format!(

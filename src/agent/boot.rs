@@ -8,7 +8,7 @@ use std::{fs, io};
 use tokio::process::Command;
 
 use super::watchdog::notify_socket;
-use crate::model::BootState;
+use muster_model::BootState;
 
 /// Timeout of `systemctl`, well below the time that systemd gives the agent to stop.
 const TIMEOUT: Duration = Duration::from_secs(10);

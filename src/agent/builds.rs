@@ -13,15 +13,15 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::logins;
 use super::rpc::{StreamHeader, encode};
-use crate::api::builds::{BuildLine, decode_answers, follow, serve};
-use crate::api::wire::{decode_items, encode_item, lines};
-use crate::api::{ApiError, FollowItem};
-use crate::docker::{
-    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, Engine, generate,
+use muster_api::builds::{BuildLine, decode_answers, follow, serve};
+use muster_api::wire::{decode_items, encode_item, lines};
+use muster_api::{ApiError, FollowItem};
+use muster_docker::{
+    Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, generate,
 };
-use crate::model::{HostId, normal_reference};
-use crate::swarm::{Actor, RecvStream, SendStream};
-use crate::telemetry::chain;
+use muster_model::{HostId, normal_reference};
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Actor, RecvStream, SendStream};
 
 /// Read buffer size.
 const CHUNK_SIZE: usize = 64 * 1024;
@@ -30,7 +30,7 @@ const FRAME_QUEUE_SIZE: usize = 2;
 
 type Events = BoxStream<Result<BuildEvent, ApiError>>;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Builds with this host's engine and the cluster's registry logins.
     pub(super) async fn build_local(
         &self,
@@ -52,7 +52,7 @@ impl<E: Engine> Agent<E> {
     /// Builds on another host, and forwards its requests to the client.
     pub(super) async fn build_remote(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         host: HostId,
         build: BuildImage,
         context: BoxStream<Bytes>,
@@ -83,7 +83,7 @@ impl<E: Engine> Agent<E> {
     /// Builds for a client of another agent.
     pub(super) async fn serve_build(
         self,
-        cluster: Arc<Cluster<E>>,
+        cluster: Arc<Cluster>,
         from: HostId,
         build: BuildImage,
         (mut send, receive): (SendStream, RecvStream),

@@ -1,4 +1,4 @@
-//! Certificates for web addresses. [`crate::logic::certificates`] decides which ones are used and when they are ordered.
+//! Certificates for web addresses. [`muster_logic::certificates`] decides which ones are used and when they are ordered.
 //!
 //! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
 //! (`own`), from the cluster's authority (`authority`, `constraints`, `local`), or from an ACME authority: `orders`
@@ -27,15 +27,14 @@ use async_trait::async_trait;
 
 use super::audit::AuditChange;
 use super::handle::Agent;
-use crate::api::{
+use muster_api::{
     AcmeView, AddCertificate, ApiError, CertificateAdded, LocalAuthorityRotated,
     LocalAuthorityView, Principal, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
     WebAddresses, WebAddressesView,
 };
-use crate::docker::Engine;
 
 #[async_trait]
-impl<E: Engine> WebAddresses for Agent<E> {
+impl WebAddresses for Agent {
     async fn web_addresses(&self) -> Result<WebAddressesView, ApiError> {
         views::view(&*self.cluster()?).await
     }

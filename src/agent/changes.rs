@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use super::core_handle::{CoreHandle, stopping};
-use crate::api::ApiError;
-use crate::logic::core::{Core, Event};
-use crate::logic::{Delta, Want};
-use crate::model::StoreWrite;
-use crate::supervisor::Supervisor;
-use crate::swarm::Store;
-use crate::telemetry::chain;
+use muster_api::ApiError;
+use muster_logic::core::{Core, Event};
+use muster_logic::{Delta, Want};
+use muster_model::StoreWrite;
+use muster_runtime::supervisor::Supervisor;
+use muster_runtime::telemetry::chain;
+use muster_swarm::Store;
 
 /// A change, if any, and the result for the requester.
 pub(super) type Draft<T> = (Option<Event>, T);

@@ -15,19 +15,18 @@ use super::cluster::Cluster;
 use super::dashboard::stored::Settings;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
-use crate::api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
-use crate::docker::Engine;
-use crate::doctor::{self, AgentState, Port, Subject};
-use crate::logic::alerts::standbys::{Overdue, overdue, without_failover};
-use crate::logic::standby::{MEMBERS_MAX, MEMBERS_MIN};
-use crate::model::StoredName;
-use crate::supervisor::TaskState;
+use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
+use muster_doctor::{AgentState, Port, Subject};
+use muster_logic::alerts::standbys::{Overdue, overdue, without_failover};
+use muster_logic::standby::{MEMBERS_MAX, MEMBERS_MIN};
+use muster_model::StoredName;
+use muster_runtime::supervisor::TaskState;
 
 /// Timeout per host. Detecting a hung Docker daemon takes 20 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[async_trait]
-impl<E: Engine> Checks for Agent<E> {
+impl Checks for Agent {
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
         let mut all =
@@ -64,11 +63,11 @@ impl<E: Engine> Checks for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the findings of all hosts.
     async fn check_all_hosts(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         here: impl Future<Output = Vec<Finding>>,
         request: &Request,
     ) -> Result<Vec<Finding>, ApiError> {
@@ -89,7 +88,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Checks this host.
-    pub(super) async fn check_local(&self, cluster: &Cluster<E>) -> Vec<Finding> {
+    pub(super) async fn check_local(&self, cluster: &Cluster) -> Vec<Finding> {
         let subject = Subject {
             data_dir: self.config.data_dir.clone(),
             docker: self.config.docker.clone(),
@@ -99,12 +98,12 @@ impl<E: Engine> Agent<E> {
             agent: AgentState::Member,
         };
         let (mut findings, resolver, traffic) = tokio::join!(
-            doctor::examine(&subject),
+            muster_doctor::examine(&subject),
             self.probe_resolver(cluster),
             traffic::check_traffic(cluster)
         );
-        findings.extend(doctor::check_ports(web_ports(cluster).await).await);
-        findings.extend(doctor::judge_resolver(None, &resolver));
+        findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);
+        findings.extend(muster_doctor::judge_resolver(None, &resolver));
         findings.extend(traffic);
         findings.extend(check_tasks(&cluster.supervisor.task_states()));
         if boot::is_reboot_required() {
@@ -116,15 +115,16 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Repairs what `doctor --fix` can repair on this host.
-    pub(super) async fn fix_local(&self, cluster: &Cluster<E>) -> Vec<Finding> {
+    pub(super) async fn fix_local(&self, cluster: &Cluster) -> Vec<Finding> {
         let mut ports = Port::for_agent(self.config.listen.port()).to_vec();
         ports.extend(web_ports(cluster).await);
-        [doctor::fix(AgentState::Member).await, doctor::open_ports(ports).await].concat()
+        [muster_doctor::fix(AgentState::Member).await, muster_doctor::open_ports(ports).await]
+            .concat()
     }
 }
 
 /// Returns the ports of the ingress and the dashboard, if they are in use.
-async fn web_ports<E: Engine>(cluster: &Cluster<E>) -> Vec<Port> {
+async fn web_ports(cluster: &Cluster) -> Vec<Port> {
     let has_ingress = cluster.ingress.report().await.is_some_and(|report| report.is_listening);
     let dashboard = cluster.core.query(|core| Settings::of(core.state())).await.ok().flatten();
     let ingress = has_ingress.then(Port::for_ingress).into_iter().flatten();

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::logic::core::Now;
-use crate::model::{Moment, WallSeconds};
+use muster_logic::core::Now;
+use muster_model::{Moment, WallSeconds};
 
 /// The monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy)]

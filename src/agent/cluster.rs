@@ -30,16 +30,15 @@ use super::standby::pauses::PausedContainers;
 use super::trends::shared::SharedTrends;
 use super::volume_backups::together::BackupCoordinator;
 use super::volumes::Mover;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::location::Addresses;
-use crate::model::{HostId, Liveness, Overlay, PublishedPort, Subnets};
-use crate::network;
-use crate::overlay::Tunnels;
-use crate::supervisor::Supervisor;
-use crate::swarm::{Actor, Dependencies, Identity, Purpose, Store, TokenLimits, Tokens, Transport};
-use crate::telemetry::chain;
+use muster_api::ApiError;
+use muster_docker::dynamic::Engine;
+use muster_logic::core::Core;
+use muster_logic::location::Addresses;
+use muster_model::{HostId, Liveness, Overlay, PublishedPort, Subnets};
+use muster_network::overlay::Tunnels;
+use muster_runtime::supervisor::Supervisor;
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Actor, Dependencies, Identity, Purpose, Store, TokenLimits, Tokens, Transport};
 
 /// Maximum time that other members get to respond after this host has joined or its agent has started.
 pub(super) const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -85,7 +84,7 @@ impl Settings {
 
 /// This host as a member of its cluster.
 #[derive(Debug)]
-pub(super) struct Cluster<E> {
+pub(super) struct Cluster {
     /// Id of this host.
     pub(super) host: HostId,
     /// Its identity when the agent started.
@@ -107,11 +106,11 @@ pub(super) struct Cluster<E> {
     /// Images that muster pulled, copied or built on this host.
     pub(super) managed: Arc<ManagedImages>,
     /// Copies volumes to this host.
-    pub(super) mover: Arc<Mover<E>>,
+    pub(super) mover: Arc<Mover>,
     /// Containers that are paused while another host copies their volumes.
     pub(super) pauses: Arc<PausedContainers>,
     /// Takes over projects of Docker Compose on this host.
-    pub(super) adoptions: Arc<Adoptions<E>>,
+    pub(super) adoptions: Arc<Adoptions>,
     /// Recent events.
     pub(super) events: Events,
     /// Output of removed containers.
@@ -153,12 +152,12 @@ pub(super) struct Cluster<E> {
     /// Supervises its tasks.
     pub(super) supervisor: Supervisor,
     /// The container engine.
-    pub(super) engine: Arc<E>,
+    pub(super) engine: Arc<dyn Engine>,
     /// When the agent started or joined.
     pub(super) started: Instant,
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Gives known hosts time to respond after this agent's start, because all of them count as dead until then.
     pub(super) async fn await_members(&self) {
         let are_silent = |core: &Core| {
@@ -175,7 +174,7 @@ impl<E: Engine> Cluster<E> {
     /// Returns those of `ports` that are unavailable here, each with a description of the program that uses it. Ignores
     /// containers that muster replaces.
     pub(super) fn ports_in_use(&self, ports: &[PublishedPort]) -> Vec<(PublishedPort, String)> {
-        let mut taken = network::ports_taken(ports);
+        let mut taken = muster_network::ports_taken(ports);
         taken.retain(|(port, _)| !self.adoptions.publishes((port.published, port.protocol)));
         taken
     }

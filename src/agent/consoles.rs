@@ -28,13 +28,13 @@ use super::handle::Agent;
 use super::jobs::not_found;
 use super::projects::confine;
 use super::rpc::{ExecOperation, RemoteExec};
-use crate::api::{
+use muster_api::{
     ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
     Frames, Principal, forbidden,
 };
-use crate::docker::{Console, Engine, EngineError, Program, stream_of};
-use crate::logic::core::Core;
-use crate::model::{AppName, Container, ContainerState, Hook, ProjectRole, ReplicaId, ServiceName};
+use muster_docker::{Console, EngineError, Program, stream_of};
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ContainerState, Hook, ProjectRole, ReplicaId, ServiceName};
 
 /// Capacity of channels between two tasks, in frames.
 const FRAME_QUEUE_SIZE: usize = 4;
@@ -64,7 +64,7 @@ enum StartedOperation {
 }
 
 #[async_trait]
-impl<E: Engine> Consoles for Agent<E> {
+impl Consoles for Agent {
     async fn exec(
         &self,
         asker: &Principal,
@@ -159,8 +159,8 @@ impl<E: Engine> Consoles for Agent<E> {
 }
 
 /// Refuses members for containers with access to their host.
-async fn authorize_exec<E>(
-    cluster: &Cluster<E>,
+async fn authorize_exec(
+    cluster: &Cluster,
     asker: &Principal,
     app: &AppName,
     name: &ServiceName,
@@ -170,8 +170,8 @@ async fn authorize_exec<E>(
 }
 
 /// Returns the host of a replica, and the description for logs.
-async fn find<E: Engine>(
-    cluster: &Cluster<E>,
+async fn find(
+    cluster: &Cluster,
     asker: &Principal,
     (app, service, index): (&AppName, &ServiceName, Option<u32>),
     need: RequiredState,
@@ -197,10 +197,10 @@ fn program_name(hook: &Hook) -> String {
     word[..end.unwrap_or_default()].to_owned()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     async fn open_session(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         asker: &Principal,
         (place, wish, what): (Result<ReplicaLocation, ApiError>, ExecOperation, Option<String>),
         input: Frames,
@@ -232,7 +232,7 @@ impl<E: Engine> Agent<E> {
     /// Connects a user to a program on this host.
     async fn open_local_session(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         order: &RemoteExec,
         input: Frames,
     ) -> Result<Frames, ApiError> {
@@ -244,7 +244,7 @@ impl<E: Engine> Agent<E> {
     /// Runs a session to its end, and returns its output.
     fn run_session(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         (begun, seat): (StartedOperation, OwnedSemaphorePermit),
         input: Frames,
     ) -> mpsc::Receiver<Result<Frame, ApiError>> {
@@ -279,8 +279,8 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Starts the requested operation in a replica on this host.
-async fn start_operation<E: Engine>(
-    cluster: &Cluster<E>,
+async fn start_operation(
+    cluster: &Cluster,
     order: &RemoteExec,
 ) -> Result<StartedOperation, ApiError> {
     let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::clock::Clock;
-use crate::api::ApiError;
-use crate::logic::core::{Core, Event, Now};
+use muster_api::ApiError;
+use muster_logic::core::{Core, Event, Now};
 
 /// Capacity of the core's queue. When it is full, senders wait.
 const QUEUE_SIZE: usize = 1024;

@@ -16,17 +16,16 @@ use super::audit::AuditChange;
 use super::certificates::local;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use crate::api::{
+use muster_api::{
     ApiError, Dashboard, DashboardSettings, DashboardView, ErrorKind, Link, LinkRequest, Principal,
     SessionView, StoredChanged,
 };
-use crate::dashboard::secret;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{StoredKind, StoredName};
+use muster_dashboard::secret;
+use muster_logic::core::Core;
+use muster_model::{StoredKind, StoredName};
 
 #[async_trait]
-impl<E: Engine> Dashboard for Agent<E> {
+impl Dashboard for Agent {
     async fn dashboard(&self) -> Result<DashboardView, ApiError> {
         let cluster = self.cluster()?;
         let now = cluster.core.now().wall;
@@ -101,9 +100,9 @@ impl<E: Engine> Dashboard for Agent<E> {
     }
 }
 
-async fn enable<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+async fn enable(
+    agent: &Agent,
+    cluster: &Cluster,
     served: DashboardSettings,
 ) -> Result<StoredChanged, ApiError> {
     // The rules for the name of a certificate accept IPv4 addresses, too.
@@ -124,11 +123,7 @@ async fn enable<E: Engine>(
     agent.write_stored(cluster, Settings::name(), Some(&Settings { served, epoch }), |_| true).await
 }
 
-async fn revoke<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
-    name: &str,
-) -> Result<StoredChanged, ApiError> {
+async fn revoke(agent: &Agent, cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {
     stored::end_sessions(agent, cluster, name).await?.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: format!("`{name}` has no session or link"),

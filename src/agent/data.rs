@@ -1,5 +1,5 @@
 //! Locates the volumes and host paths that an app mounts: inspects this host, and collects the results of all hosts.
-//! [`crate::logic::locate`] makes the decisions.
+//! [`muster_logic::locate`] makes the decisions.
 
 mod look;
 
@@ -14,17 +14,17 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::preview::unseal;
 use super::rpc::{Request, Response};
-use crate::api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
-use crate::docker::{Engine, VolumeInfo};
-use crate::logic::core::Core;
-use crate::logic::locate::{self, LocateError, LocateInput, Located, Note};
-use crate::logic::standby;
-use crate::logic::volumes::admission::{Admitted, admit};
-use crate::model::{
+use muster_api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
+use muster_docker::VolumeInfo;
+use muster_logic::core::Core;
+use muster_logic::locate::{self, LocateError, LocateInput, Located, Note};
+use muster_logic::standby;
+use muster_logic::volumes::admission::{Admitted, admit};
+use muster_model::{
     DataCopies, DataCopy, HostId, Intent, Reach, Revision, Role, SealedRevision, ServiceName,
     VolumeSpec,
 };
-use crate::swarm::Caller;
+use muster_swarm::Caller;
 
 /// Time limit for reading content to compare. A host has to respond within [`RPC_TIMEOUT`].
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -126,11 +126,11 @@ impl LocatedData {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Determines which hosts have the data that a revision mounts.
     pub(super) async fn find_data(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &SealedRevision,
         typed: PathOrigin,
     ) -> Result<LocatedData, ApiError> {
@@ -165,7 +165,7 @@ impl<E: Engine> Agent<E> {
     /// Queries all live hosts for volumes and paths. Omits hosts that do not respond in time or are too old.
     pub(super) async fn query_data(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         names: BTreeSet<String>,
     ) -> Result<BTreeMap<HostId, DataCopies>, ApiError> {
         let peers = cluster.core.query(live_members).await?;

@@ -8,12 +8,11 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
 use super::stored::{check_name, not_found};
-use crate::api::{ApiError, DeliveryFailure, Principal, StoredChanged};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::StoredName;
+use muster_api::{ApiError, DeliveryFailure, Principal, StoredChanged};
+use muster_logic::core::Core;
+use muster_model::StoredName;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Stores the destination that `checked` returns, and records that in the audit log.
     pub(super) async fn add_destination<T: Serialize + Sync>(
         &self,
@@ -59,8 +58,8 @@ impl<E: Engine> Agent<E> {
     /// Returns a function that finds the failures of a destination on all hosts that respond.
     pub(super) async fn delivery_failures(
         &self,
-        cluster: &Cluster<E>,
-    ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<E>, ApiError> {
+        cluster: &Cluster,
+    ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
         let here = async { Ok(cluster.failures.all()) };
         let read = |answer| match answer {
             Response::Failures(failures) => Some(failures),

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::compose::print::yaml_documents;
-use crate::docker::Offers;
-use crate::model::{Handover, HostDevice};
+use muster_compose::print::yaml_documents;
+use muster_docker::Offers;
+use muster_model::{Handover, HostDevice};
 
 /// Folder of NVIDIA's driver, with a subfolder per GPU named by PCI address.
 const NVIDIA_FOLDER: &str = "proc/driver/nvidia/gpus";

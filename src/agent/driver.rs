@@ -20,25 +20,24 @@ use super::observer::ObserverHandle;
 use super::probes::Prober;
 use super::progress::Progress;
 use super::rpc::encode;
-use crate::docker::Engine;
-use crate::logic::core::{Core, Effect, Event};
-use crate::logic::host_autoscaler::{ProviderRequest, Reply};
-use crate::logic::operation::{Failure, Operation, OperationId};
-use crate::logic::quarantine::{self, Suspect, attempt};
-use crate::model::{HostId, NameTable, NetworkIntent, StoreWrite};
-use crate::supervisor::Supervisor;
-use crate::swarm::{Durability, Store, Transport, tcp_probe};
+use muster_logic::core::{Core, Effect, Event};
+use muster_logic::host_autoscaler::{ProviderRequest, Reply};
+use muster_logic::operation::{Failure, Operation, OperationId};
+use muster_logic::quarantine::{self, Suspect, attempt};
+use muster_model::{HostId, NameTable, NetworkIntent, StoreWrite};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Durability, Store, Transport, tcp_probe};
 
 /// Maximum time that the start of a container waits for the first firewall rules.
 const FIREWALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The components that execute the core's effects.
 #[derive(Debug)]
-pub(super) struct EffectHandlers<E> {
+pub(super) struct EffectHandlers {
     /// Executes operations.
-    pub(super) executor: Arc<Executor<E>>,
+    pub(super) executor: Arc<Executor>,
     /// Probes replicas.
-    pub(super) prober: Arc<Prober<E>>,
+    pub(super) prober: Arc<Prober>,
     /// Observes the engine.
     pub(super) observer: ObserverHandle,
     /// Sends messages.
@@ -63,12 +62,12 @@ pub(super) struct EffectHandlers<E> {
 
 /// Starts the task that owns the core. Records are written to `store`, `reporter` records events, and `end` is set if
 /// the core panics. After a panic, the next core [is more cautious](quarantine::handle).
-pub(super) fn start<E: Engine>(
+pub(super) fn start(
     core: Core,
     clock: Clock,
     store: Store,
     reporter: Reporter,
-    hands: EffectHandlers<E>,
+    hands: EffectHandlers,
     (end, is_wary): (watch::Sender<Option<ExitReason>>, bool),
 ) -> CoreHandle {
     let (handle, inbox) = CoreHandle::new(clock);
@@ -108,13 +107,13 @@ async fn report_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) 
 }
 
 /// Executes effects on behalf of the core.
-struct EffectDispatcher<E> {
-    hands: EffectHandlers<E>,
+struct EffectDispatcher {
+    hands: EffectHandlers,
     core: CoreHandle,
     writable: watch::Sender<bool>,
 }
 
-impl<E: Engine> EffectSink for EffectDispatcher<E> {
+impl EffectSink for EffectDispatcher {
     fn carry_out(&self, effect: Effect) {
         self.hands.dispatch(effect, &self.core);
     }
@@ -168,11 +167,12 @@ impl Driver {
 
 impl Disk for Store {
     fn write(&self, writes: &[StoreWrite], durability: Durability) -> Result<(), String> {
-        Store::write(self, writes, durability).map_err(|error| crate::telemetry::chain(&error))
+        Store::write(self, writes, durability)
+            .map_err(|error| muster_runtime::telemetry::chain(&error))
     }
 }
 
-impl<E: Engine> EffectHandlers<E> {
+impl EffectHandlers {
     fn dispatch(&self, effect: Effect, core: &CoreHandle) {
         match effect {
             Effect::Send { to, address, message } => {

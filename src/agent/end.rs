@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tokio::sync::watch;
 
-use crate::logic::quarantine::Suspect;
+use muster_logic::quarantine::Suspect;
 
 /// Why an agent stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use self::watcher::Watcher;
 use super::rpc::write_line;
-use crate::api::{ApiError, ClusterEvent, EventsQuery, FollowItem, HostNote};
-use crate::logic::core::Core;
-use crate::model::WallSeconds;
+use muster_api::{ApiError, ClusterEvent, EventsQuery, FollowItem, HostNote};
+use muster_logic::core::Core;
+use muster_model::WallSeconds;
 
 /// Number of events to keep: a busy day of a small cluster, in about 300 KB.
 const HISTORY_SIZE: usize = 1_000;

@@ -18,14 +18,13 @@ use super::shares::{check_restart, check_start};
 use super::standby::takeover;
 use super::volumes::aside::set_aside;
 use super::volumes::{Mover, await_release};
-use crate::docker::{
-    CreateContainer, CreateNetwork, CreateVolume, Engine, EngineError, Exec, ExecEnd,
-};
-use crate::logic::core::Core;
-use crate::logic::operation::{Failure, Operation, RunReplica};
-use crate::logic::plan::runs::is_run_name;
-use crate::logic::vertical;
-use crate::model::{Hook, Phase, PreStopHooks, Resize};
+use muster_docker::dynamic::Engine;
+use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, EngineError, Exec, ExecEnd};
+use muster_logic::core::Core;
+use muster_logic::operation::{Failure, Operation, RunReplica};
+use muster_logic::plan::runs::is_run_name;
+use muster_logic::vertical;
+use muster_model::{Hook, Phase, PreStopHooks, Resize};
 
 /// Timeout of a `post_start` hook. Longer work does not belong into the startup.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -35,15 +34,15 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Dependencies of operations.
 #[derive(Debug)]
-pub(super) struct Executor<E> {
+pub(super) struct Executor {
     /// The container engine.
-    pub(super) engine: Arc<E>,
+    pub(super) engine: Arc<dyn Engine>,
     /// Fetches images.
     pub(super) images: ImageFetcher,
     /// Copies volumes from other hosts.
-    pub(super) mover: Arc<Mover<E>>,
+    pub(super) mover: Arc<Mover>,
     /// Projects of Docker Compose whose containers muster replaces.
-    pub(super) adoptions: Arc<Adoptions<E>>,
+    pub(super) adoptions: Arc<Adoptions>,
     /// Reports the state of the engine to the core.
     pub(super) observer: ObserverHandle,
     /// Keeps the output of removed containers.
@@ -52,7 +51,7 @@ pub(super) struct Executor<E> {
     pub(super) cluster: String,
 }
 
-impl<E: Engine> Executor<E> {
+impl Executor {
     /// Executes an operation and reports each phase to `progress`.
     ///
     /// # Errors
@@ -101,7 +100,7 @@ impl<E: Engine> Executor<E> {
             }
             Operation::Remove { container, farewell } => {
                 self.run_pre_stop(&container, farewell).await;
-                self.engine.stop(&container).await?;
+                self.engine.stop_within(&container, None).await?;
                 self.save_logs(&container, &progress.core).await;
                 self.engine.remove(&container).await.map_err(Failure::from)
             }
@@ -155,7 +154,7 @@ impl<E: Engine> Executor<E> {
                 return Ok(());
             }
             let Some(reason) = failure_reason(result) else { continue };
-            self.engine.stop(container).await?;
+            self.engine.stop_within(container, None).await?;
             let which = if count > 1 { format!(" {}", index + 1) } else { String::new() };
             return Err(Failure::from(format!("post_start{which} {reason}")));
         }

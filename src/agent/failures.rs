@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::model::StoredName;
+use muster_model::StoredName;
 
 /// First and longest pause before another attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::StoredKind;
+    use muster_model::StoredKind;
 
     #[test]
     fn backoff_doubles_up_to_a_minute_and_resets_on_success() {

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 
 use super::rpc::decode;
-use crate::api::console::decode_frames;
-use crate::api::{ApiError, Frame};
-use crate::logic::Message;
-use crate::logic::core::{Core, Effect, Event, Now, Start};
-use crate::logic::operation::Observation;
-use crate::model::{Capacity, HostFacts, HostId, Moment, WallSeconds};
-use crate::swarm::store::Saved;
-use crate::swarm::store::fake::FakeFiles;
-use crate::swarm::store::journal::Journal;
-use crate::swarm::{Encryption, Token};
+use muster_api::console::decode_frames;
+use muster_api::{ApiError, Frame};
+use muster_logic::Message;
+use muster_logic::core::{Core, Effect, Event, Now, Start};
+use muster_logic::operation::Observation;
+use muster_model::{Capacity, HostFacts, HostId, Moment, WallSeconds};
+use muster_swarm::store::Saved;
+use muster_swarm::store::fake::FakeFiles;
+use muster_swarm::store::journal::Journal;
+use muster_swarm::{Encryption, Token};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

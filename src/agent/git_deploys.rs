@@ -32,25 +32,24 @@ use super::clock::wall_millis;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
-use crate::api::{
+use muster_api::{
     ApiError, ApproveCommit, ErrorKind, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView,
     Principal, StoredChanged, short_commit,
 };
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{AppName, HostId, StoredName};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{AppName, HostId, StoredName};
 
 /// Timeout for asking a host when it last checked its repositories. The status is useful without that.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts polling.
-pub(super) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+pub(super) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "git", rounds::run);
 }
 
 #[async_trait]
-impl<E: Engine> GitDeploys for Agent<E> {
+impl GitDeploys for Agent {
     async fn git_sources(&self) -> Result<Vec<GitView>, ApiError> {
         self.git_views(|state| Ok(records::all(state))).await
     }
@@ -178,11 +177,11 @@ impl<E: Engine> GitDeploys for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Removes a stored object, if it exists.
     async fn remove_part(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         name: StoredName,
     ) -> Result<StoredChanged, ApiError> {
         let asked = name.clone();

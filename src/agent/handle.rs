@@ -15,24 +15,24 @@ use super::end::ExitReason;
 use super::git_deploys::local::PollerState;
 use super::images::registry::RegistryCache;
 use super::panics::Panics;
-use crate::api::{ApiError, ErrorKind};
-use crate::config::AgentConfig;
-use crate::docker::Engine;
-use crate::supervisor::Supervisor;
-use crate::swarm::{Audit, Encryption};
+use muster_api::{ApiError, ErrorKind};
+use muster_docker::dynamic::Engine;
+use muster_runtime::config::AgentConfig;
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Audit, Encryption};
 
 /// Maximum number of concurrent disk inspections. One on an unreachable file server may never end.
 const INSPECTIONS_MAX: usize = 4;
 
 /// The agent. Clones refer to the same agent.
-#[derive(Debug)]
-pub struct Agent<E> {
+#[derive(Debug, Clone)]
+pub struct Agent {
     /// Its configuration.
     pub(super) config: AgentConfig,
     /// Encrypts its state on disk. Set when it resumes.
     pub(super) encryption: Arc<OnceLock<Encryption>>,
     /// The container engine.
-    pub(super) engine: Arc<E>,
+    pub(super) engine: Arc<dyn Engine>,
     /// Supervises its tasks.
     pub(super) supervisor: Supervisor,
     /// The audit log.
@@ -50,7 +50,7 @@ pub struct Agent<E> {
     /// Start time in seconds since 1970.
     pub(super) started: f64,
     /// Its cluster, including one from which it was removed.
-    pub(super) cluster: watch::Sender<Option<Arc<Cluster<E>>>>,
+    pub(super) cluster: watch::Sender<Option<Arc<Cluster>>>,
     /// Set when the agent has to restart, with the reason.
     pub(super) end: watch::Sender<Option<ExitReason>>,
     /// Panics of the core since the process started.
@@ -59,31 +59,9 @@ pub struct Agent<E> {
     pub(super) setting_up: Arc<Semaphore>,
 }
 
-impl<E> Clone for Agent<E> {
-    fn clone(&self) -> Self {
-        Self {
-            config: self.config.clone(),
-            encryption: Arc::clone(&self.encryption),
-            engine: Arc::clone(&self.engine),
-            supervisor: self.supervisor.clone(),
-            audit: self.audit.clone(),
-            refusals: Arc::clone(&self.refusals),
-            seats: Arc::clone(&self.seats),
-            looks: Arc::clone(&self.looks),
-            lookups: Arc::clone(&self.lookups),
-            git: Arc::clone(&self.git),
-            started: self.started,
-            cluster: self.cluster.clone(),
-            end: self.end.clone(),
-            panics: self.panics.clone(),
-            setting_up: Arc::clone(&self.setting_up),
-        }
-    }
-}
-
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Creates an agent that belongs to no cluster yet.
-    pub fn new(config: AgentConfig, engine: Arc<E>, supervisor: Supervisor) -> Self {
+    pub fn new(config: AgentConfig, engine: Arc<dyn Engine>, supervisor: Supervisor) -> Self {
         let (cluster, _) = watch::channel(None);
         let (audit, setting_up) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
         let (refusals, seats) = (Arc::default(), Arc::default());
@@ -120,7 +98,7 @@ impl<E: Engine> Agent<E> {
         self.encryption.get().expect("the agent resumes before it accepts requests")
     }
 
-    pub(super) fn cluster(&self) -> Result<Arc<Cluster<E>>, ApiError> {
+    pub(super) fn cluster(&self) -> Result<Arc<Cluster>, ApiError> {
         let cluster = self.cluster.borrow().clone().ok_or_else(|| ApiError {
             kind: ErrorKind::NotInCluster,
             message: "this host belongs to no cluster".to_owned(),

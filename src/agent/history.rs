@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::api::{ApiError, Difference, ErrorKind, RevisionView};
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{
+use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{
     AppName, Intent, Job, Revision, RevisionId, SealedRevision, ServiceName, sha256_hex,
 };
 
@@ -213,7 +213,7 @@ fn redact(value: &str) -> &str {
 }
 
 /// Returns a deployment as keys and values, with keys similar to a Compose file.
-fn flatten_deployment(deployment: &crate::model::Deployment) -> KeyValues {
+fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
     let mut value = serde_json::to_value(deployment).unwrap_or_default();
     if let Value::Object(all) = &mut value {
         // Rollout state is not part of the user's configuration.
@@ -310,8 +310,8 @@ fn flatten(path: String, value: &Value, into: &mut KeyValues) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{app, deployment, host, revision};
-    use crate::model::{FileSpec, Held, Hold, Replicas};
+    use muster_logic::testing::{app, deployment, host, revision};
+    use muster_model::{FileSpec, Held, Hold, Replicas};
 
     fn state(revisions: &[Revision]) -> State {
         let mut state = State::new(host(1), 1, Vec::new(), Vec::new());

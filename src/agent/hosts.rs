@@ -6,25 +6,24 @@ use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::{preview, views};
-use crate::api::{
+use muster_api::{
     Action, ApiError, Change, ErrorKind, HostChange, HostChanged, HostDetail, HostPlan,
     PinnedReplica, did_you_mean,
 };
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::drain::{DrainOutcome, drain_outcomes};
-use crate::logic::plan::plan;
-use crate::logic::view::{ClusterView, HostView};
-use crate::model::{
+use muster_logic::core::{Core, Event};
+use muster_logic::drain::{DrainOutcome, drain_outcomes};
+use muster_logic::plan::plan;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{
     Availability, HostId, HostWanted, Liveness, ReplicaId, WallSeconds, declared_resource,
 };
-use crate::swarm::Actor;
+use muster_swarm::Actor;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Writes the desired state of a host to the disk of this host and another one.
     pub(super) async fn handle_host_change(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         by: &Actor,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
@@ -39,7 +38,7 @@ impl<E: Engine> Agent<E> {
 
     async fn apply_host_change(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         change: HostChange,
     ) -> Result<HostChanged, ApiError> {
         let asked = change.clone();

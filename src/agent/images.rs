@@ -21,11 +21,11 @@ use self::rate::RateLimit;
 pub(super) use self::transfer::serve;
 use self::transfer::{Counter, Receiver, Source};
 use super::progress::Progress;
-use crate::docker::Engine;
-use crate::logic::operation::Failure;
-use crate::model::{HostId, PullPolicy, RegistryLogin, normal_reference, platform_fits};
-use crate::supervisor::Supervisor;
-use crate::swarm::{Path, Route, Transport};
+use muster_docker::dynamic::Engine;
+use muster_logic::operation::Failure;
+use muster_model::{HostId, PullPolicy, RegistryLogin, normal_reference, platform_fits};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Path, Route, Transport};
 
 /// Capacity of the request queue. Each starting replica sends one request.
 const QUEUE_SIZE: usize = 256;
@@ -62,8 +62,8 @@ pub(super) struct ImageFetcher {
 
 impl ImageFetcher {
     /// Starts the task that fetches images.
-    pub(super) fn start<E: Engine>(
-        engine: Arc<E>,
+    pub(super) fn start(
+        engine: Arc<dyn Engine>,
         transport: Transport,
         managed: Arc<ManagedImages>,
         limit: RateLimit,
@@ -118,8 +118,8 @@ fn lock(counters: &Counters) -> MutexGuard<'_, BTreeMap<String, Arc<Counter>>> {
     counters.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Worker<E> {
-    engine: Arc<E>,
+struct Worker {
+    engine: Arc<dyn Engine>,
     transport: Transport,
     managed: Arc<ManagedImages>,
     limit: RateLimit,
@@ -134,7 +134,7 @@ enum Step {
     Done(String, Result<(), Failure>),
 }
 
-impl<E: Engine> Worker<E> {
+impl Worker {
     async fn run(self, mut inbox: mpsc::Receiver<(ImageRequest, Reply)>) {
         let (done, mut results) = mpsc::channel(QUEUE_SIZE);
         let mut waiting: BTreeMap<String, Vec<Reply>> = BTreeMap::new();
@@ -209,8 +209,8 @@ fn nearest_first<'s>(
     sorted
 }
 
-async fn obtain<E: Engine>(
-    engine: &E,
+async fn obtain(
+    engine: &dyn Engine,
     FetchContext { transport, managed, counter, limit }: &FetchContext<'_>,
     platform: &OnceCell<String>,
     request: &ImageRequest,

@@ -8,23 +8,22 @@ use super::admission;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::decode;
-use crate::api::server::OperatorServer;
-use crate::docker::Engine;
-use crate::logic::core::Event;
-use crate::logic::quarantine::attempt;
-use crate::swarm::{Incoming, Tunnel};
+use muster_api::server::OperatorServer;
+use muster_logic::core::Event;
+use muster_logic::quarantine::attempt;
+use muster_swarm::{Incoming, Tunnel};
 
 /// Processes incoming data.
-pub(super) struct Inbox<E> {
+pub(super) struct Inbox {
     /// Answers requests.
-    pub(super) agent: Agent<E>,
+    pub(super) agent: Agent,
     /// The cluster of this host.
-    pub(super) cluster: Arc<Cluster<E>>,
+    pub(super) cluster: Arc<Cluster>,
     /// Channel to the overlay network.
     pub(super) tunnel: mpsc::Sender<Tunnel>,
 }
 
-impl<E: Engine> Inbox<E> {
+impl Inbox {
     /// Runs until the agent stops.
     pub(super) async fn run(self, mut incoming: mpsc::Receiver<Incoming>) {
         let calls = OperatorServer::new(Arc::new(self.agent.clone()), &self.cluster.supervisor);

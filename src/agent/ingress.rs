@@ -16,16 +16,16 @@ use tokio::time::{interval, sleep, timeout};
 use self::process::Process;
 pub(super) use self::process::{socket, web_port};
 use super::core_handle::CoreHandle;
-use crate::api::SiteView;
-use crate::ingress::control::{ControlCommand, frame};
-use crate::ingress::report::{Report, SiteReport};
-use crate::logic::core::Event;
-use crate::logic::proxies::{explanation, is_from_labels};
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_api::SiteView;
+use muster_ingress::control::{ControlCommand, frame};
+use muster_ingress::report::{Report, SiteReport};
+use muster_logic::core::Event;
+use muster_logic::proxies::{explanation, is_from_labels};
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, Sites, WEB_PORTS,
 };
-use crate::supervisor::Supervisor;
+use muster_runtime::supervisor::Supervisor;
 
 /// Maximum time until the ingress has applied a change.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

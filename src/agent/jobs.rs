@@ -11,17 +11,16 @@ use super::handle::Agent;
 use super::projects::{confine, limits};
 use super::submit::check_extras;
 use super::views::too_old;
-use crate::api::edits::check_running;
-use crate::api::{
+use muster_api::edits::check_running;
+use muster_api::{
     ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
     SkippedRunView, StartRun, one_of,
 };
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::plan::runs::{OPEN_MAX, run_name};
-use crate::logic::state::State;
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_logic::core::{Core, Event};
+use muster_logic::plan::runs::{OPEN_MAX, run_name};
+use muster_logic::state::State;
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunAction, RunRequest, Runs,
     SealedRevision, ServiceName, Variant,
 };
@@ -32,7 +31,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[async_trait]
-impl<E: Engine> Jobs for Agent<E> {
+impl Jobs for Agent {
     async fn jobs(&self, app: &AppName) -> Result<Vec<JobView>, ApiError> {
         let app = app.clone();
         self.cluster()?.core.query(move |core| jobs(core, &app)).await?
@@ -49,11 +48,11 @@ impl<E: Engine> Jobs for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Starts a run of a job, or a one-off container of a service.
     async fn handle_start_run(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
@@ -67,7 +66,7 @@ impl<E: Engine> Agent<E> {
 
     async fn submit_run(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         request: StartRun,
     ) -> Result<RunName, ApiError> {
@@ -120,7 +119,7 @@ impl<E: Engine> Agent<E> {
     /// Stops and deletes a run.
     async fn handle_delete_run(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         request: ForgetRun,
     ) -> Result<RunName, ApiError> {
@@ -146,7 +145,7 @@ impl<E: Engine> Agent<E> {
     /// number.
     async fn call_coordinator(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         app: &AppName,
         wish: RunAction,

@@ -10,9 +10,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{StreamHeader, encode};
-use crate::docker::Engine;
-use crate::model::HostId;
-use crate::swarm::{MESSAGE_MAX, RecvStream, SendStream, Transport, TransportError};
+use muster_model::HostId;
+use muster_swarm::{MESSAGE_MAX, RecvStream, SendStream, Transport, TransportError};
 
 /// Maximum size of a request in bytes: twice what the API accepts from users.
 const REQUEST_MAX: u64 = 128 * 1024 * 1024;
@@ -59,11 +58,11 @@ async fn read(stream: RecvStream, max: u64) -> std::io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Answers a request received on a stream.
     pub(super) async fn serve_request(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         from: HostId,
         (mut send, receive): (SendStream, RecvStream),
     ) {

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::logic::core::Effect;
-use crate::logic::unwritten::Unwritten;
-use crate::model::{HostId, StoreWrite};
-use crate::supervisor::Supervisor;
-use crate::swarm::Durability;
+use muster_logic::core::Effect;
+use muster_logic::unwritten::Unwritten;
+use muster_model::{HostId, StoreWrite};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::Durability;
 
 /// Maximum number of events whose effects wait for the disk. Beyond that, the core waits too.
 const QUEUE_SIZE: usize = 256;
@@ -228,9 +228,9 @@ mod tests {
     use std::sync::Condvar;
 
     use super::*;
-    use crate::logic::host_autoscaler::{ProviderRequest, Verb};
-    use crate::logic::{Delta, Message, Probe, ProbeKind};
-    use crate::model::{Record, RecordBody, RecordKey, Version};
+    use muster_logic::host_autoscaler::{ProviderRequest, Verb};
+    use muster_logic::{Delta, Message, Probe, ProbeKind};
+    use muster_model::{Record, RecordBody, RecordKey, Version};
 
     /// A disk whose writes only complete when the test allows it.
     #[derive(Default)]

@@ -9,13 +9,12 @@ use super::audit::AuditChange;
 use super::cluster::{Cluster, PEER_POLL_INTERVAL};
 use super::handle::{Agent, with_short_timeout};
 use super::setup;
-use crate::api::{ApiError, LeaveRequest, LeaveResponse, Status};
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::model::{AppName, Intent};
-use crate::swarm::Actor;
+use muster_api::{ApiError, LeaveRequest, LeaveResponse, Status};
+use muster_logic::core::{Core, Event};
+use muster_model::{AppName, Intent};
+use muster_swarm::Actor;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Resumes the membership stored on this host's disk, if any.
     ///
     /// # Errors
@@ -33,9 +32,9 @@ impl<E: Engine> Agent<E> {
     /// Runs a background task, and restarts it after a failure. It may only end once this host has been removed.
     pub(super) fn keep_running<F: Future<Output = ()> + Send + 'static>(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         name: &'static str,
-        task: impl Fn(Self, Arc<Cluster<E>>) -> F + Send + 'static,
+        task: impl Fn(Self, Arc<Cluster>) -> F + Send + 'static,
     ) {
         let (agent, own) = (self.clone(), Arc::clone(cluster));
         cluster.supervisor.keep_running(name, move || {
@@ -74,7 +73,7 @@ impl<E: Engine> Agent<E> {
     pub(super) async fn enter_cluster(
         &self,
         what: &str,
-        make: impl Future<Output = Result<Arc<Cluster<E>>, ApiError>>,
+        make: impl Future<Output = Result<Arc<Cluster>, ApiError>>,
         meeting: Duration,
     ) -> Result<Status, ApiError> {
         let _one = self.setting_up.try_acquire().map_err(|_| busy())?;
@@ -100,7 +99,7 @@ impl<E: Engine> Agent<E> {
         self.local_status().await
     }
 
-    async fn audit_membership(&self, what: &str, made: &Result<Arc<Cluster<E>>, ApiError>) {
+    async fn audit_membership(&self, what: &str, made: &Result<Arc<Cluster>, ApiError>) {
         let new = made.as_ref().map(|cluster| cluster.identity.cluster().to_owned());
         let (what, new) = (what.to_owned(), new.unwrap_or_default());
         self.audit_change(

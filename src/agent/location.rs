@@ -12,15 +12,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::cluster::{Cluster, Settings};
-use crate::config::AgentConfig;
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::location::{Addresses, anchor};
-use crate::model::{
+use muster_logic::core::{Core, Event};
+use muster_logic::location::{Addresses, anchor};
+use muster_model::{
     Contact, HostFacts, HostId, Liveness, Location, NetworkIntent, Overlay, Record,
 };
-use crate::network;
-use crate::swarm::{Path, Transport};
+use muster_runtime::config::AgentConfig;
+use muster_swarm::{Path, Transport};
 
 /// Interval between checks of this host's addresses.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -92,8 +90,8 @@ pub(super) fn unchecked(settings: &Settings, facts: &HostFacts) -> Addresses {
 }
 
 /// Starts the tasks. `facts` are those that the core started with.
-pub(super) fn start<E: Engine>(
-    cluster: &Arc<Cluster<E>>,
+pub(super) fn start(
+    cluster: &Arc<Cluster>,
     config: &AgentConfig,
     intents: watch::Receiver<Option<NetworkIntent>>,
     facts: &HostFacts,
@@ -120,8 +118,8 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_essential("location", locator.run(intents));
 }
 
-struct Locator<E> {
-    cluster: Arc<Cluster<E>>,
+struct Locator {
+    cluster: Arc<Cluster>,
     listen: SocketAddr,
     /// What the core knows.
     told: (SocketAddr, Location),
@@ -131,7 +129,7 @@ struct Locator<E> {
     silent_since: BTreeMap<HostId, Instant>,
 }
 
-impl<E: Engine> Locator<E> {
+impl Locator {
     async fn run(mut self, mut intents: watch::Receiver<Option<NetworkIntent>>) {
         let mut paths = self.cluster.transport.paths().changes();
         let mut addresses = self.cluster.addresses.subscribe();
@@ -193,7 +191,7 @@ impl<E: Engine> Locator<E> {
     async fn check_addresses(&self, paths: &BTreeMap<HostId, Path>) -> Addresses {
         let listen = self.listen;
         let local = match listen.ip().is_unspecified() {
-            true => network::local_addresses(self.cluster.settings.pool).await,
+            true => muster_network::local_addresses(self.cluster.settings.pool).await,
             false => Ok([listen.ip()].into()),
         };
         let local = local.inspect_err(|error| tracing::debug!(%error, "no addresses")).ok();

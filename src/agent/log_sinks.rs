@@ -15,13 +15,12 @@ use self::sink::{Sink, Target};
 use super::destinations::check_local;
 use super::handle::Agent;
 use super::stored::managed::read_all;
-use crate::api::{AddLogSink, ApiError, LogLine, LogSinkView, LogSinks, Principal, StoredChanged};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{LogSink, ReplicaId, StoredKind, StoredName};
+use muster_api::{AddLogSink, ApiError, LogLine, LogSinkView, LogSinks, Principal, StoredChanged};
+use muster_logic::core::Core;
+use muster_model::{LogSink, ReplicaId, StoredKind, StoredName};
 
 #[async_trait]
-impl<E: Engine> LogSinks for Agent<E> {
+impl LogSinks for Agent {
     async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ApiError> {
         let cluster = self.cluster()?;
         let sinks = cluster.core.query(|core| read_all(core.state(), StoredKind::Sink)).await?;

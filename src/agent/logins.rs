@@ -4,10 +4,10 @@ use data_encoding::BASE64;
 
 use super::core_handle::CoreHandle;
 use super::handle::Agent;
-use crate::api::{ApiError, StoreRequest};
-use crate::docker::{Engine, EngineError};
-use crate::logic::state::State;
-use crate::model::{RegistryLogin, StoredKind, StoredName, registry_of_image};
+use muster_api::{ApiError, StoreRequest};
+use muster_docker::EngineError;
+use muster_logic::state::State;
+use muster_model::{RegistryLogin, StoredKind, StoredName, registry_of_image};
 
 /// Returns the login for the registry of an image.
 pub(super) async fn login(core: &CoreHandle, reference: &str) -> Option<RegistryLogin> {
@@ -31,7 +31,7 @@ fn decode(content: &str) -> Option<RegistryLogin> {
     serde_json::from_slice(&BASE64.decode(content.as_bytes()).ok()?).ok()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Checks with the registry whether it accepts a login that is to be stored.
     pub(super) async fn check_login(&self, request: &StoreRequest) -> Result<(), ApiError> {
         let registry = &request.name.name;

@@ -18,19 +18,19 @@ use self::container::{POLL_INTERVAL, Reader, short_id};
 use super::cluster::Cluster;
 use super::core_handle::CoreHandle;
 use super::rpc::write_line;
-use crate::api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{AppName, Container, ReplicaId};
-use crate::supervisor::Supervisor;
+use muster_api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
+use muster_docker::dynamic::Engine;
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ReplicaId};
+use muster_runtime::supervisor::Supervisor;
 
 /// Streams the requested lines of this host's containers, or of its access logs.
 ///
 /// # Errors
 ///
 /// If the pattern is invalid.
-pub(super) fn local<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) fn local(
+    cluster: &Cluster,
     query: LogsQuery,
 ) -> Result<mpsc::Receiver<LogLine>, ApiError> {
     let grep = Grep::of(&query).map_err(ApiError::user)?;
@@ -61,8 +61,8 @@ pub(super) fn local<E: Engine>(
 }
 
 /// Streams the logs of `apps`, or of all apps if it is empty. Ignores `query.app`.
-pub(super) fn stream_apps<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) fn stream_apps(
+    cluster: &Cluster,
     apps: BTreeSet<AppName>,
     query: LogsQuery,
 ) -> mpsc::Receiver<LogLine> {
@@ -86,7 +86,7 @@ pub(super) fn stream_apps<E: Engine>(
 /// # Errors
 ///
 /// If the agent is stopping.
-pub(super) async fn containers<E>(cluster: &Cluster<E>) -> Result<BTreeSet<String>, ApiError> {
+pub(super) async fn containers(cluster: &Cluster) -> Result<BTreeSet<String>, ApiError> {
     let existing = cluster.core.query(existing).await?;
     let existing = existing.iter().map(|one| short_id(&one.id).to_owned());
     let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
@@ -98,8 +98,8 @@ fn existing(core: &Core) -> Vec<Container> {
     seen.containers.iter().chain(&seen.steps).cloned().collect()
 }
 
-struct Follower<E> {
-    engine: Arc<E>,
+struct Follower {
+    engine: Arc<dyn Engine>,
     core: CoreHandle,
     archive: Archive,
     host: String,
@@ -109,7 +109,7 @@ struct Follower<E> {
     supervisor: Supervisor,
 }
 
-impl<E: Engine> Follower<E> {
+impl Follower {
     /// Reads existing lines and, with `follow`, new ones, including those of containers created later.
     async fn run(self) {
         let mut reading = BTreeSet::new();

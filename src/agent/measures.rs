@@ -10,17 +10,16 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::core_handle::CoreHandle;
-use crate::api::{HostStats, ReplicaStats, ServiceConnections};
-use crate::docker::Engine;
-use crate::logic::addresses::service_range;
-use crate::logic::core::Core;
-use crate::logic::recommender::Observed;
-use crate::logic::usage::{AddressKind, AddressOwners, History, Tally};
-use crate::model::{
+use muster_api::{HostStats, ReplicaStats, ServiceConnections};
+use muster_docker::dynamic::Engine;
+use muster_logic::core::Core;
+use muster_logic::recommender::Observed;
+use muster_logic::usage::{AddressKind, AddressOwners, History, Tally};
+use muster_model::addresses::service_range;
+use muster_model::{
     AppName, Container, ContainerState, Moment, Peak, ReplicaId, ServiceName, Usage,
 };
-use crate::network;
-use crate::supervisor::Supervisor;
+use muster_runtime::supervisor::Supervisor;
 
 /// Interval between periodic measurements. Each costs the daemon a few milliseconds per container. Requests return the
 /// average since the last one.
@@ -75,8 +74,8 @@ struct TrackedContainer {
 
 impl UsageMonitor {
     /// Starts to measure.
-    pub(super) fn start<E: Engine>(
-        engine: Arc<E>,
+    pub(super) fn start(
+        engine: Arc<dyn Engine>,
         core: CoreHandle,
         supervisor: &Supervisor,
     ) -> Self {
@@ -178,13 +177,13 @@ impl TrackedContainer {
     }
 }
 
-struct Sampler<E> {
-    engine: Arc<E>,
+struct Sampler {
+    engine: Arc<dyn Engine>,
     core: CoreHandle,
     kept: Arc<Mutex<UsageState>>,
 }
 
-impl<E: Engine> Sampler<E> {
+impl Sampler {
     async fn run(self, mut inbox: mpsc::Receiver<oneshot::Sender<()>>) {
         let mut next = Instant::now();
         loop {
@@ -216,7 +215,7 @@ impl<E: Engine> Sampler<E> {
             return;
         };
         // Count connections first, as new ones arrive while containers are measured.
-        let counted = tokio::task::spawn_blocking(network::connection_counts).await;
+        let counted = tokio::task::spawn_blocking(muster_network::connection_counts).await;
         let counted_at = self.core.now().moment;
         let measured: Vec<(Container, Moment, Usage)> = stream::iter(running.iter().cloned())
             .map(|container| self.measure(container))

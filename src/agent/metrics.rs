@@ -20,12 +20,11 @@ use super::cluster::Cluster;
 use super::counts::MessageCounter;
 use super::handle::Agent;
 use super::{certificates as web, views, volume_backups};
-use crate::api::{ApiError, HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
-use crate::docker::Engine;
-use crate::ingress::report::Report;
-use crate::logic::core::Core;
-use crate::model::{AppName, Liveness, ReplicaId, WallSeconds};
-use crate::overlay::{PeerState, Tunnels};
+use muster_api::{ApiError, HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
+use muster_ingress::report::Report;
+use muster_logic::core::Core;
+use muster_model::{AppName, Liveness, ReplicaId, WallSeconds};
+use muster_network::overlay::{PeerState, Tunnels};
 
 /// Labels of a sample.
 type Labels<'a> = [(&'a str, &'a str)];
@@ -76,16 +75,13 @@ struct CoreSnapshot {
     n_state_problems: usize,
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the metrics in the Prometheus text format.
     ///
     /// # Errors
     ///
     /// When the agent is stopping.
-    pub(super) async fn metrics_text(
-        &self,
-        cluster: Option<&Cluster<E>>,
-    ) -> Result<String, ApiError> {
+    pub(super) async fn metrics_text(&self, cluster: Option<&Cluster>) -> Result<String, ApiError> {
         let (memory, files) = process_usage();
         let member = match cluster {
             Some(cluster) => Some(self.member_snapshot(cluster).await?),
@@ -94,7 +90,7 @@ impl<E: Engine> Agent<E> {
         Ok(render(&Snapshot { started: self.started, memory, files, member }))
     }
 
-    async fn member_snapshot(&self, cluster: &Cluster<E>) -> Result<MemberSnapshot, ApiError> {
+    async fn member_snapshot(&self, cluster: &Cluster) -> Result<MemberSnapshot, ApiError> {
         let (name, wall) = (cluster.settings.name.clone(), cluster.core.now().wall);
         let names = |core: &Core| -> BTreeMap<_, String> {
             let view = core.view();

@@ -1,9 +1,9 @@
 //! Converts the agent's state into the API's view of networks. Pure.
 
-use crate::api::{NetworkReplica, NetworkService, NetworkView};
-use crate::logic::core::Core;
-use crate::logic::view::ClusterView;
-use crate::model::{AppName, Attachment, Intent, NetworkName, Plan, SealedRevision, ServiceName};
+use muster_api::{NetworkReplica, NetworkService, NetworkView};
+use muster_logic::core::Core;
+use muster_logic::view::ClusterView;
+use muster_model::{AppName, Attachment, Intent, NetworkName, Plan, SealedRevision, ServiceName};
 
 /// Returns every network of every running app, by app and name.
 pub(super) fn networks(core: &Core) -> Vec<NetworkView> {

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::docker::{Engine, Exec};
-use crate::model::{Aggregate, Fetched, Hook, HttpUrl, ScaleMetric};
+use muster_docker::Exec;
+use muster_docker::dynamic::Engine;
+use muster_model::{Aggregate, Fetched, Hook, HttpUrl, ScaleMetric};
 
 /// Timeout per metric, so that a hanging page does not delay the others.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,7 +40,7 @@ pub(super) enum Source {
 }
 
 /// Fetches the value of a metric.
-pub(super) async fn fetch<E: Engine>(engine: &E, metric: &ScaleMetric, source: &Source) -> Fetched {
+pub(super) async fn fetch(engine: &dyn Engine, metric: &ScaleMetric, source: &Source) -> Fetched {
     let number = match source {
         Source::Nowhere(reason) => Err(reason.clone()),
         Source::Command { container, command } => run(engine, container, command).await,
@@ -107,7 +108,7 @@ fn aggregate_samples(values: &[f64], aggregate: Aggregate) -> Option<f64> {
 }
 
 /// Returns the first word of a command's output.
-async fn run<E: Engine>(engine: &E, container: &str, command: &[String]) -> Result<f64, String> {
+async fn run(engine: &dyn Engine, container: &str, command: &[String]) -> Result<f64, String> {
     let hook = Hook { command: command.to_vec(), ..Hook::default() };
     let exec = Exec { hook, limit: FETCH_TIMEOUT };
     let program = command.first().map(String::as_str).unwrap_or_default();

@@ -22,15 +22,16 @@ use super::processes::Processes;
 use super::requests::owner;
 use super::standby::pauses::PausedContainers;
 use super::{boot, devices};
-use crate::docker::{Engine, EngineError, EngineInfo, Labelled, Offers};
-use crate::doctor::space_of;
-use crate::logic::busy::LoadAverage;
-use crate::logic::core::Event;
-use crate::logic::operation::Observation;
-use crate::logic::room::DiskPressure;
-use crate::model::{AppName, Capacity, HostFacts, Inventory, Subnets};
-use crate::supervisor::Supervisor;
-use crate::swarm::{Store, Transport};
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, EngineInfo, Labelled, Offers};
+use muster_doctor::space_of;
+use muster_logic::busy::LoadAverage;
+use muster_logic::core::Event;
+use muster_logic::operation::Observation;
+use muster_logic::room::DiskPressure;
+use muster_model::{AppName, Capacity, HostFacts, Inventory, Subnets};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Store, Transport};
 
 /// Interval of periodic observations, as the event stream may lose events.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,9 +44,9 @@ const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the observer uses to observe.
 #[derive(Debug)]
-pub(super) struct ObserverDeps<E> {
+pub(super) struct ObserverDeps {
     /// The engine.
-    pub(super) engine: Arc<E>,
+    pub(super) engine: Arc<dyn Engine>,
     /// Provides the authority that this host uses.
     pub(super) transport: Transport,
     /// Knows whether writes fail.
@@ -53,14 +54,14 @@ pub(super) struct ObserverDeps<E> {
     /// Subnets of this host.
     pub(super) subnets: Subnets,
     /// Knows ports that muster takes over.
-    pub(super) adoptions: Arc<Adoptions<E>>,
+    pub(super) adoptions: Arc<Adoptions>,
     /// Containers that are paused briefly.
     pub(super) pauses: Arc<PausedContainers>,
 }
 
 /// Starts the observer's task.
-pub(super) fn start<E: Engine>(
-    eyes: ObserverDeps<E>,
+pub(super) fn start(
+    eyes: ObserverDeps,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     requests: Requests,
@@ -82,8 +83,8 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_essential("observer", observer.run(requests.0));
 }
 
-struct Observer<E> {
-    eyes: ObserverDeps<E>,
+struct Observer {
+    eyes: ObserverDeps,
     core: CoreHandle,
     facts: watch::Sender<HostFacts>,
     /// The last observed state.
@@ -107,7 +108,7 @@ enum Trigger {
     Pulse,
 }
 
-impl<E: Engine> Observer<E> {
+impl Observer {
     async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut hints = self.eyes.engine.changes();
         // Observe first, so that the response to the first request is based on complete data.

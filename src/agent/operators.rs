@@ -11,14 +11,13 @@ use super::dashboard::stored::end_sessions;
 use super::handle::Agent;
 use super::rpc::encode;
 use super::tokens;
-use crate::api::{
+use muster_api::{
     ApiError, ErrorKind, Greeting, OperatorRemoved, OperatorRequest, OperatorToken, OperatorView,
     Principal, RenewRequest, Renewal, did_you_mean,
 };
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::model::{HostId, Liveness, Operator};
-use crate::swarm::{Caller, DASHBOARD_ID, Invitation, JoinRefused, Purpose};
+use muster_logic::core::{Core, Event};
+use muster_model::{HostId, Liveness, Operator};
+use muster_swarm::{Caller, DASHBOARD_ID, Invitation, JoinRefused, Purpose};
 
 /// Maximum length of a name.
 const NAME_MAX: usize = 63;
@@ -41,8 +40,8 @@ pub(super) fn all(core: &Core) -> Vec<OperatorView> {
 /// # Errors
 ///
 /// If the name is invalid, or the token cannot be stored.
-pub(super) async fn invite<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) async fn invite(
+    cluster: &Cluster,
     asker: &Principal,
     request: OperatorRequest,
 ) -> Result<OperatorToken, ApiError> {
@@ -94,7 +93,7 @@ fn members(core: &Core) -> Vec<(HostId, SocketAddr)> {
     std::iter::once((core.me().clone(), core.facts().address)).chain(others).collect()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Admits an operator with a valid invitation. The cluster lists the operator from then on.
     ///
     /// # Errors
@@ -102,7 +101,7 @@ impl<E: Engine> Agent<E> {
     /// The reason for rejecting the request, for the user of `muster context add`.
     pub(super) async fn enrol(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         id: HostId,
         address: SocketAddr,
         invitation: Invitation,
@@ -141,7 +140,7 @@ impl<E: Engine> Agent<E> {
     /// If the operator does not exist, or the removal cannot be stored.
     pub(super) async fn handle_remove_operator(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
@@ -155,7 +154,7 @@ impl<E: Engine> Agent<E> {
 
     async fn revoke_operator(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         operator: &str,
     ) -> Result<OperatorRemoved, ApiError> {
@@ -184,7 +183,7 @@ impl<E: Engine> Agent<E> {
     /// If the certificate cannot be created.
     pub(super) async fn handle_renew_operator(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         caller: &Caller,
         request: RenewRequest,
     ) -> Result<Renewal, ApiError> {

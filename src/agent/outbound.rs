@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::{Host, Url};
 
-use crate::telemetry::chain;
+use muster_runtime::telemetry::chain;
 
 /// Timeout for one delivery.
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,10 +1,10 @@
 //! Recovery after a panic of the core: the agent restarts in the same process and ignores the data that caused it,
-//! which [`crate::logic::quarantine`] identifies.
+//! which [`muster_logic::quarantine`] identifies.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::logic::quarantine::Suspect;
+use muster_logic::quarantine::Suspect;
 
 /// Pause before a restart if the last panic was recent. Shorter than the service manager's watchdog timeout.
 const RESTART_DELAY: Duration = Duration::from_secs(5);

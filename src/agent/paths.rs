@@ -10,17 +10,16 @@ use super::handle::Agent;
 use super::peers::{micros, routes, tunnel};
 use super::question;
 use super::rpc::{Request, Response};
-use crate::api::{
+use muster_api::{
     ApiError, HostPaths, NetworkReport, PathReport, PathResults, ResolverReport, RoundTrips,
     RouteReport, RouterReport,
 };
-use crate::docker::Engine;
-use crate::logic::addresses::resolver_address;
-use crate::logic::core::Core;
-use crate::logic::location::Addresses;
-use crate::model::{HostId, Liveness};
-use crate::network::{self, PathMeasurement};
-use crate::overlay::Tunnels;
+use muster_logic::core::Core;
+use muster_logic::location::Addresses;
+use muster_model::addresses::resolver_address;
+use muster_model::{HostId, Liveness};
+use muster_network::PathMeasurement;
+use muster_network::overlay::Tunnels;
 
 /// Maximum number of paths tested in parallel. Each uses a thread, for two seconds if there is no response.
 const CONCURRENCY: usize = 16;
@@ -41,16 +40,13 @@ struct Target {
     pool_address: Ipv4Addr,
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the results of all hosts, each for its own paths. Skips dead hosts.
     ///
     /// # Errors
     ///
     /// When the agent is stopping.
-    pub(super) async fn probe_network(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<NetworkReport, ApiError> {
+    pub(super) async fn probe_network(&self, cluster: &Cluster) -> Result<NetworkReport, ApiError> {
         let mut hosts = cluster.core.query(hosts).await?;
         let asked = hosts.iter().map(|(id, report)| async move {
             if *id == cluster.host {
@@ -78,7 +74,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Tests the paths from this host.
-    pub(super) async fn probe_paths(&self, cluster: &Cluster<E>) -> Result<PathResults, ApiError> {
+    pub(super) async fn probe_paths(&self, cluster: &Cluster) -> Result<PathResults, ApiError> {
         // The semaphore is never closed.
         let _turn = cluster.tries.acquire().await;
         let targets = cluster.core.query(targets).await?;
@@ -94,19 +90,20 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Tests this host's DNS resolver.
-    pub(super) async fn probe_resolver(&self, cluster: &Cluster<E>) -> ResolverReport {
+    pub(super) async fn probe_resolver(&self, cluster: &Cluster) -> ResolverReport {
         question::report(resolver_address(cluster.settings.subnet)).await
     }
 
     async fn probe_path(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         target: Target,
         route: Option<RouteReport>,
     ) -> PathReport {
         let from = resolver_address(cluster.settings.subnet);
         let to = target.pool_address;
-        let probe = async { tokio::task::spawn_blocking(move || network::probe(from, to)).await };
+        let probe =
+            async { tokio::task::spawn_blocking(move || muster_network::probe(from, to)).await };
         let (probed, (agent, agent_error)) =
             tokio::join!(probe, self.ping_agent(cluster, &target.host));
         let (probed, error) = match probed {
@@ -128,11 +125,7 @@ impl<E: Engine> Agent<E> {
         }
     }
 
-    async fn ping_agent(
-        &self,
-        cluster: &Cluster<E>,
-        host: &HostId,
-    ) -> (RoundTrips, Option<String>) {
+    async fn ping_agent(&self, cluster: &Cluster, host: &HostId) -> (RoundTrips, Option<String>) {
         let mut times = Vec::new();
         for _ in 0..N_PINGS {
             let begun = Instant::now();

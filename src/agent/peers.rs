@@ -9,19 +9,15 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
 use super::views;
-use crate::api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::HostId;
-use crate::overlay::{PeerState, Tunnels};
-use crate::swarm::{Path, Route};
+use muster_api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
+use muster_logic::core::Core;
+use muster_model::HostId;
+use muster_network::overlay::{PeerState, Tunnels};
+use muster_swarm::{Path, Route};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Contacts every other host in parallel.
-    pub(super) async fn probe_peers(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<Vec<PeerReport>, ApiError> {
+    pub(super) async fn probe_peers(&self, cluster: &Cluster) -> Result<Vec<PeerReport>, ApiError> {
         let states = cluster.tunnels.as_ref().map(Tunnels::states);
         let mut others = cluster.core.query(others).await?;
         for (host, report) in &mut others {
@@ -33,21 +29,13 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns all hosts, each with the route to it.
-    pub(super) async fn nodes_with_routes(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<Vec<Node>, ApiError> {
+    pub(super) async fn nodes_with_routes(&self, cluster: &Cluster) -> Result<Vec<Node>, ApiError> {
         let mut routes = routes(cluster).await?;
         let nodes = cluster.core.query(views::nodes).await?.into_iter();
         Ok(nodes.map(|node| Node { route: routes.remove(&node.id), ..node }).collect())
     }
 
-    async fn report(
-        &self,
-        cluster: &Cluster<E>,
-        host: HostId,
-        mut report: PeerReport,
-    ) -> PeerReport {
+    async fn report(&self, cluster: &Cluster, host: HostId, mut report: PeerReport) -> PeerReport {
         // The first response may include the time to connect.
         let _ = self.call(cluster, &host, &Request::Clock, RPC_TIMEOUT).await;
         let (sent, begun) = (wall_millis(), Instant::now());
@@ -67,9 +55,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns how packets currently reach the other hosts.
-pub(super) async fn routes<E: Engine>(
-    cluster: &Cluster<E>,
-) -> Result<BTreeMap<HostId, RouteReport>, ApiError> {
+pub(super) async fn routes(cluster: &Cluster) -> Result<BTreeMap<HostId, RouteReport>, ApiError> {
     let transport = cluster.transport.clone();
     let routes = move |core: &Core| {
         let view = core.view();

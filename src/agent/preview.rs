@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::causes::Causes;
 pub use self::next::{SubmitOptions, next_revision, unseal};
-use crate::api::{Action, ApiError, Change, PlanPreview};
 pub use crate::deprecated::preview::*;
-use crate::logic::core::Core;
-use crate::logic::plan::plan;
-use crate::logic::plan::reload::{differs_in_files, reload_of};
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_api::{Action, ApiError, Change, PlanPreview};
+use muster_logic::core::Core;
+use muster_logic::plan::plan;
+use muster_logic::plan::reload::{differs_in_files, reload_of};
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Assignment, Intent, Plan, PublishedPort, ReplicaId, Revision, RevisionId,
     SealedRevision, ServiceName, Waiting, WallSeconds,
 };

@@ -1,4 +1,4 @@
-//! Runs health checks of replicas. Each has a timeout and reads a limited amount of data. [`crate::logic::health`]
+//! Runs health checks of replicas. Each has a timeout and reads a limited amount of data. [`muster_logic::health`]
 //! evaluates the results.
 //!
 //! Probes run in parallel without a limit. With one, replicas that hang could delay the checks of others. The number
@@ -16,21 +16,22 @@ use tokio::time::timeout;
 
 use self::http::GetRequest;
 use super::core_handle::CoreHandle;
-use crate::docker::{Engine, EngineError, Exec};
-use crate::logic::core::Event;
-use crate::logic::health::{Probe, ProbeResult};
-use crate::model::{Hook, ProbeAction};
-use crate::supervisor::Supervisor;
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, Exec};
+use muster_logic::core::Event;
+use muster_logic::health::{Probe, ProbeResult};
+use muster_model::{Hook, ProbeAction};
+use muster_runtime::supervisor::Supervisor;
 
 /// Runs health checks.
 #[derive(Debug)]
-pub(super) struct Prober<E> {
-    engine: Arc<E>,
+pub(super) struct Prober {
+    engine: Arc<dyn Engine>,
 }
 
-impl<E: Engine> Prober<E> {
+impl Prober {
     /// Creates the prober of this host.
-    pub(super) fn new(engine: Arc<E>) -> Self {
+    pub(super) fn new(engine: Arc<dyn Engine>) -> Self {
         Self { engine }
     }
 

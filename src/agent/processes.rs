@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
-use crate::logic::operation::Observation;
-use crate::model::ContainerState;
+use muster_logic::operation::Observation;
+use muster_model::ContainerState;
 
 /// Length of a container id in hexadecimal digits.
 const ID_DIGITS: usize = 64;

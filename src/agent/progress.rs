@@ -1,9 +1,9 @@
 //! Progress of an operation.
 
 use super::core_handle::CoreHandle;
-use crate::logic::core::Event;
-use crate::logic::operation::OperationId;
-use crate::model::Phase;
+use muster_logic::core::Event;
+use muster_logic::operation::OperationId;
+use muster_model::Phase;
 
 /// Reports the progress of an operation to the core.
 #[derive(Debug)]

@@ -20,21 +20,20 @@ use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::operators::check_name;
-use crate::api::{
+use muster_api::{
     Advice, ApiError, ErrorKind, Principal, ProjectChanged, ProjectView, Projects, SetLimits,
     StoredChanged, did_you_mean,
 };
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::quota::Quota;
-use crate::logic::state::State;
-use crate::model::{AppName, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role};
+use muster_logic::core::Core;
+use muster_logic::quota::Quota;
+use muster_logic::state::State;
+use muster_model::{AppName, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role};
 
 /// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
 const MEMBERS_MAX: usize = 200;
 
 #[async_trait]
-impl<E: Engine> Projects for Agent<E> {
+impl Projects for Agent {
     async fn roles_of(&self, name: &str) -> Result<BTreeMap<AppName, ProjectRole>, ApiError> {
         let name = name.to_owned();
         self.cluster()?.core.query(move |core| roles_of(core.state(), &name)).await
@@ -99,10 +98,10 @@ impl<E: Engine> Projects for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     async fn change_role(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
         name: &str,
         role: Option<ProjectRole>,
@@ -120,7 +119,7 @@ impl<E: Engine> Agent<E> {
 
     async fn write_role(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
         name: &str,
         role: Option<ProjectRole>,
@@ -134,11 +133,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Revokes all roles of a name, so that nobody inherits them with the name.
-    pub(super) async fn revoke_roles(
-        &self,
-        cluster: &Cluster<E>,
-        name: &str,
-    ) -> Result<(), ApiError> {
+    pub(super) async fn revoke_roles(&self, cluster: &Cluster, name: &str) -> Result<(), ApiError> {
         for app in self.roles_of(name).await?.keys() {
             self.write_role(cluster, app, name, None).await?;
         }
@@ -147,7 +142,7 @@ impl<E: Engine> Agent<E> {
 
     async fn change_limits(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
         request: SetLimits,
     ) -> Result<ProjectChanged, ApiError> {

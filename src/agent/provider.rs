@@ -13,10 +13,9 @@ use tokio::time::MissedTickBehavior;
 
 use super::cluster::Cluster;
 use super::programs::{Secret, call, check_executable};
-use crate::docker::Engine;
-use crate::logic::core::Event;
-use crate::logic::host_autoscaler::{ProviderRequest, Reply, Verb};
-use crate::swarm::{Actor, Purpose};
+use muster_logic::core::Event;
+use muster_logic::host_autoscaler::{ProviderRequest, Reply, Verb};
+use muster_swarm::{Actor, Purpose};
 
 /// Capacity of the request queue. The core sends one request at a time.
 pub(super) const QUEUE_SIZE: usize = 4;
@@ -24,10 +23,7 @@ pub(super) const QUEUE_SIZE: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Processes requests from `asks`, and reports to the core whether the program is installed here.
-pub(super) async fn serve<E: Engine>(
-    cluster: Arc<Cluster<E>>,
-    mut asks: mpsc::Receiver<ProviderRequest>,
-) {
+pub(super) async fn serve(cluster: Arc<Cluster>, mut asks: mpsc::Receiver<ProviderRequest>) {
     let mut looks = tokio::time::interval(POLL_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -60,7 +56,7 @@ pub(super) async fn serve<E: Engine>(
     }
 }
 
-async fn handle_request<E: Engine>(cluster: &Cluster<E>, ask: &ProviderRequest) -> Reply {
+async fn handle_request(cluster: &Cluster, ask: &ProviderRequest) -> Reply {
     let refused = |reason: String| Reply::Refused { reason, retry_after: None };
     if let Err(reason) = check_executable(&ask.command) {
         return refused(reason);

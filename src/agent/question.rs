@@ -9,7 +9,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use super::resolver::{PORT, VERSION_NAME};
-use crate::api::{NameReport, ResolverReport};
+use muster_api::{NameReport, ResolverReport};
 
 /// An external name that always exists and rarely changes.
 const EXTERNAL_NAME: &str = "a.root-servers.net";

@@ -7,21 +7,20 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::Request;
 use super::{boot, hosts};
-use crate::api::{Action, ApiError, Change, RebootPlan, RebootRequest};
-use crate::docker::Engine;
-use crate::logic::shutdown::{Outcome, outcomes};
-use crate::logic::view::ClusterView;
-use crate::model::{Liveness, ReplicaId};
-use crate::swarm::Actor;
+use muster_api::{Action, ApiError, Change, RebootPlan, RebootRequest};
+use muster_logic::shutdown::{Outcome, outcomes};
+use muster_logic::view::ClusterView;
+use muster_model::{Liveness, ReplicaId};
+use muster_swarm::Actor;
 
 /// Timeout for a host to start its reboot.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-impl<E: Engine> Agent<E> {
-    /// See [`crate::api::Backend::reboot_host`].
+impl Agent {
+    /// See [`muster_api::Backend::reboot_host`].
     pub(super) async fn reboot(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         by: &Actor,
         RebootRequest { host, boot_id }: RebootRequest,
     ) -> Result<RebootPlan, ApiError> {
@@ -39,7 +38,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E> Cluster<E> {
+impl Cluster {
     /// Reboots this machine if its boot id matches.
     pub(super) async fn reboot(&self, boot_id: &str) -> Result<(), ApiError> {
         let name = &self.settings.name;
@@ -104,7 +103,7 @@ fn plan(view: &ClusterView<'_>, host: &str) -> Result<RebootPlan, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::Cluster;
+    use muster_logic::testing::Cluster;
 
     #[track_caller]
     fn check(change: impl FnOnce(&mut Cluster), expected: &str) {

@@ -11,24 +11,22 @@ use super::handle::Agent;
 use super::hosts::unknown_host_hint;
 use super::preview;
 use super::rpc::{Request, Response, decode, encode};
-use crate::api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::view::ClusterView;
-use crate::logic::volumes::handover::moved_to;
-use crate::logic::volumes::uses::current_on;
-use crate::model::{HostId, Plan};
-use crate::swarm;
+use muster_api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
+use muster_logic::core::{Core, Event};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::uses::current_on;
+use muster_model::{HostId, Plan};
 
 /// Interval between attempts to notify removed hosts.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
     /// of data.
     pub(super) async fn remove_from(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: RemoveRequest,
     ) -> Result<Removal, ApiError> {
         let RemoveRequest { host, force, dry_run } = request;
@@ -56,7 +54,7 @@ impl<E: Engine> Agent<E> {
     /// this, and of live hosts.
     pub(super) async fn revoke_key(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         id: HostId,
     ) -> Result<(u32, u32), ApiError> {
         let removal = cluster.changes.apply(Event::Removed(id)).await?;
@@ -99,7 +97,7 @@ fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>),
         let standby = volume.standby_on.as_ref();
         let standby = standby.map(|host| format!("; the standby copy on `{host}` is set aside"));
         Change {
-            action: crate::api::Action::Remove,
+            action: muster_api::Action::Remove,
             subject: format!("volume {}", volume.name),
             host: name.clone(),
             reason: format!(
@@ -214,7 +212,7 @@ fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiE
 
 /// Notifies hosts from before a restore that they were removed, once they are back. All members that they know are
 /// gone, so they would otherwise continue as a separate cluster.
-pub(super) async fn notify_removed<E: Engine>(cluster: Arc<Cluster<E>>) {
+pub(super) async fn notify_removed(cluster: Arc<Cluster>) {
     let mut told = BTreeSet::new();
     loop {
         // Fails if the agent is stopping.
@@ -240,15 +238,11 @@ pub(super) async fn notify_removed<E: Engine>(cluster: Arc<Cluster<E>>) {
     }
 }
 
-async fn notify<E: Engine>(
-    cluster: &Cluster<E>,
-    host: &HostId,
-    address: SocketAddr,
-) -> Result<(), ApiError> {
+async fn notify(cluster: &Cluster, host: &HostId, address: SocketAddr) -> Result<(), ApiError> {
     let removal = cluster.changes.apply(Event::Removed(host.clone())).await?;
     let request = Request::Store(Box::new(removal));
     let identity = cluster.transport.identity();
-    let answer = swarm::ask_removed(&identity, host, address, encode(&request)).await;
+    let answer = muster_swarm::ask_removed(&identity, host, address, encode(&request)).await;
     let answer = answer.map_err(|error| ApiError::cluster(error.to_string()))?;
     match decode(&answer) {
         Ok(Response::Refused(error)) => Err(error),
@@ -260,7 +254,7 @@ async fn notify<E: Engine>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{Cluster, deployment, host, revision, volume};
+    use muster_logic::testing::{Cluster, deployment, host, revision, volume};
 
     #[test]
     fn same_named_volume_elsewhere_is_not_reported_empty() {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::api::ApiError;
-use crate::swarm::{Encryption, Identity, IdentityError, Transport, WallClock};
-use crate::telemetry::chain;
+use muster_api::ApiError;
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Encryption, Identity, IdentityError, Transport, WallClock};
 
 /// Interval between checks of the expiry date. The clock may be changed at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);

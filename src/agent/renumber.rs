@@ -1,5 +1,5 @@
 //! Moves this host to another subnet of the pool if another host has the same one, which happens if two members admit
-//! hosts at the same moment. [`crate::logic::core::Core::next_subnet`] decides which host moves, and where.
+//! hosts at the same moment. [`muster_logic::core::Core::next_subnet`] decides which host moves, and where.
 //!
 //! The agent restarts with the new subnet. The observer then replaces the networks of this host while their containers
 //! stay.
@@ -13,16 +13,15 @@ use super::cluster::{Cluster, Settings};
 use super::end::ExitReason;
 use super::handle::Agent;
 use super::rpc::encode;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::telemetry::chain;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_runtime::telemetry::chain;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until this host has to move, then restarts its agent.
-pub(super) async fn watch<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(super) async fn watch(agent: Agent, cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         // The core stops with the agent.
@@ -43,7 +42,7 @@ pub(super) async fn watch<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) 
     }
 }
 
-async fn save<E: Engine>(cluster: &Cluster<E>, subnet: Ipv4Net) -> Result<(), ApiError> {
+async fn save(cluster: &Cluster, subnet: Ipv4Net) -> Result<(), ApiError> {
     let settings = cluster.settings.clone().moved_to(subnet);
     let store = cluster.store.clone();
     let saved = tokio::task::spawn_blocking(move || store.save_settings(&encode(&settings))).await;

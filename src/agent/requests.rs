@@ -2,11 +2,11 @@
 
 use muster_dns::ResolvConf;
 
-use crate::docker::{CreateContainer, CreateNetwork, CreateVolume, ImageInfo, Labelled};
-use crate::logic::addresses::bridge_name;
-use crate::logic::names::SEARCH_DOMAIN;
-use crate::logic::operation::RunReplica;
-use crate::model::{
+use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, ImageInfo, Labelled};
+use muster_logic::names::SEARCH_DOMAIN;
+use muster_logic::operation::RunReplica;
+use muster_model::addresses::bridge_name;
+use muster_model::{
     ContainerSpec, Mount, MountSource, NetworkBlock, NetworkSpec, ReplicaId, VolumeSpec,
     clean_path, sha256_hex,
 };
@@ -128,7 +128,7 @@ pub fn container(run: &RunReplica, cluster: &str) -> CreateContainer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::docker::fake;
+    use muster_docker::fake;
 
     /// Checks the search domains for given options and search domains of the Compose file, and for the host's file.
     #[track_caller]

@@ -11,10 +11,10 @@ use muster_dns::{
 };
 use tokio::sync::watch;
 
-use crate::logic::addresses::resolver_address;
-use crate::logic::names::SEARCH_DOMAIN;
-use crate::model::{NameTable, Scope, ipv6_range};
-use crate::supervisor::Supervisor;
+use muster_logic::names::SEARCH_DOMAIN;
+use muster_model::addresses::resolver_address;
+use muster_model::{NameTable, Scope, ipv6_range};
+use muster_runtime::supervisor::Supervisor;
 
 /// TTL in seconds. Some resolvers mishandle 0.
 const TTL: u32 = 1;
@@ -91,7 +91,7 @@ async fn run(
                 tries += 1;
                 if tries == WARN_AFTER_ATTEMPTS {
                     tracing::warn!(
-                        error = crate::telemetry::chain(&error),
+                        error = muster_runtime::telemetry::chain(&error),
                         "the resolver cannot listen"
                     );
                 }
@@ -214,7 +214,7 @@ mod tests {
     use muster_dns::{Answer, answer};
 
     use super::*;
-    use crate::model::AppName;
+    use muster_model::AppName;
 
     #[test]
     fn only_containers_and_their_host_can_query_the_version() {

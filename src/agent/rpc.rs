@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::trends::history::Window;
-use crate::api::{
+use muster_api::{
     ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, HostBackedUp,
     HostStats, ImageView, LogsQuery, PathResults, RemoveImages, RemoveVolumes, RemovedImage,
     RemovedVolume, Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
 };
-use crate::docker::BuildImage;
-use crate::logic::Delta;
-use crate::logic::volume_backup::together::Step;
-use crate::model::{
+use muster_docker::BuildImage;
+use muster_logic::Delta;
+use muster_logic::volume_backup::together::Step;
+use muster_model::{
     AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, Receiver, ReplicaId, ServiceName,
     Snapshot, StoredName, TerminalSize, WallSeconds,
 };
-use crate::swarm::{Actor, IssuedToken, Succession};
+use muster_swarm::{Actor, IssuedToken, Succession};
 
 /// A request with one response.
 #[derive(Debug, Clone, Serialize, Deserialize)]

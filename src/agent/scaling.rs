@@ -14,17 +14,17 @@ use super::core_handle::CoreHandle;
 use super::ingress::Ingress;
 use super::measures::{ResourceUsage, UsageMonitor};
 use super::numbers::{Source, fetch};
-use crate::docker::Engine;
-use crate::logic::autoscale::{Basis, aim, rounded, serving, with_rules};
-use crate::logic::core::{Core, Event};
-use crate::logic::vertical::with_sizes;
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_docker::dynamic::Engine;
+use muster_logic::autoscale::{Basis, aim, rounded, serving, with_rules};
+use muster_logic::core::{Core, Event};
+use muster_logic::vertical::with_sizes;
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Autoscale, Bounds, ContainerState, Fetched, Generation, HttpUrl, Intent, Measured,
     MeasuredReplica, Moment, Peak, Plan, ReplicaId, Resources, Revision, ScaleMetric, ServiceName,
     Size, Vertical,
 };
-use crate::supervisor::Supervisor;
+use muster_runtime::supervisor::Supervisor;
 
 /// Reporting interval: a third of the decision interval, within these bounds.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -37,8 +37,8 @@ const FAILURES_MAX: u32 = 3;
 const CONCURRENCY: usize = 8;
 
 /// Starts to collect metrics.
-pub(super) fn start<E: Engine>(
-    engine: Arc<E>,
+pub(super) fn start(
+    engine: Arc<dyn Engine>,
     core: CoreHandle,
     measures: UsageMonitor,
     ingress: Ingress,
@@ -48,8 +48,8 @@ pub(super) fn start<E: Engine>(
     supervisor.spawn_essential("scaling", gauge.run());
 }
 
-struct Collector<E> {
-    engine: Arc<E>,
+struct Collector {
+    engine: Arc<dyn Engine>,
     core: CoreHandle,
     measures: UsageMonitor,
     ingress: Ingress,
@@ -89,7 +89,7 @@ struct MetricTarget {
     source: Source,
 }
 
-impl<E: Engine> Collector<E> {
+impl Collector {
     async fn run(mut self) {
         // Other hosts may still have values reported by the previous agent.
         let mut told = true;
@@ -340,7 +340,7 @@ impl AppContext<'_> {
     fn resolve_service(&self, host: &str) -> Option<&ServiceName> {
         let bare = host.strip_suffix(".internal").unwrap_or(host);
         let bare = bare.strip_suffix(&format!(".{}", self.app)).unwrap_or(bare);
-        let has = |(name, deployment): &(&ServiceName, &crate::model::Deployment)| {
+        let has = |(name, deployment): &(&ServiceName, &muster_model::Deployment)| {
             let mut aliases = deployment.networks.values().flat_map(|network| &network.aliases);
             [host, bare].contains(&name.as_str()) || aliases.any(|alias| alias == host)
         };

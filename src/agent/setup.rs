@@ -14,18 +14,16 @@ use super::ingress;
 use super::location::{self, advertised};
 use super::rpc::{decode, encode};
 use super::startup::{self, Member};
-use crate::api::{ApiError, InitRequest, JoinRequest};
-use crate::config::{AgentConfig, default_pool};
-use crate::docker::Engine;
-use crate::logic::addresses::subnet_for;
-use crate::logic::core::Core;
-use crate::model::{Overlay, Record, SealedRevision, StoreWrite};
-use crate::network;
-use crate::swarm::{
-    self, Durability, Encryption, Identity, IdentityError, JoinParams, Saved, Store, StoreError,
-    Token, TokenError, TransportError, WallClock,
+use muster_api::{ApiError, InitRequest, JoinRequest};
+use muster_logic::core::Core;
+use muster_model::addresses::subnet_for;
+use muster_model::{Overlay, Record, SealedRevision, StoreWrite};
+use muster_runtime::config::{AgentConfig, default_pool};
+use muster_runtime::telemetry::chain;
+use muster_swarm::{
+    Durability, Encryption, Identity, IdentityError, JoinParams, Saved, Store, StoreError, Token,
+    TokenError, TransportError, WallClock,
 };
-use crate::telemetry::chain;
 
 /// How long a removed host waits for the removal of its containers before it joins again.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,10 +37,7 @@ pub(super) fn host_name() -> String {
 }
 
 /// Creates a cluster with this host as its first member.
-pub(super) async fn init<E: Engine>(
-    agent: &Agent<E>,
-    request: InitRequest,
-) -> Result<Arc<Cluster<E>>, ApiError> {
+pub(super) async fn init(agent: &Agent, request: InitRequest) -> Result<Arc<Cluster>, ApiError> {
     let InitRequest { name, advertise, advertise_more, pool, overlay, labels } = request;
     let overlay = overlay.unwrap_or(Overlay::Quic);
     let pool = validate_pool(pool.unwrap_or_else(default_pool))?;
@@ -72,17 +67,14 @@ pub(super) async fn init<E: Engine>(
 }
 
 /// Joins the cluster of the token's issuer.
-pub(super) async fn join<E: Engine>(
-    agent: &Agent<E>,
-    request: JoinRequest,
-) -> Result<Arc<Cluster<E>>, ApiError> {
+pub(super) async fn join(agent: &Agent, request: JoinRequest) -> Result<Arc<Cluster>, ApiError> {
     let JoinRequest { token, name, advertise, advertise_more, labels } = request;
     let token: Token = token
         .parse()
         .map_err(|error: TokenError| ApiError::user(chain(&error)).hint(error.hint()))?;
     let name = validate_name(name)?;
     // Check this while the token is still valid.
-    network::preflight_host().map_err(preflight_error)?;
+    muster_network::preflight_host().map_err(preflight_error)?;
     let given = advertised::check(advertise, &advertise_more, agent.config.listen.port()).await?;
     let ask = JoinParams {
         name: Some(name.clone()),
@@ -90,7 +82,7 @@ pub(super) async fn join<E: Engine>(
         advertise: given.main,
         agent_version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let joined = crate::swarm::join(&token, ask).await.map_err(|error| {
+    let joined = muster_swarm::join(&token, ask).await.map_err(|error| {
         let refusal =
             ApiError::user(format!("the cluster did not admit this host: {}", chain(&error)));
         refusal.hint_if(error.hint())
@@ -134,12 +126,12 @@ pub(super) struct InitialState {
 
 /// Writes everything to disk, then starts the member. The identity is written last, because it makes a host a member.
 /// After an earlier crash, the host is not one.
-pub(super) async fn become_member<E: Engine>(
-    agent: &Agent<E>,
+pub(super) async fn become_member(
+    agent: &Agent,
     identity: Identity,
     settings: Settings,
     known: InitialState,
-) -> Result<Arc<Cluster<E>>, ApiError> {
+) -> Result<Arc<Cluster>, ApiError> {
     check_port(agent.config.listen)?;
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let kept = (identity.clone(), settings.clone());
@@ -170,10 +162,7 @@ fn check_port(address: SocketAddr) -> Result<(), ApiError> {
 
 /// Ends the membership in a cluster that has removed this host: stops its tasks, and deletes its keys and state. Its
 /// containers must already be removed.
-pub(super) async fn leave<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
-) -> Result<(), ApiError> {
+pub(super) async fn leave(agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
     let left_over = |core: &Core| core.machine().seen().containers.len();
     let emptied = async {
         loop {
@@ -203,7 +192,7 @@ pub(super) async fn leave<E: Engine>(
 }
 
 /// Waits until the port of the previous membership is free.
-pub(super) async fn await_port<E: Engine>(agent: &Agent<E>) -> Result<(), ApiError> {
+pub(super) async fn await_port(agent: &Agent) -> Result<(), ApiError> {
     let listen = agent.config.listen;
     let freed = async {
         while UdpSocket::bind(listen).is_err() {
@@ -219,9 +208,9 @@ pub(super) async fn await_port<E: Engine>(agent: &Agent<E>) -> Result<(), ApiErr
 /// # Errors
 ///
 /// When the state is encrypted and its key is missing, or the key cannot be read or created.
-pub(super) async fn encryption<E: Engine>(agent: &Agent<E>) -> Result<Encryption, ApiError> {
+pub(super) async fn encryption(agent: &Agent) -> Result<Encryption, ApiError> {
     let AgentConfig { data_dir, state_key, .. } = agent.config.clone();
-    let found = blocking(move || swarm::state_encryption(&data_dir, &state_key)).await?;
+    let found = blocking(move || muster_swarm::state_encryption(&data_dir, &state_key)).await?;
     found.map_err(|error| read_error(&error, error.hint()))
 }
 
@@ -234,9 +223,7 @@ fn read_error(error: &dyn std::error::Error, hint: Option<String>) -> ApiError {
 /// # Errors
 ///
 /// When what is on disk cannot be read, or the UDP port cannot be listened on.
-pub(super) async fn resume<E: Engine>(
-    agent: &Agent<E>,
-) -> Result<Option<Arc<Cluster<E>>>, ApiError> {
+pub(super) async fn resume(agent: &Agent) -> Result<Option<Arc<Cluster>>, ApiError> {
     let (directory, encryption) = (agent.config.data_dir.clone(), agent.encryption().clone());
     let read = move || -> Result<_, DiskError> {
         let Some(identity) = Identity::load(&directory, &encryption)? else { return Ok(None) };
@@ -323,11 +310,11 @@ async fn blocking<T: Send + 'static>(
 }
 
 pub(super) fn preflight(pool: Ipv4Net, overlay: Overlay) -> Result<(), ApiError> {
-    network::preflight(pool, overlay).map_err(preflight_error)
+    muster_network::preflight(pool, overlay).map_err(preflight_error)
 }
 
 /// Returns why this machine cannot be a host of the cluster.
-fn preflight_error(error: network::NetworkError) -> ApiError {
+fn preflight_error(error: muster_network::NetworkError) -> ApiError {
     ApiError::user(chain(&error)).hint_if(error.hint())
 }
 
@@ -359,7 +346,7 @@ pub(super) fn validate_name(name: Option<String>) -> Result<String, ApiError> {
 }
 
 /// Returns the address of the default route with the agent's port, or loopback if there is no route.
-pub(super) fn local_address<E: Engine>(agent: &Agent<E>) -> SocketAddr {
+pub(super) fn local_address(agent: &Agent) -> SocketAddr {
     let listen = agent.config.listen;
     location::default_address(listen).unwrap_or((Ipv4Addr::LOCALHOST, listen.port()).into())
 }

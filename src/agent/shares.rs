@@ -1,16 +1,16 @@
 //! Finds the file server behind a path of this host, and guards starts and removals that depend on one.
-//! [`crate::logic::shares`] makes the decisions.
+//! [`muster_logic::shares`] makes the decisions.
 
 use std::fs;
 use std::time::Duration;
 
 use super::core_handle::CoreHandle;
-use crate::api::ApiError;
-use crate::logic::core::Core;
-use crate::logic::operation::Failure;
-use crate::logic::shares::writers_on;
-use crate::logic::view::ClusterView;
-use crate::model::{Generation, HostId, ReplicaId};
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::operation::Failure;
+use muster_logic::shares::writers_on;
+use muster_logic::view::ClusterView;
+use muster_model::{Generation, HostId, ReplicaId};
 
 /// File systems that other hosts can also mount.
 const NETWORK_FILE_SYSTEMS: &[&str] = &[

@@ -1,4 +1,4 @@
-//! Drains this host before the machine shuts down. [`crate::logic::shutdown`] decides what moves.
+//! Drains this host before the machine shuts down. [`muster_logic::shutdown`] decides what moves.
 
 use std::time::Duration;
 
@@ -7,8 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::boot;
 use super::handle::Agent;
 use super::watchdog::{Notification, ServiceManager};
-use crate::docker::Engine;
-use crate::logic::shutdown::is_drained;
+use muster_logic::shutdown::is_drained;
 
 /// Maximum delay. The machine may be running on a battery, and Docker still has to stop the other containers.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(90);
@@ -19,7 +18,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns at once if only the agent is stopping.
-pub(super) async fn drain_if_shutting_down<E: Engine>(agent: &Agent<E>, manager: &ServiceManager) {
+pub(super) async fn drain_if_shutting_down(agent: &Agent, manager: &ServiceManager) {
     let Ok(cluster) = agent.cluster() else { return };
     if !boot::is_shutting_down().await {
         return;

@@ -40,17 +40,16 @@ use super::{
     alerts, authority, boot, certificates, dashboard, git_deploys, location, log_sinks, observer,
     paths, provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
 };
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event, Start};
-use crate::logic::membership::Timing;
-use crate::logic::quarantine;
-use crate::model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
-use crate::network::{self, Applied};
-use crate::overlay;
-use crate::swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
-use crate::telemetry::chain;
-use crate::version::Version;
+use muster_api::ApiError;
+use muster_logic::core::{Core, Event, Start};
+use muster_logic::membership::Timing;
+use muster_logic::quarantine;
+use muster_model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
+use muster_network::Applied;
+use muster_network::overlay;
+use muster_runtime::telemetry::chain;
+use muster_runtime::version::Version;
+use muster_swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
 
 /// Capacity of the queue of incoming tunnels.
 const TUNNEL_QUEUE_SIZE: usize = 64;
@@ -73,10 +72,7 @@ pub(super) struct Member {
 /// # Errors
 ///
 /// If the UDP port cannot be bound.
-pub(super) fn start<E: Engine>(
-    agent: &Agent<E>,
-    member: Member,
-) -> Result<Arc<Cluster<E>>, ApiError> {
+pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiError> {
     let Member { identity, settings, store, saved } = member;
     let supervisor = &agent.supervisor.part();
     let listen = agent.config.listen;
@@ -179,7 +175,7 @@ pub(super) fn start<E: Engine>(
     let port = tunnels.is_some().then(|| transport.local_address()).transpose();
     let port = port.map_err(|error| ApiError::user(chain(&error)))?;
     let held = CertificateCache::new(intents.clone());
-    let applied = network::start(
+    let applied = muster_network::start(
         intents.clone(),
         adoptions.reclaimed_ports(),
         port.map(|address| address.port()),
@@ -236,7 +232,7 @@ pub(super) fn start<E: Engine>(
     Ok(cluster)
 }
 
-fn start_background_tasks<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "subnet", renumber::watch);
     agent.keep_running(cluster, "authority", authority::keep_distributing);
     agent.keep_running(cluster, "renewal", |_, cluster| cluster.keys.clone().renew());
@@ -297,8 +293,8 @@ fn facts(settings: &Settings) -> HostFacts {
         agent_version: version,
         agent_commit: commit.unwrap_or_default(),
         boot: boot::current(),
-        sctp: network::has_sctp(),
-        ipv6: settings.overlay == Overlay::Quic && network::has_ipv6(),
+        sctp: muster_network::has_sctp(),
+        ipv6: settings.overlay == Overlay::Quic && muster_network::has_ipv6(),
         ..HostFacts::new(settings.name.clone(), settings.advertise, settings.subnet)
     }
 }

@@ -7,13 +7,12 @@ use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
 use super::views;
-use crate::api::{
+use muster_api::{
     ApiError, AppDetail, AppStats, HostStats, ReplicaStats, ServiceStats, SilentHost,
 };
-use crate::docker::Engine;
-use crate::model::{AppName, ReplicaId};
+use muster_model::{AppName, ReplicaId};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the resource usage of an app on all live hosts.
     ///
     /// # Errors
@@ -21,7 +20,7 @@ impl<E: Engine> Agent<E> {
     /// If the app does not exist.
     pub(super) async fn merged_stats(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
     ) -> Result<AppStats, ApiError> {
         let (name, wall) = (app.clone(), cluster.core.now().wall);
@@ -37,11 +36,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Measures the resource usage on this host.
-    pub(super) async fn local_stats(
-        &self,
-        cluster: &Cluster<E>,
-        app: Option<&AppName>,
-    ) -> HostStats {
+    pub(super) async fn local_stats(&self, cluster: &Cluster, app: Option<&AppName>) -> HostStats {
         cluster.measures.refresh().await;
         cluster.measures.stats(app, &cluster.settings.name)
     }
@@ -94,9 +89,9 @@ fn total(values: impl Iterator<Item = f64>) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
-    use crate::api::{ServiceConnections, ServiceView};
-    use crate::model::Usage;
+    use muster_api::fake::samples;
+    use muster_api::{ServiceConnections, ServiceView};
+    use muster_model::Usage;
 
     fn detail() -> AppDetail {
         samples::detail(Vec::new(), vec![ServiceView { ready: 2, ..samples::service("web", 2) }])

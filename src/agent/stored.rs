@@ -12,22 +12,21 @@ use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::preview::unseal;
-use crate::api::{
+use muster_api::{
     ApiError, ConfigContent, ErrorKind, Principal, Refusal, StoreRequest, StoredChanged,
     StoredFiles, StoredView, UnstoreRequest, did_you_mean,
 };
-use crate::docker::Engine;
-use crate::logic::Delta;
-use crate::logic::core::{Core, Event};
-use crate::logic::state::State;
-use crate::model::limits::{BYTES_MAX, Limit};
-use crate::model::{
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event};
+use muster_logic::state::State;
+use muster_model::limits::{BYTES_MAX, Limit};
+use muster_model::{
     AppName, FileSpec, Intent, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind,
     StoredName, WallSeconds,
 };
 
 #[async_trait]
-impl<E: Engine> StoredFiles for Agent<E> {
+impl StoredFiles for Agent {
     async fn stored(&self) -> Result<Vec<StoredView>, ApiError> {
         self.cluster()?.core.query(|core| views(core.state())).await
     }
@@ -85,11 +84,11 @@ impl<E: Engine> StoredFiles for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Writes changes here and to the disk of another host.
     pub(super) async fn change_stored(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         changes: Vec<StoredChange>,
     ) -> Result<StoredChanged, ApiError> {
         if changes.is_empty() {
@@ -109,7 +108,7 @@ impl<E: Engine> Agent<E> {
     /// missing.
     pub(super) async fn with_stored(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: SealedRevision,
     ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
         if !files(&revision).any(|(_, file)| lacks_content(file)) {

@@ -14,13 +14,13 @@ use super::handle::Agent;
 use super::rpc::{StreamHeader, decode};
 use super::standby::serving;
 use super::{events, images, logs, views, volumes};
-use crate::api::{
+use muster_api::{
     ApiError, ClusterEvent, EventsQuery, EventsReader, FollowItem, LogLine, LogsQuery, LogsReader,
     Previous,
 };
-use crate::docker::{BoxStream, Engine, stream_of};
-use crate::model::HostId;
-use crate::swarm::{RecvStream, SendStream};
+use muster_docker::{BoxStream, stream_of};
+use muster_model::HostId;
+use muster_swarm::{RecvStream, SendStream};
 
 impl RemoteStream for LogsReader {
     type Item = FollowItem<LogLine>;
@@ -58,7 +58,7 @@ impl RemoteStream for EventsReader {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Streams the output of an app from all hosts.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl<E: Engine> Agent<E> {
     /// If the app does not exist, or the pattern is invalid.
     pub(super) async fn merged_logs(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         query: LogsQuery,
     ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
         // The output of removed containers outlives their app.
@@ -97,7 +97,7 @@ impl<E: Engine> Agent<E> {
     /// When the agent is stopping.
     pub(super) async fn merged_events(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         query: EventsQuery,
     ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
         let n = cluster.core.query(members).await?.len() + 1;
@@ -117,7 +117,7 @@ impl<E: Engine> Agent<E> {
 
     fn hosts<T>(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         follow: bool,
         notes: bool,
         to: mpsc::Sender<Result<T, ApiError>>,
@@ -127,11 +127,11 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Serves a long-lived stream opened by another member.
     pub(super) fn serve(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         from: HostId,
         header: &[u8],
         (send, receive): (SendStream, RecvStream),

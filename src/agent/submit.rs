@@ -29,17 +29,16 @@ use super::preview::{self, SubmitOptions, next_revision, unseal};
 use super::projects::confine;
 use super::rpc::{Request, Response};
 use super::{standby, views};
-use crate::api::{
+use muster_api::{
     ApiError, PlanPreview, PlanQuery, Principal, Refusal, SubmitRequest, Submitted, forbidden,
 };
-use crate::docker::Engine;
-use crate::logic::Delta;
-use crate::logic::core::{Core, Event};
-use crate::model::{
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event};
+use muster_model::{
     HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
     limits,
 };
-use crate::swarm::Actor;
+use muster_swarm::Actor;
 
 /// Total timeout of a submit. A dead coordinator is detected much earlier.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,11 +51,11 @@ const REPLICATION_FACTOR: u32 = 2;
 /// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
 const COMMAND_MAX: usize = 64 * 1024;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Sends a user's submit to the app's coordinator, unless it is rejected.
     pub(super) async fn handle_submit(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
@@ -132,7 +131,7 @@ impl<E: Engine> Agent<E> {
     /// Returns the effects of a submit, and why it would be rejected.
     pub(super) async fn handle_plan(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         revision: SealedRevision,
         query: PlanQuery,
@@ -175,7 +174,7 @@ impl<E: Engine> Agent<E> {
     /// Returns the id of the revision that `asked` would replace.
     async fn current_id(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asked: &Revision,
     ) -> Result<Option<RevisionId>, ApiError> {
         let app = asked.app.clone();
@@ -185,7 +184,7 @@ impl<E: Engine> Agent<E> {
     /// Returns a refusal for each setting that reaches outside a member's project.
     async fn project_violations(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         asked: &SealedRevision,
         from: Option<RevisionId>,
@@ -201,7 +200,7 @@ impl<E: Engine> Agent<E> {
 
     async fn submit_to_coordinator(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         request: &SubmitRequest,
     ) -> Result<Submitted, RpcError> {
@@ -226,7 +225,7 @@ impl<E: Engine> Agent<E> {
     /// Accepts, at the coordinator, a submit that another host forwarded. Locates the data first if that host did not.
     pub(super) async fn submit_forwarded(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         by: &Actor,
         mut request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
@@ -248,7 +247,7 @@ impl<E: Engine> Agent<E> {
     /// Processes a submit at the coordinator, and records it in the audit log.
     pub(super) async fn submit_local(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         by: &Actor,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
@@ -269,7 +268,7 @@ impl<E: Engine> Agent<E> {
     /// Applies the revision with a compare-and-set, then copies it to other disks.
     async fn commit_revision(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: SubmitRequest,
     ) -> Result<Submitted, ApiError> {
         self.detect_proxies(cluster, &request.revision).await?;
@@ -290,7 +289,7 @@ impl<E: Engine> Agent<E> {
     /// live hosts.
     pub(super) async fn replicate(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         delta: Delta,
     ) -> Result<(u32, u32), ApiError> {
         let peers = cluster.core.query(live_members).await?;
@@ -320,7 +319,7 @@ impl<E: Engine> Agent<E> {
     /// version.
     pub(super) async fn refusals(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         if revision.intent != Intent::Run {
@@ -341,7 +340,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Checks a revision against the limits for all apps. Nothing may plan it before that.
-async fn check_size<E>(cluster: &Cluster<E>, revision: &SealedRevision) -> Result<(), ApiError> {
+async fn check_size(cluster: &Cluster, revision: &SealedRevision) -> Result<(), ApiError> {
     let revision = revision.clone();
     let check = move |core: &Core| limits::check(&revision, core.state().hosts().count());
     Ok(cluster.core.on_snapshot(check).await??)

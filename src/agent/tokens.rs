@@ -13,22 +13,21 @@ use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
-use crate::api::{
+use muster_api::{
     ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenKind, TokenView,
 };
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::HostId;
-use crate::swarm::{
+use muster_logic::core::Core;
+use muster_model::HostId;
+use muster_runtime::telemetry::chain;
+use muster_swarm::{
     Actor, Dependencies, IssuedToken, JoinRefused, Purpose, StoreError, Token, Tokens,
 };
-use crate::telemetry::chain;
 
 /// Number of other hosts that are asked before a token is accepted. Removals reach all connected hosts within seconds.
 const N_WITNESSES: usize = 3;
 
 #[async_trait]
-impl<E: Engine> IssuedTokens for Agent<E> {
+impl IssuedTokens for Agent {
     async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
@@ -57,8 +56,8 @@ impl<E: Engine> IssuedTokens for Agent<E> {
 /// # Errors
 ///
 /// If it cannot be written to disk.
-pub(super) async fn create<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) async fn create(
+    cluster: &Cluster,
     asker: &Principal,
     lifetime: Duration,
     purpose: Purpose,
@@ -70,11 +69,11 @@ pub(super) async fn create<E: Engine>(
     cluster.create_token(lifetime, purpose, uses, asker.by(), dependencies).await
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Sends a request to all hosts and collects the tokens in their responses.
     async fn collect_tokens(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         here: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
         request: &Request,
     ) -> Result<ClusterTokens, ApiError> {
@@ -94,7 +93,7 @@ impl<E: Engine> Agent<E> {
     /// If the token's creator has lost access, or this host cannot verify the token.
     pub(super) async fn check_token(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         user: &HostId,
     ) -> Result<(), JoinRefused> {
         let key = user.clone();
@@ -115,7 +114,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Asks other hosts about a token. Its creator, or this host, may have been removed while this host was offline.
-    async fn confirm(&self, cluster: &Cluster<E>, token: IssuedToken) -> Result<(), ApiError> {
+    async fn confirm(&self, cluster: &Cluster, token: IssuedToken) -> Result<(), ApiError> {
         let is_of_the_host =
             token.purpose == Purpose::Host && token.dependencies == Dependencies::default();
         if is_of_the_host && token.is_since_start == Some(true) {
@@ -153,9 +152,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Returns the valid tokens that this host has issued.
-pub(super) async fn list_local<E: Engine>(
-    cluster: &Cluster<E>,
-) -> Result<Vec<TokenView>, ApiError> {
+pub(super) async fn list_local(cluster: &Cluster) -> Result<Vec<TokenView>, ApiError> {
     let (pin, now) = (cluster.transport.identity().pin(), cluster.core.now().wall);
     let mut all = run_blocking(cluster, move |tokens| tokens.usable(pin, now)).await?;
     all.sort_by_key(|token| token.expires);
@@ -167,10 +164,7 @@ pub(super) async fn list_local<E: Engine>(
 }
 
 /// Revokes a token if this host has issued it, and returns it.
-pub(super) async fn revoke_local<E: Engine>(
-    cluster: &Cluster<E>,
-    id: &str,
-) -> Result<Vec<TokenView>, ApiError> {
+pub(super) async fn revoke_local(cluster: &Cluster, id: &str) -> Result<Vec<TokenView>, ApiError> {
     let id = id.to_owned();
     let revoked = run_blocking(cluster, move |tokens| tokens.revoke(&id)).await?;
     Ok(revoked.into_iter().map(|token| view(token, &cluster.settings.name)).collect())
@@ -197,8 +191,8 @@ fn revoked_token(revoked: ClusterTokens, id: &str) -> Result<TokenView, ApiError
     ))
 }
 
-async fn run_blocking<E: Engine>(
-    cluster: &Cluster<E>,
+async fn run_blocking(
+    cluster: &Cluster,
     work: impl FnOnce(&Tokens) -> Result<Vec<IssuedToken>, StoreError> + Send + 'static,
 ) -> Result<Vec<IssuedToken>, ApiError> {
     let tokens = cluster.tokens.clone();

@@ -17,13 +17,12 @@ use super::ask::RPC_TIMEOUT;
 use super::cluster::Cluster;
 use super::handle::Agent;
 use super::rpc::{Request, Response};
-use crate::api::{ApiError, Series, Trends, TrendsView};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::AppName;
+use muster_api::{ApiError, Series, Trends, TrendsView};
+use muster_logic::core::Core;
+use muster_model::AppName;
 
 #[async_trait]
-impl<E: Engine> Trends for Agent<E> {
+impl Trends for Agent {
     async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError> {
         let (cluster, name) = (self.cluster()?, app.clone());
         let services = cluster.core.query(move |core| services(core, &name)).await??;
@@ -36,11 +35,11 @@ impl<E: Engine> Trends for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the trends of an app's services, or of the hosts. `expected` get a series even without any data.
     async fn merged_trends(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: Option<&AppName>,
         expected: &[String],
         seconds: u32,

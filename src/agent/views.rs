@@ -21,17 +21,17 @@ use self::rollouts::{current_targets, rollout};
 pub use self::scalings::autoscale;
 use self::scalings::scaling;
 use self::standbys::annotate_standbys;
-use crate::api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
 pub use crate::deprecated::views::*;
-use crate::logic::core::Core;
-use crate::logic::drain::{DrainOutcome, drain_outcomes};
-use crate::logic::host_autoscaler;
-use crate::logic::schedule::lost_port;
-use crate::logic::shares;
-use crate::logic::state::State;
-use crate::logic::targets::Target;
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
+use muster_logic::core::Core;
+use muster_logic::drain::{DrainOutcome, drain_outcomes};
+use muster_logic::host_autoscaler;
+use muster_logic::schedule::lost_port;
+use muster_logic::shares;
+use muster_logic::state::State;
+use muster_logic::targets::Target;
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Assignment, Availability, Health, Held, HostId, Intent, Past, Phase, Plan, ReplicaId,
     ReplicaStatus, Replicas, Route, SealedRevision, ServiceName, Stage, Waiting, WallSeconds,
 };

@@ -1,4 +1,4 @@
-//! Backs up the volumes of all hosts with restic, and restores them. [`crate::logic::volume_backup`] decides what and
+//! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volume_backup`] decides what and
 //! when.
 //!
 //! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
@@ -28,34 +28,33 @@ use tokio::sync::oneshot;
 
 use self::restic::Restic;
 use self::settings::read;
-pub(in crate::agent) use self::temporary::original_of;
+pub(crate) use self::temporary::original_of;
 use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::core_handle::stopping;
 use super::handle::Agent;
 use super::jobs::running;
 use super::rpc::{Request, Response};
-use crate::api::{
+use muster_api::{
     ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
     HostBackupsView, Principal, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
     VolumeBackups, VolumesRestored,
 };
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::model::{HostBackups, Snapshot};
+use muster_logic::core::{Core, Event};
+use muster_model::{HostBackups, Snapshot};
 
 /// Timeout for backups and restores on another host.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 #[async_trait]
-impl<E: Engine> VolumeBackups for Agent<E> {
+impl VolumeBackups for Agent {
     async fn volume_backups(&self) -> Result<ClusterBackups, ApiError> {
         self.cluster()?.core.query(overview).await
     }
 
     async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
-        let list = move |cluster: Arc<Cluster<E>>| async move {
+        let list = move |cluster: Arc<Cluster>| async move {
             Restic::new(&agent, &cluster).await?.snapshots().await.map_err(ApiError::from)
         };
         run_detached(&cluster, list).await
@@ -67,7 +66,7 @@ impl<E: Engine> VolumeBackups for Agent<E> {
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
-        let set = move |cluster: Arc<Cluster<E>>| async move {
+        let set = move |cluster: Arc<Cluster>| async move {
             agent.store_backup_settings(&cluster, request).await
         };
         let result = run_detached(&cluster, set).await;
@@ -95,9 +94,8 @@ impl<E: Engine> VolumeBackups for Agent<E> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let names: Vec<&str> = request.apps.iter().map(|app| app.as_str()).collect();
         let what = format!("backup run {}", names.join(" ")).trim_end().to_owned();
-        let run = move |cluster: Arc<Cluster<E>>| async move {
-            agent.back_up_all(&cluster, request).await
-        };
+        let run =
+            move |cluster: Arc<Cluster>| async move { agent.back_up_all(&cluster, request).await };
         let result = run_detached(&cluster, run).await;
         self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
             .await;
@@ -107,7 +105,7 @@ impl<E: Engine> VolumeBackups for Agent<E> {
     async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let check =
-            move |cluster: Arc<Cluster<E>>| async move { agent.verify_backups(&cluster).await };
+            move |cluster: Arc<Cluster>| async move { agent.verify_backups(&cluster).await };
         run_detached(&cluster, check).await
     }
 
@@ -118,9 +116,8 @@ impl<E: Engine> VolumeBackups for Agent<E> {
     ) -> Result<VolumesRestored, ApiError> {
         let (agent, cluster) = (self.clone(), self.cluster()?);
         let (what, dry_run) = (format!("restore {}", request.app), request.dry_run);
-        let restore = move |cluster: Arc<Cluster<E>>| async move {
-            agent.restore_all(&cluster, request).await
-        };
+        let restore =
+            move |cluster: Arc<Cluster>| async move { agent.restore_all(&cluster, request).await };
         let result = run_detached(&cluster, restore).await;
         if !dry_run {
             self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
@@ -131,12 +128,11 @@ impl<E: Engine> VolumeBackups for Agent<E> {
 }
 
 /// Runs work in a task of its own, so that it is completed even if the client disconnects.
-async fn run_detached<E, T, F>(
-    cluster: &Arc<Cluster<E>>,
-    work: impl FnOnce(Arc<Cluster<E>>) -> F,
+async fn run_detached<T, F>(
+    cluster: &Arc<Cluster>,
+    work: impl FnOnce(Arc<Cluster>) -> F,
 ) -> Result<T, ApiError>
 where
-    E: Engine,
     T: Send + 'static,
     F: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
@@ -149,11 +145,11 @@ where
     answer.await.map_err(|_| stopping())?
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Backs up volumes on all hosts.
     async fn back_up_all(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         request: BackUp,
     ) -> Result<BackedUp, ApiError> {
         let apps = request.apps.clone();
@@ -180,7 +176,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Changes what this host reports about its backups. The caller holds [`Cluster::backing_up`].
     async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
         let mut report = self.core.query(local_report).await?;

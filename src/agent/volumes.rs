@@ -30,13 +30,14 @@ use self::starts::StartGate;
 use super::core_handle::CoreHandle;
 use super::progress::Progress;
 use super::rpc::{StreamHeader, encode};
-use crate::docker::{CreateVolume, Engine, VolumeInfo};
-use crate::doctor::space_of;
-use crate::logic::core::{Event, StandbyEvent};
-use crate::logic::operation::Failure;
-use crate::logic::volumes::moves;
-use crate::model::{HostId, Reach, VolumeSpec, WallSeconds};
-use crate::swarm::{RecvStream, SendStream, Transport};
+use muster_docker::dynamic::Engine;
+use muster_docker::{CreateVolume, VolumeInfo};
+use muster_doctor::space_of;
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::operation::Failure;
+use muster_logic::volumes::moves;
+use muster_model::{HostId, Reach, VolumeSpec, WallSeconds};
+use muster_swarm::{RecvStream, SendStream, Transport};
 
 /// Timeout for copying a volume.
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -51,8 +52,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Copies volumes from other hosts to this one.
 #[derive(Debug)]
-pub(super) struct Mover<E> {
-    engine: Arc<E>,
+pub(super) struct Mover {
+    engine: Arc<dyn Engine>,
     transport: Transport,
     /// Names of the volumes that are being copied.
     busy: Mutex<BTreeSet<String>>,
@@ -61,25 +62,25 @@ pub(super) struct Mover<E> {
 }
 
 /// Prevents other copies of a volume until it is dropped.
-pub(super) struct CopyGuard<'m, E> {
-    mover: &'m Mover<E>,
+pub(super) struct CopyGuard<'m> {
+    mover: &'m Mover,
     name: String,
 }
 
-impl<E> Drop for CopyGuard<'_, E> {
+impl Drop for CopyGuard<'_> {
     fn drop(&mut self) {
         self.mover.busy().remove(&self.name);
     }
 }
 
-impl<E> Mover<E> {
+impl Mover {
     fn busy(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.busy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<E: Engine> Mover<E> {
-    pub(super) fn new(engine: Arc<E>, transport: Transport) -> Self {
+impl Mover {
+    pub(super) fn new(engine: Arc<dyn Engine>, transport: Transport) -> Self {
         Self { engine, transport, busy: Mutex::default(), starts: StartGate::default() }
     }
 
@@ -88,7 +89,7 @@ impl<E: Engine> Mover<E> {
     /// # Errors
     ///
     /// If one is in progress.
-    pub(super) fn try_lock(&self, name: &str) -> Result<CopyGuard<'_, E>, Failure> {
+    pub(super) fn try_lock(&self, name: &str) -> Result<CopyGuard<'_>, Failure> {
         match self.busy().insert(name.to_owned()) {
             true => Ok(CopyGuard { mover: self, name: name.to_owned() }),
             false => Err(format!("volume `{name}` is already being copied").into()),
@@ -104,7 +105,7 @@ impl<E: Engine> Mover<E> {
         &self,
         name: &str,
         timeout: Duration,
-    ) -> Result<CopyGuard<'_, E>, Failure> {
+    ) -> Result<CopyGuard<'_>, Failure> {
         let deadline = Instant::now() + timeout;
         while self.busy().contains(name) && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -326,7 +327,7 @@ impl<E: Engine> Mover<E> {
 }
 
 /// Returns a volume that has a folder on this host.
-pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<VolumeInfo, Failure> {
+pub(super) async fn find(engine: &dyn Engine, name: &str) -> Result<VolumeInfo, Failure> {
     let found = engine.volume(name).await?.filter(|found| found.folder.is_absolute());
     found.ok_or_else(|| format!("volume `{name}` has no folder on this host").into())
 }
@@ -374,8 +375,8 @@ async fn commit(core: &CoreHandle, news: StandbyEvent) -> Result<(), String> {
 /// # Errors
 ///
 /// If a container is still running after `limit`.
-pub(super) async fn await_release<E: Engine>(
-    engine: &E,
+pub(super) async fn await_release(
+    engine: &dyn Engine,
     name: &str,
     limit: Duration,
 ) -> Result<(), String> {
@@ -387,8 +388,8 @@ pub(super) async fn await_release<E: Engine>(
 /// # Errors
 ///
 /// If another one is still running after `limit`.
-pub(super) async fn await_others<E: Engine>(
-    engine: &E,
+pub(super) async fn await_others(
+    engine: &dyn Engine,
     name: &str,
     accepted: &BTreeSet<String>,
     limit: Duration,

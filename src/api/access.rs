@@ -11,8 +11,8 @@ use super::permissions::{Permissions, forbidden, read_only};
 use super::shared::ApiState;
 use super::{ApiError, Backend, ErrorKind, did_you_mean};
 pub use crate::deprecated::access::*;
-use crate::model::{AppName, Intent, ProjectRole, Role};
-use crate::swarm::{Actor, Caller};
+use muster_model::{AppName, Intent, ProjectRole, Role};
+use muster_swarm::{Actor, Caller};
 
 /// The client of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,7 @@ mod editor;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, ApiError, Backend, Change, PlanPreview, SubmitRequest, edits};
-use crate::model::{AppName, Revision, RevisionId, SealedRevision, WallSeconds};
+use muster_model::{AppName, Revision, RevisionId, SealedRevision, WallSeconds};
 
 /// A change of an app.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

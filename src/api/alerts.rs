@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{ApiError, StoredChanged};
-use crate::model::{Channel, OpenAlert};
+use muster_model::{Channel, OpenAlert};
 
 /// Channels for alerts.
 #[async_trait]

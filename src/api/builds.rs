@@ -13,8 +13,8 @@ use futures_util::{Stream, StreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::docker::{Answer, BoxStream, BuildImage, BuildInput};
-use crate::model::HostId;
+use muster_docker::{Answer, BoxStream, BuildImage, BuildInput};
+use muster_model::HostId;
 
 /// Header of a build request with [`BuildOptions`] as JSON in base64, since build arguments may contain any character.
 pub const BUILD_HEADER: &str = "muster-build";
@@ -64,7 +64,7 @@ impl BuildOptions {
 pub enum BuildLine {
     /// Output of the classic builder.
     Output(String),
-    /// Progress of BuildKit as Base64, which [`crate::docker::steps::Steps`] decodes.
+    /// Progress of BuildKit as Base64, which [`muster_docker::steps::Steps`] decodes.
     Progress(String),
     /// The agent requests data, which the client sends on this channel.
     Ask {
@@ -159,7 +159,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::docker::BuildKitOptions;
+    use muster_docker::BuildKitOptions;
 
     #[test]
     fn build_options_round_trip_through_the_header() {

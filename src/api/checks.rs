@@ -47,29 +47,24 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn ok(check: &str, found: impl Into<String>) -> Self {
+    /// Returns a passed check.
+    pub fn ok(check: &str, found: impl Into<String>) -> Self {
         let (check, found) = (check.to_owned(), found.into());
         Self { check, verdict: Verdict::Ok, found, remedy: None, host: None, fixable: false }
     }
 
-    pub(crate) fn warning(
-        check: &str,
-        found: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Self {
+    /// Returns a warning with its remedy.
+    pub fn warning(check: &str, found: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { verdict: Verdict::Warning, remedy: Some(remedy.into()), ..Self::ok(check, found) }
     }
 
-    pub(crate) fn problem(
-        check: &str,
-        found: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Self {
+    /// Returns a problem with its remedy.
+    pub fn problem(check: &str, found: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { verdict: Verdict::Problem, ..Self::warning(check, found, remedy) }
     }
 
     /// Attributes it to a host.
-    pub(crate) fn on(self, host: &str) -> Self {
+    pub fn on(self, host: &str) -> Self {
         Self { host: Some(host.to_owned()), ..self }
     }
 }

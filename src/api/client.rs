@@ -21,8 +21,8 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::{ApiError, ErrorKind};
-use crate::supervisor::Supervisor;
-use crate::telemetry::chain;
+use muster_runtime::supervisor::Supervisor;
+use muster_runtime::telemetry::chain;
 
 mod backups;
 mod builds;

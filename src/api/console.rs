@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ApiError;
 pub use crate::deprecated::console::*;
-use crate::docker::BoxStream;
-use crate::model::{AppName, Hook, ServiceName, TerminalSize};
+use muster_docker::BoxStream;
+use muster_model::{AppName, Hook, ServiceName, TerminalSize};
 
 /// Header with the request as JSON in base64, since the body carries the input.
 pub const CONSOLE_HEADER: &str = "muster-console";

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::model::{AppName, PathStat, ServiceName};
+use muster_model::{AppName, PathStat, ServiceName};
 
 /// Maximum length of a path on Linux, in bytes.
 pub const PATH_MAX: usize = 4096;
@@ -33,12 +33,12 @@ pub enum CopyStep {
         /// The path.
         path: String,
     },
-    /// Reads a path. The output is that of [`Engine::read_path`](crate::docker::Engine::read_path).
+    /// Reads a path. The output is that of [`Engine::read_path`](muster_docker::Engine::read_path).
     Read {
         /// The path.
         path: String,
     },
-    /// Extracts the input like [`Engine::write_folder`](crate::docker::Engine::write_folder).
+    /// Extracts the input like [`Engine::write_folder`](muster_docker::Engine::write_folder).
     Write {
         /// An existing folder.
         folder: String,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{ApiError, StoredChanged};
-use crate::model::Role;
+use muster_model::Role;
 
 /// The dashboard that agents serve over HTTPS.
 #[async_trait]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{ApiError, one_of};
-use crate::model::limits::{Limit, REPLICAS_MAX};
-use crate::model::{
+use muster_model::limits::{Limit, REPLICAS_MAX};
+use muster_model::{
     Autoscale, ContainerAction, ContainerRequest, Intent, ManualReplicas, Origin, Replicas,
     Revision, SealedRevision, ServiceName, WallSeconds,
 };

@@ -42,9 +42,9 @@ use super::{
     RemoveOperatorRequest, RemoveRequest, RenewRequest, Renewal, ResolverReport, RevisionView,
     Status, SubmitRequest, Submitted, Token, TokenRequest,
 };
-use crate::docker::{BoxStream, BuildEvent, BuildImage};
-use crate::model::{AppName, HostId, Intent, ReplicaId, SealedRevision};
-use crate::swarm::Caller;
+use muster_docker::{BoxStream, BuildEvent, BuildImage};
+use muster_model::{AppName, HostId, Intent, ReplicaId, SealedRevision};
+use muster_swarm::Caller;
 
 /// Images whose name contains this never start.
 pub const BROKEN: &str = "broken";

@@ -11,8 +11,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterEvent, EventsQuery, LogLine, LogsQuery};
-use crate::docker::leading_time;
-use crate::model::ReplicaId;
+use muster_docker::leading_time;
+use muster_model::ReplicaId;
 
 /// Maximum number of remembered outputs. The ones idle for longest are dropped first: containers that exited long
 /// ago, such as job runs, write nothing more.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{ApiError, Change, StoredChanged};
-use crate::model::{AppName, RevisionId};
+use muster_model::{AppName, RevisionId};
 
 /// Apps that follow a Git branch. Changes are stored durably on min(2, live) hosts.
 #[async_trait]
@@ -248,22 +248,25 @@ pub fn short_commit(commit: &str) -> &str {
 
 /// Input of `muster deploy checkout`, which an agent runs to plan or apply a commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct CheckoutJob {
+pub struct CheckoutJob {
     /// Folder with the files of the commit.
-    pub(crate) root: PathBuf,
+    pub root: PathBuf,
     /// For a confined source, the folder that becomes the root of the file system before anything is read. `root` and
     /// the socket are paths in it.
-    pub(crate) jail: Option<PathBuf>,
-    pub(crate) project: GitProject,
+    pub jail: Option<PathBuf>,
+    /// Compose files and options.
+    pub project: GitProject,
     /// `None` uses the name of the Compose project. In a jail, the result then only has that name.
-    pub(crate) app: Option<AppName>,
+    pub app: Option<AppName>,
     /// The command for the app's history; `None` only plans.
-    pub(crate) command: Option<String>,
+    pub command: Option<String>,
 }
 
 /// Its output, unless it fails.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct CheckoutResult {
-    pub(crate) plan: GitPlan,
-    pub(crate) submitted: Option<super::Submitted>,
+pub struct CheckoutResult {
+    /// What the commit changes.
+    pub plan: GitPlan,
+    /// The new revision, unless the job only planned.
+    pub submitted: Option<super::Submitted>,
 }

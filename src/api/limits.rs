@@ -1,7 +1,7 @@
 //! Errors for requests that exceed the limits for apps.
 
 use super::ApiError;
-use crate::model::limits::{Limit, LimitExceeded};
+use muster_model::limits::{Limit, LimitExceeded};
 
 impl From<Limit> for ApiError {
     fn from(limit: Limit) -> Self {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{ApiError, DeliveryFailure, StoredChanged};
-use crate::model::AppName;
+use muster_model::AppName;
 
 /// Destinations for container logs.
 #[async_trait]

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AppName, NetworkName, ReplicaId, ServiceName};
+use muster_model::{AppName, NetworkName, ReplicaId, ServiceName};
 
 /// A network of an app on all hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Node, ReplicaView};
-use crate::model::{AppName, Availability, HostId, Liveness, ReplicaId};
+use muster_model::{AppName, Availability, HostId, Liveness, ReplicaId};
 
 /// `muster node drain`, `activate` and `label`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]

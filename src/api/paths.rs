@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::TunnelReport;
-use crate::model::{Liveness, Overlay};
+use muster_model::{Liveness, Overlay};
 
 /// All hosts with their network test results.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

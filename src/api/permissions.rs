@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, ErrorKind};
-use crate::model::{AppName, Intent, ProjectRole, Revision, Role};
+use muster_model::{AppName, Intent, ProjectRole, Revision, Role};
 
 /// A client with its roles. Handlers get it as an extension of the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

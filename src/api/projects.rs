@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{Advice, ApiError, StoredChanged};
-use crate::model::{AppName, ProjectAmounts, ProjectResource, ProjectRole};
+use muster_model::{AppName, ProjectAmounts, ProjectResource, ProjectRole};
 
 /// Roles and limits of projects.
 #[async_trait]

@@ -36,7 +36,7 @@ use self::bodies::{json, rejection_as_error, with_body};
 use super::access::{Access, Principal, Route};
 use super::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
 use super::{ApiError, Backend, ErrorKind, RemoveRequest, RemoveToken, secrets};
-use crate::model::{AppName, Role};
+use muster_model::{AppName, Role};
 
 /// Default path that Prometheus scrapes.
 pub(super) const METRICS: &str = "/metrics";

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::Backend;
 use super::router::{METRICS, metrics, no_such_endpoint};
-use crate::supervisor::Supervisor;
+use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of concurrent connections. Further scrapers have to wait.
 const CONNECTIONS_MAX: usize = 16;
@@ -95,7 +95,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::api::fake::FakeBackend;
+    use crate::fake::FakeBackend;
 
     async fn send_request(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();

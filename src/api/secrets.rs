@@ -11,7 +11,7 @@ use super::{
     Advice, ApiError, AppSummary, AuditLog, Backend, ClusterEvent, ClusterEventKind, Difference,
     ErrorKind, GitView, Permissions, PlanPreview, RevisionView, StoredView,
 };
-use crate::model::{
+use muster_model::{
     AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId, Role,
     SealedRevision, ServiceName, StoredKind, sha256_hex,
 };
@@ -26,7 +26,7 @@ const ID_DIGITS_MIN: usize = 4;
 impl Permissions {
     /// Returns a revision as the client may see it. For viewers, fields that only newer versions know are removed too,
     /// as they might contain secrets.
-    pub(crate) fn redact(&self, revision: SealedRevision) -> SealedRevision {
+    pub fn redact(&self, revision: SealedRevision) -> SealedRevision {
         if are_hidden_from(self, &revision.app) { redacted(&revision).into() } else { revision }
     }
 }
@@ -210,7 +210,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::logic::testing::{deployment, revision};
+    use muster_model::testing::{deployment, revision};
 
     /// Returns a revision with this token in every place for secrets.
     fn with_token(token: &str) -> Revision {

@@ -21,8 +21,8 @@ use tower::Service;
 use super::router::router;
 use super::{Backend, Principal};
 pub use crate::deprecated::server::*;
-use crate::supervisor::Supervisor;
-use crate::swarm::Caller;
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::Caller;
 
 /// Socket permissions: owner and group. Administrators grant access through the group.
 const SOCKET_MODE: u32 = 0o660;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AppName, ReplicaId, ServiceName, Usage};
+use muster_model::{AppName, ReplicaId, ServiceName, Usage};
 
 /// Resource usage of an app on all hosts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -13,10 +13,10 @@ use super::client::{Client, ClientError};
 use super::fake::FakeBackend;
 use super::server::{Listener, ServeError};
 use super::*;
-use crate::docker::{Answer, BuildKitOptions};
-use crate::logic::testing::deployment;
-use crate::model::{Hook, Intent, Origin, ReplicaId, Revision, WallSeconds};
-use crate::supervisor::Supervisor;
+use muster_docker::{Answer, BuildKitOptions};
+use muster_model::testing::deployment;
+use muster_model::{Hook, Intent, Origin, ReplicaId, Revision, WallSeconds};
+use muster_runtime::supervisor::Supervisor;
 
 struct TestServer {
     folder: tempfile::TempDir,

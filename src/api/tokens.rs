@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Principal;
 use super::{ApiError, SilentHost};
-use crate::model::Role;
+use muster_model::Role;
 
 /// Join tokens and invitations that can still be used.
 #[async_trait]

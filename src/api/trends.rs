@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::model::AppName;
+use muster_model::AppName;
 
 /// Retention period of the history, in seconds.
 pub const TREND_SECONDS_MAX: u32 = 86_400;

@@ -23,8 +23,8 @@ use tokio_util::sync::PollSender;
 use super::console::FRAME_MAX;
 use super::{ApiError, Frame, Frames};
 pub use crate::deprecated::tunnel::*;
-use crate::docker::BoxStream;
-use crate::model::{AppName, ServiceName};
+use muster_docker::BoxStream;
+use muster_model::{AppName, ServiceName};
 
 /// Maximum number of concurrent connections in a session.
 const CONNECTIONS_MAX: u32 = 1024;

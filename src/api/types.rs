@@ -6,11 +6,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use crate::model::{
+use muster_model::{
     AppName, Availability, BootState, Capacity, Health, Held, HostId, Intent, Liveness,
     NetworkName, Overlay, Past, Phase, PublishedPort, ReplicaId, RevisionId, ServiceName,
 };
-use crate::version::Version;
+use muster_runtime::version::Version;
 
 mod authority;
 mod backups;

@@ -1,6 +1,6 @@
 //! Hints for names that do not exist. Pure.
 
-use crate::compose::nearest;
+use muster_compose::nearest;
 
 /// Returns the closest of the `known` names as a suggestion, or `otherwise` if none is close.
 pub fn did_you_mean<'n>(

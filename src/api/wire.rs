@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApiError, FollowItem, HostNote};
 pub use crate::deprecated::wire::*;
-use crate::docker::BoxStream;
+use muster_docker::BoxStream;
 
 /// Maximum length of a line in a stream. A log line has at most 64 KiB, and escaping may expand a byte to six. BuildKit
 /// splits its progress at about 1 MiB, and Base64 adds a third.

@@ -16,11 +16,10 @@ use super::project::TranslatedProject;
 use super::show::{self, Column};
 use super::wanted::{ApplyOptions, DesiredApp};
 use super::{Context, down, printer, project, start, terminal, up};
-use crate::api::client::{Client, ClientError};
-use crate::api::{AdoptProject, AppDetail, SubmitRequest, did_you_mean};
-use crate::compose;
-use crate::model::{AdoptionStage, AppName, ComposeContainer, Constraint, HostId, Revision};
-use crate::translate::Translation;
+use muster_api::client::{Client, ClientError};
+use muster_api::{AdoptProject, AppDetail, SubmitRequest, did_you_mean};
+use muster_model::{AdoptionStage, AppName, ComposeContainer, Constraint, HostId, Revision};
+use muster_translate::Translation;
 
 /// Take over a project that `docker compose up` started on this host
 ///
@@ -130,7 +129,7 @@ impl Takeover<'_> {
             project::translate_project(&files, &services, "adopt", context)
                 .map_err(|error| error.hint("if the files have moved, name them with `-f`"))?;
         let loaded = project::load(&files, &services, None)?;
-        let hashes = compose::service_hash(&loaded.project).unwrap_or_default();
+        let hashes = muster_compose::service_hash(&loaded.project).unwrap_or_default();
         let survey = Survey::of(containers, &translation.revision, &hashes);
         self.show(&survey);
         let (project, services) = (app.clone(), survey.services);

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use super::errors::{CliError, Outcome};
 use super::{Context, args, service};
-use crate::compose::project::parse_bytes;
-use crate::config::{
+use futures_util::future::LocalBoxFuture;
+use muster_api::ApiError;
+use muster_compose::project::parse_bytes;
+use muster_runtime::config::{
     AgentConfig, DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_METRICS, DEFAULT_PORT, KeepLogs,
     StateKeyChoice,
 };
-use crate::telemetry::{self, LogFormat};
+use muster_runtime::telemetry::{self, LogFormat};
 
 /// Format of an agent's log.
 #[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
@@ -129,15 +131,28 @@ fn parse_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-pub(super) async fn run(args: AgentArgs, context: &Context) -> Result<Outcome, CliError> {
+/// The agent's entry points. The binary passes them in, so that this crate does not depend on the agent.
+#[derive(Debug, Clone, Copy)]
+pub struct AgentEntry {
+    /// Runs the agent until it receives a signal.
+    pub run: fn(AgentConfig) -> LocalBoxFuture<'static, Result<(), ApiError>>,
+    /// Stops the ingress of the agent with this data folder.
+    pub stop_ingress: fn(PathBuf) -> LocalBoxFuture<'static, ()>,
+}
+
+pub(super) async fn run(
+    args: AgentArgs,
+    entry: AgentEntry,
+    context: &Context,
+) -> Result<Outcome, CliError> {
     match args.command {
-        None => serve(args.run, context).await,
+        None => serve(args.run, entry, context).await,
         Some(AgentCommand::Install(args)) => service::install(&args, context).await,
-        Some(AgentCommand::Uninstall(args)) => service::uninstall(&args, context).await,
+        Some(AgentCommand::Uninstall(args)) => service::uninstall(&args, entry, context).await,
     }
 }
 
-async fn serve(args: RunArgs, context: &Context) -> Result<Outcome, CliError> {
+async fn serve(args: RunArgs, entry: AgentEntry, context: &Context) -> Result<Outcome, CliError> {
     if args.detached {
         rustix::process::setsid()
             .map_err(|error| CliError::cluster(format!("cannot leave the session: {error}")))?;
@@ -161,9 +176,9 @@ async fn serve(args: RunArgs, context: &Context) -> Result<Outcome, CliError> {
         image_rate: NonZeroU64::new(args.image_rate),
         port_mapping: !args.no_port_mapping,
     };
-    crate::agent::run(config).await.map_err(|error| {
-        let refusal = CliError::cluster(telemetry::chain(&error));
-        match error.hint() {
+    (entry.run)(config).await.map_err(|error| {
+        let refusal = CliError::cluster(error.message);
+        match error.hint {
             Some(hint) => refusal.hint(hint),
             None => refusal,
         }

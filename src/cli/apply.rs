@@ -10,9 +10,9 @@ use super::errors::{CliError, ErrorMessage, Kind, Outcome};
 use super::follow::{Goal, Until, await_revision, follow, status_hint};
 use super::printer::{self, Paint};
 use super::show;
-use crate::api::client::Client;
-use crate::api::{Advice, AppDetail, Change, PlanPreview, SubmitRequest, Submitted};
-use crate::model::Intent;
+use muster_api::client::Client;
+use muster_api::{Advice, AppDetail, Change, PlanPreview, SubmitRequest, Submitted};
+use muster_model::Intent;
 
 /// How long a command waits for the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, Args, Command};
 
-use crate::model::{WallSeconds, declared_resource};
+use muster_model::{WallSeconds, declared_resource};
 
 /// Options of every command.
 #[derive(Debug, Clone, Args)]

@@ -8,10 +8,10 @@ use super::Context;
 use super::converse::{LocalIo, input_channel, interact};
 use super::errors::{CliError, Outcome};
 use super::follow::{RESPONSE_TIMEOUT, is_transient};
-use crate::api::client::{Client, ClientError};
-use crate::api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
-use crate::docker::BoxStream;
-use crate::model::{AppName, RunState};
+use muster_api::client::{Client, ClientError};
+use muster_api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
+use muster_docker::BoxStream;
+use muster_model::{AppName, RunState};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -3,7 +3,7 @@
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, printer, show};
-use crate::api::AuditEntry;
+use muster_api::AuditEntry;
 
 /// Show who changed what on this host, and check that the log is unaltered
 ///

@@ -4,7 +4,7 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::show::{Column, table};
 use super::{Context, printer, project, show, sizes};
-use crate::api::{AutoscaleView, ScaleDecisionView, one_of};
+use muster_api::{AutoscaleView, ScaleDecisionView, one_of};
 
 /// Show autoscaling: what was measured, and what was decided and why
 ///

@@ -10,8 +10,8 @@ use super::format::{self, Format};
 use super::reopen::warn_unresponsive;
 use super::show::Column;
 use super::{Context, args, printer, show, stored};
-use crate::api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
-use crate::model::{AppName, Snapshot};
+use muster_api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
+use muster_model::{AppName, Snapshot};
 
 pub(super) use progress::with_progress;
 

@@ -7,8 +7,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::printer::{Paint, Printer};
 use super::progress::{BARS_MAX, Progress};
-use crate::api::{AppDetail, ReplicaView, RolloutView};
-use crate::model::{Health, Held, Phase, ServiceName, Stage};
+use muster_api::{AppDetail, ReplicaView, RolloutView};
+use muster_model::{Health, Held, Phase, ServiceName, Stage};
 
 /// Progress of the services of an app.
 pub(super) struct Bars<'p> {
@@ -304,8 +304,8 @@ fn is_rolled_back(stage: Stage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ServiceView;
-    use crate::api::fake::samples;
+    use muster_api::ServiceView;
+    use muster_api::fake::samples;
 
     fn replica(index: u32, phase: Option<Phase>) -> ReplicaView {
         let (host, ready) = (format!("h{index}"), phase == Some(Phase::Running));

@@ -21,10 +21,10 @@ use super::Context;
 use super::errors::{CliError, Kind};
 use super::pack::{PackedContext, Source, pack, tag};
 use super::show;
-use crate::api::client::{Client, ClientError};
-use crate::docker::{BuildEvent, BuildImage, BuildKitOptions};
-use crate::model::platform_fits;
-use crate::translate::{Build, BuildContext, Translation};
+use muster_api::client::{Client, ClientError};
+use muster_docker::{BuildEvent, BuildImage, BuildKitOptions};
+use muster_model::platform_fits;
+use muster_translate::{Build, BuildContext, Translation};
 
 /// When to build an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -291,7 +291,7 @@ async fn build_legacy(
     scratch: Option<&File>,
     error: ClientError,
     progress: &mut Progress<'_>,
-) -> Result<Result<(), crate::api::ApiError>, CliError> {
+) -> Result<Result<(), muster_api::ApiError>, CliError> {
     let scratch = match (image.kit.indispensable(), scratch) {
         (None, Some(scratch)) => scratch,
         (key, _) => {

@@ -3,7 +3,7 @@
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, printer, show};
-use crate::api::{Authority, AuthorityHost, Liveness};
+use muster_api::{Authority, AuthorityHost, Liveness};
 
 /// Show the authority, whose key admits hosts, and which hosts have it
 #[derive(Debug, clap::Args)]

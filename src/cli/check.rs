@@ -6,9 +6,9 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::printer::{self, Paint};
 use super::{Context, project, show};
-use crate::kubernetes::{self, RealDisk};
-use crate::translate::check::{ReportRow, Summary, report};
-use crate::translate::{Note, Verdict};
+use muster_kubernetes::RealDisk;
+use muster_translate::check::{ReportRow, Summary, report};
+use muster_translate::{Note, Verdict};
 
 /// Maximum length of a line, however wide the terminal is.
 const WIDTH_MAX: usize = 100;
@@ -57,7 +57,9 @@ pub(super) fn run(
     let loaded = project::load(&global.merge(args.project), &[], Some(context))?;
     let rows = match args.target {
         Target::Cluster => report(&loaded),
-        Target::Kubernetes => kubernetes::report(&loaded, &RealDisk, &Default::default()).rows,
+        Target::Kubernetes => {
+            muster_kubernetes::report(&loaded, &RealDisk, &Default::default()).rows
+        }
     };
     let summary = Summary::of(&rows);
     // A supported key can still need something from the user, such as a secret in the cluster.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use super::Context;
 use super::errors::{CliError, Outcome};
-use crate::logic::backup::ExcludedData;
+use muster_logic::backup::ExcludedData;
 
 /// Back up and restore the cluster's state and keys
 #[derive(Debug, clap::Args)]

@@ -109,6 +109,7 @@ pub(super) enum Command {
 /// Runs a command.
 pub(super) async fn dispatch(
     command: Command,
+    entry: agent::AgentEntry,
     project: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
@@ -183,7 +184,7 @@ pub(super) async fn dispatch(
         Command::Export(args) => export::run(args, project, context),
         Command::Doctor(args) => doctor::run(args, context).await,
         Command::Audit(args) => audit::run(args, context).await,
-        Command::Agent(args) => agent::run(args, context).await,
+        Command::Agent(args) => agent::run(args, entry, context).await,
         Command::Version(args) => version::run(args, context).await,
         Command::Completion(args) => completion::run(args, context),
         Command::Bridge(_) => Err(foreign::refuse("bridge")),

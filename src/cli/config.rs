@@ -8,11 +8,11 @@ use serde_json::Value as Json;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project};
-use crate::api::did_you_mean;
-use crate::compose::print::{self, PrintError};
-use crate::compose::project::{Project, Service};
-use crate::compose::{self, Skip, Variable};
-use crate::telemetry;
+use muster_api::did_you_mean;
+use muster_compose::print::{self, PrintError};
+use muster_compose::project::{Project, Service};
+use muster_compose::{Skip, Variable};
+use muster_runtime::telemetry;
 
 /// Print the resolved Compose file: merged, with variables filled in
 #[derive(Debug, clap::Args)]
@@ -233,7 +233,7 @@ impl ListArgs {
         }
         .project;
         if !services.is_empty() {
-            compose::select(&mut project, services)
+            muster_compose::select(&mut project, services)
                 .map_err(|error| CliError::user(error.to_string()).hint(error.hint))?;
         }
         Ok(project)
@@ -289,7 +289,7 @@ fn image(container: &Json) -> Option<String> {
 }
 
 fn hashes(services: &str, project: &Project) -> Result<Vec<String>, CliError> {
-    let hashes = or_user_error(compose::service_hash(project))?;
+    let hashes = or_user_error(muster_compose::service_hash(project))?;
     let line = |(name, hash): &(String, String)| format!("{name} {hash}");
     if services == "*" {
         return Ok(hashes.iter().map(line).collect());
@@ -311,7 +311,7 @@ fn variables(
     context: &Context,
 ) -> Result<(), CliError> {
     let value = project::load_uninterpolated(skip, true, args, context)?.value;
-    let variables = compose::variables(&value);
+    let variables = muster_compose::variables(&value);
     match format {
         Some(Format::Json) => context.printer.json(&variables),
         Some(Format::Yaml) => {

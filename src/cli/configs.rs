@@ -6,7 +6,7 @@ use super::Context;
 use super::errors::{CliError, Outcome};
 use super::rotate::{self, RotateArgs};
 use super::stored::{self, CreateArgs, RmArgs};
-use crate::model::StoredKind;
+use muster_model::StoredKind;
 
 /// Manage configs that several apps can use
 ///

@@ -8,10 +8,10 @@ use super::contexts::{ContextStore, StoredContext};
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, printer};
-use crate::api::Greeting;
-use crate::model::{HostId, Role};
-use crate::swarm::{Remote, Token, TokenError, enrol};
-use crate::telemetry::chain;
+use muster_api::Greeting;
+use muster_model::{HostId, Role};
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Remote, Token, TokenError, enrol};
 
 /// Manage a cluster from a machine that is not one of its hosts
 #[derive(Debug, clap::Args)]

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::errors::CliError;
-use crate::api::did_you_mean;
-use crate::model::HostId;
-use crate::swarm::{Credentials, write_private};
+use muster_api::did_you_mean;
+use muster_model::HostId;
+use muster_swarm::{Credentials, write_private};
 
 /// Version of the file format. Newer versions are rejected.
 const FORMAT_VERSION: u32 = 1;

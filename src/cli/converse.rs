@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 
 use super::errors::{CliError, Kind, Outcome};
 use super::terminal::{self, RawMode};
-use crate::api::{ApiError, Frame, Frames};
-use crate::docker::{BoxStream, stream_of};
+use muster_api::{ApiError, Frame, Frames};
+use muster_docker::{BoxStream, stream_of};
 
 /// Maximum number of frames that wait to be sent.
 const FRAME_QUEUE_CAPACITY: usize = 4;

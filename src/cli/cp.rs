@@ -27,8 +27,8 @@ use self::wire::Replicas;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project, show};
-use crate::api::StatResponse;
-use crate::model::{Phase, ServiceName};
+use muster_api::StatResponse;
+use muster_model::{Phase, ServiceName};
 
 /// Maximum number of skipped files to list.
 const SKIPPED_LISTED_MAX: usize = 5;

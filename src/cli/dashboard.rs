@@ -8,8 +8,8 @@ use super::errors::{CliError, Outcome};
 use super::operator::RoleArg;
 use super::show::Column;
 use super::{Context, args, ingress, show, stored};
-use crate::api::{DashboardSettings, LinkRequest, NameRequest, SessionView};
-use crate::model::Role;
+use muster_api::{DashboardSettings, LinkRequest, NameRequest, SessionView};
+use muster_model::Role;
 
 /// Default TCP port of the shared dashboard.
 pub(super) const DEFAULT_PORT: u16 = 7443;

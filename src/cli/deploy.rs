@@ -8,8 +8,8 @@ mod wait;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, stored, terminal};
-use crate::api::{ApproveCommit, short_commit};
-use crate::model::AppName;
+use muster_api::{ApproveCommit, short_commit};
+use muster_model::AppName;
 use wait::WaitArgs;
 
 /// Keep an app at a Git branch

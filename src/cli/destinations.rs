@@ -2,7 +2,7 @@
 
 use super::errors::CliError;
 use super::{Context, terminal};
-use crate::api::DeliveryFailure;
+use muster_api::DeliveryFailure;
 
 /// Returns a URL from the command line. For `-`, reads it from standard input, which keeps passwords out of the shell's
 /// history.

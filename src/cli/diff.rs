@@ -4,7 +4,7 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, printer, project, show};
-use crate::api::Difference;
+use muster_api::Difference;
 
 /// Compare two revisions of an app
 ///

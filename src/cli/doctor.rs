@@ -7,12 +7,12 @@ use serde::Serialize;
 
 use super::errors::{CliError, Kind, Outcome};
 use super::{Context, findings, paths, printer, show};
-use crate::api::client::ClientError;
-use crate::api::{NetworkReport, Node, Status};
-use crate::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
-use crate::doctor::{self, AgentState, Finding, Port, Subject, Verdict};
-use crate::model::Overlay;
-use crate::version::Version;
+use muster_api::client::ClientError;
+use muster_api::{NetworkReport, Node, Status};
+use muster_doctor::{AgentState, Finding, Port, Subject, Verdict};
+use muster_model::Overlay;
+use muster_runtime::config::{DEFAULT_DATA_DIR, DEFAULT_DOCKER, DEFAULT_PORT, default_pool};
+use muster_runtime::version::Version;
 
 /// Find problems of all hosts
 ///
@@ -114,12 +114,12 @@ async fn check(
     context: &Context,
 ) -> Result<Vec<Finding>, CliError> {
     let mut own = match here {
-        Some(subject) => doctor::examine(subject).await,
+        Some(subject) => muster_doctor::examine(subject).await,
         None => Vec::new(),
     };
     let Some(Status { name, .. }) = agent.filter(|status| status.cluster.is_some()) else {
         let agents = Vec::from_iter(agent.map(Status::build));
-        own.push(doctor::check_client(&Version::own(), &agents));
+        own.push(muster_doctor::check_client(&Version::own(), &agents));
         return Ok(own);
     };
     let client = context.client();
@@ -132,7 +132,7 @@ async fn check(
         client.web_addresses(),
         client.volume_backups(),
     );
-    own.extend(doctor::judge_resolver(None, &resolver?));
+    own.extend(muster_doctor::judge_resolver(None, &resolver?));
     let mut hosts = if_supported(hosts)?.unwrap_or_else(|| {
         let found = "other hosts are not checked, because the agent has an older version";
         vec![Finding::warning("agent", found, "run `muster upgrade`")]
@@ -145,17 +145,17 @@ async fn check(
     hosts.retain(|one| one.check != "port" || one.verdict != Verdict::Warning);
     let nodes = nodes?;
     let mut findings: Vec<Finding> = own.into_iter().map(|one| one.on(name)).chain(hosts).collect();
-    findings.push(doctor::judge_versions(&nodes));
+    findings.push(muster_doctor::judge_versions(&nodes));
     let agents: Vec<Version> = nodes.iter().map(Node::build).collect();
-    findings.push(doctor::check_client(&Version::own(), &agents));
-    findings.extend(doctor::judge_stores(&nodes));
-    findings.extend(doctor::judge_ingress(&nodes));
-    findings.extend(doctor::judge_routes(&nodes));
-    findings.extend(doctor::judge(&peers?));
+    findings.push(muster_doctor::check_client(&Version::own(), &agents));
+    findings.extend(muster_doctor::judge_stores(&nodes));
+    findings.extend(muster_doctor::judge_ingress(&nodes));
+    findings.extend(muster_doctor::judge_routes(&nodes));
+    findings.extend(muster_doctor::judge(&peers?));
     let sites = if_supported(sites)?;
-    findings.extend(sites.iter().flat_map(doctor::check_withheld));
-    findings.extend(sites.iter().flat_map(doctor::judge_certificates));
-    findings.extend(if_supported(backups)?.iter().flat_map(doctor::judge_backups));
+    findings.extend(sites.iter().flat_map(muster_doctor::check_withheld));
+    findings.extend(sites.iter().flat_map(muster_doctor::judge_certificates));
+    findings.extend(if_supported(backups)?.iter().flat_map(muster_doctor::judge_backups));
     Ok(findings)
 }
 
@@ -177,7 +177,8 @@ async fn fix(
         (Some(_), _) => context.client().fix_hosts().await?,
         (None, Some(subject)) => {
             let ports = Port::for_agent(subject.listen.port()).to_vec();
-            [doctor::fix(subject.agent).await, doctor::open_ports(ports).await].concat()
+            [muster_doctor::fix(subject.agent).await, muster_doctor::open_ports(ports).await]
+                .concat()
         }
         (None, None) => Vec::new(),
     };
@@ -191,7 +192,7 @@ async fn fix(
 
 async fn network(context: &Context) -> Result<Outcome, CliError> {
     let report = context.client().network_report().await?;
-    let findings = doctor::judge_network(&report);
+    let findings = muster_doctor::judge_network(&report);
     if context.json {
         context.printer.json(&NetworkOutput { report: &report, findings: &findings })?;
     } else {

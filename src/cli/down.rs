@@ -8,9 +8,9 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::lifecycle::{self, Change, existing};
 use super::{Context, args, project, show, volume};
-use crate::api::{ClusterVolumes, SubmitRequest, VolumeView};
-use crate::logic::standby;
-use crate::model::{AppName, Held, Intent, Revision};
+use muster_api::{ClusterVolumes, SubmitRequest, VolumeView};
+use muster_logic::standby;
+use muster_model::{AppName, Held, Intent, Revision};
 
 /// Remove an app with its containers and networks
 #[derive(Debug, clap::Args)]

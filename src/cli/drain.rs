@@ -10,9 +10,9 @@ use super::errors::{CliError, ErrorMessage, Kind};
 use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use super::progress::{Progress, describe};
 use super::show;
-use crate::api::client::{Client, ClientError};
-use crate::api::{HostDetail, HostPlan, PinnedReplica, ReplicaView};
-use crate::model::{AppName, Availability, Phase, ReplicaId};
+use muster_api::client::{Client, ClientError};
+use muster_api::{HostDetail, HostPlan, PinnedReplica, ReplicaView};
+use muster_model::{AppName, Availability, Phase, ReplicaId};
 
 /// Warns about data that is deleted when its replica leaves the host.
 pub(super) fn warn_of_lost_data(plan: &HostPlan, context: &Context) {

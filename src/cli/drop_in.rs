@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn commands_with_another_meaning_are_replaced() {
-        let parser = crate::cli::foreign::parser();
+        let parser = crate::foreign::parser();
         for (given, expected) in [
             ("docker-compose top", "docker-compose compose-top"),
             ("docker-compose -f top top web", "docker-compose -f top compose-top web"),

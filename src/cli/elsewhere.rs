@@ -9,12 +9,12 @@ use async_trait::async_trait;
 use super::args;
 use super::contexts::{ContextStore, StoredContext};
 use super::errors::{CliError, Kind};
-use crate::api::RenewRequest;
-use crate::api::client::{Client, ClientError, Connect, Duplex};
-use crate::config::DEFAULT_SOCKET;
-use crate::model::HostId;
-use crate::swarm::{Remote, RemoteError};
-use crate::telemetry::chain;
+use muster_api::RenewRequest;
+use muster_api::client::{Client, ClientError, Connect, Duplex};
+use muster_model::HostId;
+use muster_runtime::config::DEFAULT_SOCKET;
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Remote, RemoteError};
 
 /// Age at which the list of members is updated.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3600);

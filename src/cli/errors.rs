@@ -3,9 +3,9 @@
 use std::fmt;
 use std::process::ExitCode;
 
-use crate::api::client::ClientError;
-use crate::api::{ApiError, ErrorKind};
 pub use crate::deprecated::errors::*;
+use muster_api::client::ClientError;
+use muster_api::{ApiError, ErrorKind};
 
 /// Result of a successful command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use super::errors::{CliError, Outcome};
 use super::printer::{self, Paint};
 use super::reopen::{next, report_host, resume};
 use super::{Context, args};
-use crate::api::{ClusterEvent, ClusterEventKind, EventsQuery, EventsReader, FollowItem};
-use crate::model::AppName;
+use muster_api::{ClusterEvent, ClusterEventKind, EventsQuery, EventsReader, FollowItem};
+use muster_model::AppName;
 
 /// Print events of hosts, apps and replicas
 ///

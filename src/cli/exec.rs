@@ -5,8 +5,8 @@ use super::converse::{LocalIo, exit_outcome, input_channel, interact};
 use super::errors::{CliError, Outcome};
 use super::run::parse_variables;
 use super::{Context, project, terminal};
-use crate::api::ExecRequest;
-use crate::model::{Hook, ServiceName, TerminalSize};
+use muster_api::ExecRequest;
+use muster_model::{Hook, ServiceName, TerminalSize};
 
 /// Default size of a terminal.
 const DEFAULT_TERMINAL_SIZE: TerminalSize = TerminalSize { columns: 80, rows: 24 };

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::errors::CliError;
 use super::{follow, last_words, show};
-use crate::api::{AppDetail, ReplicaView};
-use crate::model::{AppName, Held, Phase, ReplicaId, RestartPolicy, ServiceName};
+use muster_api::{AppDetail, ReplicaView};
+use muster_model::{AppName, Held, Phase, ReplicaId, RestartPolicy, ServiceName};
 
 /// What happens when a container exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
 use super::printer::Paint;
 use super::{Context, folder, project, show, validate, variants};
-use crate::kubernetes::{self, Export, Gateway, Publish, RealDisk, Report, RouteArg, Secrets, Vpa};
-use crate::translate::Verdict;
-use crate::translate::check::{ReportRow, Summary};
+use muster_kubernetes::{Export, Gateway, Publish, RealDisk, Report, RouteArg, Secrets, Vpa};
+use muster_translate::Verdict;
+use muster_translate::check::{ReportRow, Summary};
 
 /// Convert the project into Kubernetes objects; needs no agent
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,7 @@ pub(super) struct ExportArgs {
 #[command(next_help_heading = "Objects")]
 struct ManifestArgs {
     /// Namespace of the objects
-    #[arg(long, value_name = "NAME", value_parser = kubernetes::namespace)]
+    #[arg(long, value_name = "NAME", value_parser = muster_kubernetes::namespace)]
     namespace: Option<String>,
     /// How to treat passwords, tokens and keys
     #[arg(long, value_enum, default_value = "plain", value_name = "HOW")]
@@ -71,7 +71,7 @@ struct ManifestArgs {
     #[arg(long, value_name = "NAME")]
     storage_class: Option<String>,
     /// Size of volumes without one
-    #[arg(long, value_name = "SIZE", default_value = "10Gi", value_parser = kubernetes::size)]
+    #[arg(long, value_name = "SIZE", default_value = "10Gi", value_parser = muster_kubernetes::size)]
     volume_size: String,
     /// Separate the networks of the file with NetworkPolicies
     #[arg(long)]
@@ -126,8 +126,8 @@ enum VpaArg {
 }
 
 impl ManifestArgs {
-    fn options(&self) -> kubernetes::Options {
-        kubernetes::Options {
+    fn options(&self) -> muster_kubernetes::Options {
+        muster_kubernetes::Options {
             namespace: self.namespace.clone(),
             storage_class: self.storage_class.clone(),
             volume_size: self.volume_size.clone(),
@@ -189,21 +189,23 @@ pub(super) fn run(
         }
     }
     let export = match args.to {
-        Some(ExportFormat::Kubernetes) | None => kubernetes::export(&loaded, &RealDisk, &options),
+        Some(ExportFormat::Kubernetes) | None => {
+            muster_kubernetes::export(&loaded, &RealDisk, &options)
+        }
         Some(ExportFormat::Kustomize) => {
             let (base, variants) = variants::load(&project_args, &loaded);
             let base = base.as_ref().unwrap_or(&loaded);
-            kubernetes::kustomize(base, &variants, &RealDisk, &options)
+            muster_kubernetes::kustomize(base, &variants, &RealDisk, &options)
         }
         Some(ExportFormat::Helm) => {
             let whole = variants::with_all_profiles(&project_args, &loaded);
             let whole = whole.as_ref().unwrap_or(&loaded);
             let raw = variants::uninterpolated(&project_args);
             let active = variants::active_profiles(&loaded);
-            kubernetes::helm(whole, (raw.as_ref(), &active), &RealDisk, &options)
+            muster_kubernetes::helm(whole, (raw.as_ref(), &active), &RealDisk, &options)
         }
     };
-    let is_object = |file: &kubernetes::File| file.text.contains("\nkind: ");
+    let is_object = |file: &muster_kubernetes::File| file.text.contains("\nkind: ");
     if !export.files.iter().any(is_object) {
         let error = CliError::user("nothing to export: no service is enabled");
         return Err(error.hint("enable services with `--profile`"));

@@ -4,7 +4,7 @@ use super::errors::CliError;
 use super::printer::{self, Paint};
 use super::show::Column;
 use super::{Context, show};
-use crate::doctor::{Finding, Verdict};
+use muster_doctor::{Finding, Verdict};
 
 /// Maximum number of rows for a check that has passed on several hosts with different texts.
 const PASSED_MAX: usize = 6;

@@ -8,8 +8,8 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 use super::errors::CliError;
-use crate::kubernetes::File;
-use crate::model::sha256_hex;
+use muster_kubernetes::File;
+use muster_model::sha256_hex;
 
 /// Contains the path and hash of each exported file, as JSON. The name has no extension, because
 /// `kubectl apply -R -f` would read a `.json` file.

@@ -12,10 +12,10 @@ use rustix::io::Errno;
 use super::errors::CliError;
 use super::wanted::DesiredApp;
 use super::{Context, apply, cp, show};
-use crate::api::client::Client;
-use crate::api::{Advice, FillVolume, PlanPreview};
-use crate::model::{Intent, SealedRevision};
-use crate::translate::Folder;
+use muster_api::client::Client;
+use muster_api::{Advice, FillVolume, PlanPreview};
+use muster_model::{Intent, SealedRevision};
+use muster_translate::Folder;
 
 /// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
 const BYTES_MAX: u64 = 10_000_000_000;

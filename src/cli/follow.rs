@@ -11,9 +11,9 @@ use super::progress::describe;
 use super::show;
 use super::started::StartTracker;
 use super::users::VolumeUsers;
-use crate::api::client::{Client, ClientError};
-use crate::api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
-use crate::model::{AppName, Intent, ServiceName, Stage};
+use muster_api::client::{Client, ClientError};
+use muster_api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
+use muster_model::{AppName, Intent, ServiceName, Stage};
 
 /// Polling interval.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -353,8 +353,8 @@ pub(super) fn is_transient(error: &ClientError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
-    use crate::model::Phase;
+    use muster_api::fake::samples;
+    use muster_model::Phase;
 
     fn detail(ready: bool, stuck: bool) -> AppDetail {
         let replica = ReplicaView {

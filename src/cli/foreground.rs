@@ -18,10 +18,10 @@ use super::follow::{self, POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use super::lifecycle::Change;
 use super::logs::Output;
 use super::{Context, exits, show};
-use crate::api::client::Client;
-use crate::api::{AppDetail, SubmitRequest};
-use crate::model::{AppName, Condition, Held, Intent, ServiceName};
-use crate::translate::Translation;
+use muster_api::client::Client;
+use muster_api::{AppDetail, SubmitRequest};
+use muster_model::{AppName, Condition, Held, Intent, ServiceName};
+use muster_translate::Translation;
 
 /// Maximum time to wait for the containers to stop, in addition to their grace periods.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);

@@ -16,12 +16,12 @@ use tokio::time::{Instant, sleep_until};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project};
-use crate::api::client::{Client, ClientError};
-use crate::api::tunnel::{Session, bytes_over, relay_stream};
-use crate::api::{ApiError, ErrorKind, ForwardRequest, Frame};
-use crate::docker::{BoxStream, stream_of};
-use crate::model::{AppName, ServiceName};
-use crate::supervisor::Supervisor;
+use muster_api::client::{Client, ClientError};
+use muster_api::tunnel::{Session, bytes_over, relay_stream};
+use muster_api::{ApiError, ErrorKind, ForwardRequest, Frame};
+use muster_docker::{BoxStream, stream_of};
+use muster_model::{AppName, ServiceName};
+use muster_runtime::supervisor::Supervisor;
 
 /// Maximum time that a new connection waits for a ready replica, for example during an update.
 const REPLICA_READY_TIMEOUT: Duration = Duration::from_secs(20);

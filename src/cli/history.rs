@@ -4,8 +4,8 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, printer, project, show};
-use crate::api::RevisionView;
-use crate::model::AppName;
+use muster_api::RevisionView;
+use muster_model::AppName;
 
 /// Maximum number of changes for each revision. `muster diff` shows all.
 const CHANGES_MAX: usize = 4;

@@ -1,7 +1,7 @@
 //! Parses `.dockerignore` with Docker's rules: the last matching pattern wins, a pattern for a
 //! folder includes its content, and `!` makes an exception.
 
-use crate::model::clean_path;
+use muster_model::clean_path;
 
 /// The patterns of a file, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

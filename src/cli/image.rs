@@ -8,10 +8,10 @@ use super::format::{self, Format};
 use super::reopen::warn_unresponsive;
 use super::show::{self, Column};
 use super::{Context, project, terminal};
-use crate::api::{
+use muster_api::{
     ClusterImages, ImageView, ImagesRemoved, RemoveImages, RemovedImage, ReplicaView, Unused,
 };
-use crate::model::{LocalImage, normal_reference, split_tag};
+use muster_model::{LocalImage, normal_reference, split_tag};
 
 /// Manage images on all hosts
 ///

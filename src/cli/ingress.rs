@@ -11,7 +11,7 @@ use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
 use super::text_file::read;
 use super::{Context, show, stored};
-use crate::api::{AddCertificate, CertificateAdded, RemoveCertificate};
+use muster_api::{AddCertificate, CertificateAdded, RemoveCertificate};
 
 /// Manage web addresses and their certificates
 ///

@@ -4,8 +4,8 @@ use ipnet::Ipv4Net;
 
 use super::errors::{CliError, Outcome};
 use super::{Context, args};
-use crate::api::{InitRequest, Status};
-use crate::model::Overlay;
+use muster_api::{InitRequest, Status};
+use muster_model::Overlay;
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum OverlayArg {

@@ -9,9 +9,9 @@ use super::errors::{CliError, Outcome};
 use super::run::parse_variables;
 use super::show::Column;
 use super::{Context, project, show};
-use crate::api::client::ClientError;
-use crate::api::{ForgetRun, JobView, RunName, RunView, StartRun, one_of};
-use crate::model::{AppName, Extras, RunState, ServiceName};
+use muster_api::client::ClientError;
+use muster_api::{ForgetRun, JobView, RunName, RunView, StartRun, one_of};
+use muster_model::{AppName, Extras, RunState, ServiceName};
 
 /// Manage jobs and their runs
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use std::io::{BufRead, Read};
 
 use super::errors::{CliError, Outcome};
 use super::{Context, args, init};
-use crate::api::JoinRequest;
+use muster_api::JoinRequest;
 
 /// Maximum length of a token in bytes.
 const TOKEN_MAX: u64 = 16 * 1024;

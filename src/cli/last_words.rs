@@ -7,9 +7,9 @@ use futures_util::StreamExt;
 use tokio::time::timeout;
 
 use super::{printer, show};
-use crate::api::client::Client;
-use crate::api::{AppDetail, LogsQuery, ReplicaView};
-use crate::model::Phase;
+use muster_api::client::Client;
+use muster_api::{AppDetail, LogsQuery, ReplicaView};
+use muster_model::Phase;
 
 /// Number of lines for each replica.
 const TAIL_LINES: u32 = 5;

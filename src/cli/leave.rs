@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::errors::{CliError, Outcome};
-use crate::api::LeaveRequest;
+use muster_api::LeaveRequest;
 
 /// Delete this host's cluster so that it can join another one
 ///

@@ -13,8 +13,8 @@ use self::existing::required;
 use super::args::{ProjectArgs, ProjectArgsLong};
 use super::errors::{CliError, Outcome};
 use super::{Context, args};
-use crate::api::{AppDetail, edits};
-use crate::model::{
+use muster_api::{AppDetail, edits};
+use muster_model::{
     ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
 };
 

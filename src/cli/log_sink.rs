@@ -3,8 +3,8 @@
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, destinations, stored};
-use crate::api::{AddLogSink, LogSinkView, NameRequest};
-use crate::model::AppName;
+use muster_api::{AddLogSink, LogSinkView, NameRequest};
+use muster_model::AppName;
 
 /// Forward the output of containers to syslog, Loki or a file
 ///

@@ -10,12 +10,12 @@ use super::printer::Paint;
 use super::reopen::{next, report_host, resume};
 use super::show::log_name;
 use super::{Context, args, printer, project, ps};
-use crate::api::client::Client;
-use crate::api::{
+use muster_api::client::Client;
+use muster_api::{
     AccessForm, ApiError, AppDetail, FollowItem, Grep, LogLine, LogsQuery, LogsReader, Previous,
 };
-use crate::docker::{BoxStream, leading_time};
-use crate::model::{ReplicaId, ServiceName};
+use muster_docker::{BoxStream, leading_time};
+use muster_model::{ReplicaId, ServiceName};
 
 const PALETTE: [Paint; 5] = [Paint::Cyan, Paint::Yellow, Paint::Green, Paint::Magenta, Paint::Blue];
 

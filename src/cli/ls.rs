@@ -6,9 +6,9 @@ use super::format::{self, Format, container};
 use super::ps::State;
 use super::show::Column;
 use super::{Context, printer, show};
-use crate::api::AppSummary;
-use crate::api::client::Client;
-use crate::model::Intent;
+use muster_api::AppSummary;
+use muster_api::client::Client;
+use muster_model::Intent;
 
 /// List the apps of the cluster
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use super::errors::{CliError, Outcome};
 use super::printer;
 use super::show::Column;
 use super::{Context, show};
-use crate::api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
+use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
 
 /// Show networks with their addresses, services and replicas
 #[derive(Debug, clap::Args)]

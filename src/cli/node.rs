@@ -11,8 +11,8 @@ use super::errors::{CliError, Kind, Outcome};
 use super::nodes::{self, NodesArgs};
 use super::printer::Paint;
 use super::{Context, args, node_rm, printer, provider, show};
-use crate::api::{HostChange, HostChanged, HostPlan};
-use crate::model::Availability;
+use muster_api::{HostChange, HostChanged, HostPlan};
+use muster_model::Availability;
 
 /// List, drain, label, reboot and remove hosts
 #[derive(Debug, clap::Args)]

@@ -3,7 +3,7 @@
 use super::apply::show_changes;
 use super::errors::{CliError, Outcome};
 use super::{Context, show};
-use crate::api::RemoveRequest;
+use muster_api::RemoveRequest;
 
 /// Remove a host from the cluster permanently
 ///

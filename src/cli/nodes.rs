@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, paths, show};
-use crate::api::{Liveness, Node, Reserved};
-use crate::model::Availability;
-use crate::version::Version;
+use muster_api::{Liveness, Node, Reserved};
+use muster_model::Availability;
+use muster_runtime::version::Version;
 
 /// List the hosts of the cluster
 ///

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, destinations, show, stored};
-use crate::api::{AddChannel, AlertsView, ChannelView, NameRequest};
-use crate::model::{Channel, Receiver};
+use muster_api::{AddChannel, AlertsView, ChannelView, NameRequest};
+use muster_model::{Channel, Receiver};
 
 /// Send alerts to a webhook, ntfy, email or a command
 ///
@@ -132,7 +132,7 @@ async fn ls(context: &Context) -> Result<Outcome, CliError> {
     if !open.is_empty() && !context.quiet() {
         context.printer.data("")?;
         let columns = [Column::new("SINCE"), Column::wrapping("PROBLEM")];
-        let row = |one: &crate::model::OpenAlert| {
+        let row = |one: &muster_model::OpenAlert| {
             vec![show::time(one.since.0), one.alert.message.clone()]
         };
         context.print_list(&open, |one| &one.alert.subject, &columns, row)?;

@@ -7,9 +7,9 @@ use super::Context;
 use super::drop_in::Dialect;
 use super::errors::CliError;
 use super::{apply, show};
-use crate::api::client::Client;
-use crate::api::{Advice, AppDetail, one_of};
-use crate::model::{Constraint, Deployment, Revision};
+use muster_api::client::Client;
+use muster_api::{Advice, AppDetail, one_of};
+use muster_model::{Constraint, Deployment, Revision};
 
 /// Variable with the name of the host, in the environment or in the `.env` file of the project.
 pub(super) const ENV_VAR: &str = "MUSTER_HOST";
@@ -99,8 +99,8 @@ fn advice(detail: &AppDetail, here: &str) -> Option<Advice> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ReplicaView;
-    use crate::api::fake::samples;
+    use muster_api::ReplicaView;
+    use muster_api::fake::samples;
 
     #[test]
     fn only_containers_on_other_hosts_are_reported() {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, show};
-use crate::api::{OperatorRequest, OperatorView, RemoveOperatorRequest};
-use crate::model::Role;
+use muster_api::{OperatorRequest, OperatorView, RemoveOperatorRequest};
+use muster_model::Role;
 
 /// Manage people who work from their own machines
 #[derive(Debug, clap::Args)]

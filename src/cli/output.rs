@@ -4,8 +4,8 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::logs::{self, Style};
 use super::{Context, project, ps};
-use crate::api::LogsQuery;
-use crate::model::ServiceName;
+use muster_api::LogsQuery;
+use muster_model::ServiceName;
 
 /// Follow the output of a running container
 ///

@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 
 use super::errors::CliError;
 use super::ignore::Ignore;
-use crate::docker::BuildImage;
-use crate::model::sha256_hex;
+use muster_docker::BuildImage;
+use muster_model::sha256_hex;
 
 /// Maximum depth of folders. Mounts can form a loop.
 const DEPTH_MAX: usize = 128;

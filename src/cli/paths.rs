@@ -1,7 +1,7 @@
 //! Formats the connections between hosts. Pure.
 
 use super::show::{Column, table};
-use crate::api::{HostPaths, Liveness, NetworkReport, PathReport, RouteReport};
+use muster_api::{HostPaths, Liveness, NetworkReport, PathReport, RouteReport};
 
 /// Maximum number of hosts in the matrix. With more, each connection has its own line.
 const MATRIX_HOSTS_MAX: usize = 12;

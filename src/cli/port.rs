@@ -3,7 +3,7 @@
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project, ps, show};
-use crate::model::{PortMode, PublishedPort};
+use muster_model::{PortMode, PublishedPort};
 
 /// Print the address of a published port
 ///

@@ -5,8 +5,8 @@ use super::converse::{LocalIo, input_channel, interact};
 use super::errors::{CliError, Outcome};
 use super::show::log_name;
 use super::{Context, project, ps};
-use crate::api::ExecRequest;
-use crate::model::Hook;
+use muster_api::ExecRequest;
+use muster_model::Hook;
 
 /// Show the processes in containers
 #[derive(Debug, clap::Args)]

@@ -7,8 +7,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::printer::{Paint, Printer};
 use super::show;
-use crate::api::ReplicaView;
-use crate::model::Phase;
+use muster_api::ReplicaView;
+use muster_model::Phase;
 
 /// Maximum number of progress bars. Ready replicas are left out first.
 pub(super) const BARS_MAX: usize = 20;

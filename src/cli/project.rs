@@ -6,14 +6,12 @@ use super::args::{ProjectArgs, now};
 use super::errors::{CliError, ErrorMessage, Kind};
 use super::printer::{self, Paint, coloured, line};
 use super::{Context, one_host};
-use crate::api::edits;
-use crate::compose::{
-    self, Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated,
-};
-use crate::model::{
+use muster_api::edits;
+use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
+use muster_model::{
     AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
 };
-use crate::translate::{self, LocationIndex, Note, Translation, Verdict};
+use muster_translate::{LocationIndex, Note, Translation, Verdict};
 
 /// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
 /// Compose file.
@@ -48,7 +46,7 @@ pub(super) fn load(
     context: Option<&Context>,
 ) -> Result<Loaded, CliError> {
     let mut options = options(args)?;
-    let mut loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
+    let mut loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
     let disabled = loaded.project.disabled_services.iter();
     let profiles: Vec<String> = disabled
         .filter(|(name, _)| services.contains(name))
@@ -61,7 +59,7 @@ pub(super) fn load(
             options.profiles = active.iter().flat_map(|all| all.split(',')).map(trimmed).collect();
         }
         options.profiles.extend(profiles);
-        loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
+        loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
     }
     if let Some(context) = context {
         print_diagnostics(&loaded.warnings, context);
@@ -80,7 +78,7 @@ pub(super) fn load_without(
     context: &Context,
 ) -> Result<Loaded, CliError> {
     let options = LoadOptions { skip, ..options(args)? };
-    let loaded = compose::load(&options).map_err(|failed| load_error(&failed))?;
+    let loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
     print_diagnostics(&loaded.warnings, context);
     Ok(loaded)
 }
@@ -97,7 +95,7 @@ pub(super) fn load_uninterpolated(
     context: &Context,
 ) -> Result<Uninterpolated, CliError> {
     let options = LoadOptions { skip, ..options(args)? };
-    let loaded = compose::load_uninterpolated(&options, any_value);
+    let loaded = muster_compose::load_uninterpolated(&options, any_value);
     let loaded = loaded.map_err(|failed| load_error(&failed))?;
     print_diagnostics(&loaded.warnings, context);
     Ok(loaded)
@@ -106,7 +104,7 @@ pub(super) fn load_uninterpolated(
 /// Does the same without messages. Returns `None` after an error.
 pub(super) fn try_load_raw(skip: Skip, args: &ProjectArgs) -> Option<Uninterpolated> {
     let options = LoadOptions { skip, ..options(args).ok()? };
-    compose::load_uninterpolated(&options, true).ok()
+    muster_compose::load_uninterpolated(&options, true).ok()
 }
 
 fn print_diagnostics(warnings: &[Diagnostic], context: &Context) {
@@ -146,7 +144,7 @@ fn options(args: &ProjectArgs) -> Result<LoadOptions, CliError> {
     })
 }
 
-fn load_error(failed: &compose::Failed) -> CliError {
+fn load_error(failed: &muster_compose::Failed) -> CliError {
     let all: Vec<String> = failed.diagnostics.iter().map(render_diagnostic).collect();
     CliError { kind: Kind::User, complaints: Vec::new(), excerpt: Some(all.join("\n\n")) }
 }
@@ -176,7 +174,7 @@ fn render_diagnostic(diagnostic: &Diagnostic) -> String {
 #[derive(Debug)]
 pub(super) struct TranslatedProject {
     pub(super) translation: Translation,
-    /// See [`crate::api::SubmitRequest::folder`].
+    /// See [`muster_api::SubmitRequest::folder`].
     pub(super) folder: String,
     /// The only host for the app, see [`one_host`].
     pub(super) host: Option<String>,
@@ -197,15 +195,17 @@ pub(super) fn translate_project(
 ) -> Result<TranslatedProject, CliError> {
     let loaded = load(args, services, Some(context))?;
     // The agent sets the host.
-    let origin = translate::Context {
+    let origin = muster_translate::Context {
         host: HostId::new(""),
         remote: context.remote().is_some(),
         command: command.to_owned(),
         at: now(),
     };
     let translation = match &args.rest.checkout {
-        Some(checkout) => translate::translate_checkout(&loaded.project, &origin, &checkout.root),
-        None => translate::translate(&loaded.project, &origin),
+        Some(checkout) => {
+            muster_translate::translate_checkout(&loaded.project, &origin, &checkout.root)
+        }
+        None => muster_translate::translate(&loaded.project, &origin),
     };
     let places = LocationIndex::of(&loaded);
     // Informative notes are only shown by `check`.

@@ -3,9 +3,9 @@
 use super::errors::{CliError, Outcome};
 use super::show::{self, Column};
 use super::{Context, apply, printer, stored};
-use crate::api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
-use crate::compose::project::parse_bytes;
-use crate::model::{AppName, ProjectResource, ProjectRole};
+use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
+use muster_compose::project::parse_bytes;
+use muster_model::{AppName, ProjectResource, ProjectRole};
 
 /// Share the cluster: manage the members and limits of projects
 ///

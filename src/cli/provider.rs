@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::errors::{CliError, Outcome};
 use super::show::{Column, table};
 use super::{Context, args, printer, show};
-use crate::api::{ProviderChange, ProviderDecisionView, ProviderStepView, ProviderView};
+use muster_api::{ProviderChange, ProviderDecisionView, ProviderStepView, ProviderView};
 
 /// Add hosts automatically when replicas have no room, and remove them when they are empty
 ///

@@ -8,9 +8,9 @@ use super::errors::{CliError, Outcome};
 use super::format::{self, Format, container};
 use super::show::Column;
 use super::{Context, ls, printer, project, show};
-use crate::api::{AppDetail, ReplicaView, one_of};
-use crate::logic::plan::runs::run_name;
-use crate::model::{Health, Held, NetworkName, Phase, ServiceName, WallSeconds};
+use muster_api::{AppDetail, ReplicaView, one_of};
+use muster_model::run_name;
+use muster_model::{Health, Held, NetworkName, Phase, ServiceName, WallSeconds};
 
 /// List the replicas of an app, on all hosts
 ///

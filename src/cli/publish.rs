@@ -1,8 +1,8 @@
 //! Parses `--publish` of `muster run`.
 
 use super::errors::CliError;
-use crate::compose::{LongPort, parse_port};
-use crate::model::{PortMode, Protocol, PublishedPort};
+use muster_compose::{LongPort, parse_port};
+use muster_model::{PortMode, Protocol, PublishedPort};
 
 /// Parses ports such as `8080:80` or `127.0.0.1:5353:53/udp`.
 ///

@@ -8,10 +8,10 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::wanted::{DesiredApp, Selection};
 use super::{Context, build, show};
-use crate::api::client::Client;
-use crate::api::{PullImage, PulledImage, PushImage};
-use crate::model::PullPolicy;
-use crate::translate::Translation;
+use muster_api::client::Client;
+use muster_api::{PullImage, PulledImage, PushImage};
+use muster_model::PullPolicy;
+use muster_translate::Translation;
 
 /// Maximum number of images to pull at the same time.
 const CONCURRENT_PULLS_MAX: usize = 4;

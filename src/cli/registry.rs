@@ -7,10 +7,10 @@ use data_encoding::BASE64;
 use super::errors::{CliError, Kind, Outcome};
 use super::show::Column;
 use super::{Context, show, stored, terminal};
-use crate::api::client::Client;
-use crate::api::{StoreRequest, StoredView, UnstoreRequest};
-use crate::docker::logins;
-use crate::model::{
+use muster_api::client::Client;
+use muster_api::{StoreRequest, StoredView, UnstoreRequest};
+use muster_docker::logins;
+use muster_model::{
     DOCKER_HUB, RegistryLogin, Revision, StoredKind, StoredName, registry_of_address,
     registry_of_image,
 };

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 use super::errors::CliError;
 use super::follow::{POLL_INTERVAL, is_transient};
 use super::printer::Printer;
-use crate::api::client::ClientError;
-use crate::api::wire::{STOPPING, is_disconnect};
-use crate::api::{ApiError, HostNote, SilentHost};
-use crate::docker::BoxStream;
+use muster_api::client::ClientError;
+use muster_api::wire::{STOPPING, is_disconnect};
+use muster_api::{ApiError, HostNote, SilentHost};
+use muster_docker::BoxStream;
 
 /// Maximum time to wait for an agent to restart.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ fn warn_missing_output(printer: &Printer, host: &str, why: impl Display) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::printer::Level;
+    use crate::printer::Level;
 
     /// Reopens a stream whose agent is unreachable for `away` attempts and then answers with `then`.
     async fn check(away: usize, then: Result<(), ApiError>, expected: Result<(), &str>) {

@@ -6,8 +6,8 @@ use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::users::WaitArgs;
 use super::{Context, args, printer, project, show, terminal};
-use crate::api::{RestoreVolumes, VolumesRestored};
-use crate::model::AppName;
+use muster_api::{RestoreVolumes, VolumesRestored};
+use muster_model::AppName;
 
 /// Restore the volumes of an app from a backup
 ///

@@ -6,7 +6,7 @@ use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, args, project};
-use crate::api::{SubmitRequest, edits};
+use muster_api::{SubmitRequest, edits};
 
 /// Restore an older revision of an app
 ///

@@ -7,8 +7,8 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
 use super::show::Column;
 use super::{Context, args, project, show};
-use crate::api::{RolloutDecision, ServiceView, SubmitRequest};
-use crate::model::{RolloutOrder, ServiceName};
+use muster_api::{RolloutDecision, ServiceView, SubmitRequest};
+use muster_model::{RolloutOrder, ServiceName};
 
 /// Show updates, and continue or abort those that wait
 #[derive(Debug, clap::Args)]
@@ -143,12 +143,12 @@ async fn decide(
     Ok(Outcome::Done)
 }
 
-async fn is_rolled_back(context: &Context, app: &crate::model::AppName, service: &str) -> bool {
+async fn is_rolled_back(context: &Context, app: &muster_model::AppName, service: &str) -> bool {
     let detail = context.client().app(app).await;
     detail.is_ok_and(|detail| {
         let mut services = detail.services.iter();
         let found = services.find(|one| one.service.as_str() == service);
         let stage = found.and_then(|found| found.rollout.as_ref()).map(|rollout| rollout.stage);
-        stage == Some(crate::model::Stage::RolledBack)
+        stage == Some(muster_model::Stage::RolledBack)
     })
 }

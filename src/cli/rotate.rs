@@ -10,8 +10,8 @@ use super::apply::{self, ApplyOutput, Wait, apply};
 use super::errors::{CliError, Outcome};
 use super::stored::{InputArgs, of_kind, report};
 use super::{Context, args, project};
-use crate::api::{StoreRequest, StoredChanged, SubmitRequest};
-use crate::model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
+use muster_api::{StoreRequest, StoredChanged, SubmitRequest};
+use muster_model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RotateArgs {

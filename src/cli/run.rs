@@ -13,10 +13,10 @@ use super::errors::{CliError, Outcome};
 use super::publish::parse_ports;
 use super::wanted::{ApplyOptions, DesiredApp, Selection};
 use super::{Context, project, start, up};
-use crate::api::{ForgetRun, StartRun};
-use crate::compose::{self, ShortMount};
-use crate::model::{Attended, Extras, Mount, MountSource, ReplicaId, ServiceName, clean_path};
-use crate::translate::Translation;
+use muster_api::{ForgetRun, StartRun};
+use muster_compose::ShortMount;
+use muster_model::{Attended, Extras, Mount, MountSource, ReplicaId, ServiceName, clean_path};
+use muster_translate::Translation;
 
 /// Run one container of a service, or a job, somewhere in the cluster
 ///
@@ -103,7 +103,7 @@ pub(super) async fn run(
     context: &Context,
 ) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was run");
-    if let Some(name) = args.name.as_ref().filter(|name| !compose::is_container_name(name)) {
+    if let Some(name) = args.name.as_ref().filter(|name| !muster_compose::is_container_name(name)) {
         let message = format!("invalid container name `{name}`");
         return Err(CliError::user(message).hint("use letters, digits, `_`, `.` and `-`"));
     }
@@ -243,7 +243,8 @@ pub(super) fn read_variables(path: &Path) -> Result<BTreeMap<String, String>, Cl
         CliError::user(format!("cannot read variables from `{}`: {why}", path.display()))
     };
     let text = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
-    compose::read_variables(&text, &|name| std::env::var(name).ok()).map_err(|why| failed(&why))
+    muster_compose::read_variables(&text, &|name| std::env::var(name).ok())
+        .map_err(|why| failed(&why))
 }
 
 /// Parses a mount. Paths are relative to the current folder.
@@ -254,7 +255,7 @@ fn parse_mount(text: &str) -> Result<Mount, CliError> {
     };
     let (folder, home) = (std::env::current_dir()?, std::env::var("HOME").ok());
     let ShortMount { source, is_path, target, read_only } =
-        compose::short_mount(text, &folder, home.as_deref()).map_err(wrong)?;
+        muster_compose::short_mount(text, &folder, home.as_deref()).map_err(wrong)?;
     let source = match source {
         None => MountSource::Anonymous,
         Some(name) if !is_path => MountSource::Volume { name, nocopy: false, subpath: None },

@@ -6,8 +6,8 @@ use super::apply::{self, Wait, apply};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, args, project};
-use crate::api::{SubmitRequest, edits};
-use crate::model::ServiceName;
+use muster_api::{SubmitRequest, edits};
+use muster_model::ServiceName;
 
 /// Set the number of replicas of a service
 ///

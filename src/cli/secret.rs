@@ -4,7 +4,7 @@ use super::Context;
 use super::errors::{CliError, Outcome};
 use super::rotate::{self, RotateArgs};
 use super::stored::{self, CreateArgs, RmArgs};
-use crate::model::StoredKind;
+use muster_model::StoredKind;
 
 /// Manage secrets that several apps can use
 ///

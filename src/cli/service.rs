@@ -12,12 +12,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::UnixStream;
 
 use super::Context;
-use super::agent::RunArgs;
+use super::agent::{AgentEntry, RunArgs};
 use super::errors::{CliError, Outcome};
 use super::unit::{absolute, unit};
-use crate::config::DEFAULT_DATA_DIR;
-use crate::network;
-use crate::telemetry::chain;
+use muster_runtime::config::DEFAULT_DATA_DIR;
+use muster_runtime::telemetry::chain;
 
 /// Name of the unit.
 const UNIT_NAME: &str = "muster.service";
@@ -82,7 +81,11 @@ pub(super) async fn install(args: &InstallArgs, context: &Context) -> Result<Out
     Ok(Outcome::Done)
 }
 
-pub(super) async fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(super) async fn uninstall(
+    _: &UninstallArgs,
+    entry: AgentEntry,
+    context: &Context,
+) -> Result<Outcome, CliError> {
     require_systemd("stop the agent in the same way as it was started")?;
     let path = Path::new(UNIT_DIR).join(UNIT_NAME);
     if !path.exists() {
@@ -92,10 +95,10 @@ pub(super) async fn uninstall(_: &UninstallArgs, context: &Context) -> Result<Ou
     let data_dir = data_dir_of(&command_line(&main_pid()?)).unwrap_or(DEFAULT_DATA_DIR.into());
     systemctl(&["disable", "--now", UNIT_NAME])?;
     // The rules keep the networks of containers apart.
-    let is_in_use = network::has_containers().unwrap_or(true);
+    let is_in_use = muster_network::has_containers().unwrap_or(true);
     if !is_in_use {
-        crate::agent::end_ingress(&data_dir).await;
-        network::remove_all().await.map_err(|error| CliError::cluster(chain(&error)))?;
+        (entry.stop_ingress)(data_dir.clone()).await;
+        muster_network::remove_all().await.map_err(|error| CliError::cluster(chain(&error)))?;
     }
     fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))?;
     systemctl(&["daemon-reload"])?;

@@ -6,8 +6,8 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, Width};
 
 use super::printer::{self, Paint};
-use crate::api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceView};
-use crate::model::{Health, Phase, PortMode, PublishedPort, ReplicaId, Stage};
+use muster_api::{Action, Change, ReplicaView, RolloutView, ScalingView, ServiceView};
+use muster_model::{Health, Phase, PortMode, PublishedPort, ReplicaId, Stage};
 
 /// Space between two columns.
 const COLUMN_GAP: u16 = 3;
@@ -486,7 +486,7 @@ mod tests {
             host_ip: host_ip.map(|ip| ip.parse().unwrap()),
             published: 8080,
             target: 80,
-            protocol: crate::model::Protocol::Tcp,
+            protocol: muster_model::Protocol::Tcp,
             mode,
         };
         let all = [

@@ -1,7 +1,7 @@
 //! Vertical scaling in the output of `muster autoscale`.
 
 use super::show::{self, Column, table};
-use crate::api::{AutoscaleView, SizeDecisionView, SizeView, VerticalView};
+use muster_api::{AutoscaleView, SizeDecisionView, SizeView, VerticalView};
 
 /// Formats the limits and the last decisions. Empty if no service is scaled vertically.
 pub(super) fn render(all: &[AutoscaleView], width: Option<u16>) -> Vec<String> {

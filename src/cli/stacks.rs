@@ -17,10 +17,10 @@ use super::follow::{Until, follow_current};
 use super::line::ProgressLine;
 use super::wanted::{ApplyOptions, DesiredApp, Selection};
 use super::{Context, args, down, printer, show, start, up};
-use crate::api::PlanPreview;
-use crate::api::client::Client;
-use crate::compose::has_project;
-use crate::model::{AppName, Intent, ServiceName};
+use muster_api::PlanPreview;
+use muster_api::client::Client;
+use muster_compose::has_project;
+use muster_model::{AppName, Intent, ServiceName};
 
 /// Interval between checks for changed files with `--watch`.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

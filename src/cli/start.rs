@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use super::Context;
 use super::errors::{CliError, Kind};
-use crate::api::client::{Client, ClientError};
-use crate::api::{InitRequest, Status};
-use crate::config::DEFAULT_DATA_DIR;
+use muster_api::client::{Client, ClientError};
+use muster_api::{InitRequest, Status};
+use muster_runtime::config::DEFAULT_DATA_DIR;
 
 /// Maximum time for an agent to start. It inspects Docker and the kernel first.
 const START_TIMEOUT: Duration = Duration::from_secs(15);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::errors::CliError;
 use super::follow::failure_of;
-use crate::api::{AppDetail, ReplicaView};
-use crate::model::{AppName, Health, Phase, ReplicaId};
+use muster_api::{AppDetail, ReplicaView};
+use muster_model::{AppName, Health, Phase, ReplicaId};
 
 /// Time without progress after which a command stops waiting for containers that depend on a failing one.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ fn is_progressing(replica: &ReplicaView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
+    use muster_api::fake::samples;
 
     fn replica(service: &str, phase: Option<Phase>, ready: bool) -> ReplicaView {
         ReplicaView { phase, ready, ..samples::replica(service, 1) }

@@ -9,7 +9,7 @@ use super::elsewhere::RemoteCluster;
 use super::errors::{CliError, Kind};
 use super::printer::{self, Level, Printer};
 use super::show;
-use crate::api::client::Client;
+use muster_api::client::Client;
 
 /// The output, the cluster to use, and how to treat an interruption.
 #[derive(Debug)]

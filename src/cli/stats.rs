@@ -8,8 +8,8 @@ use super::format::{self, Format};
 use super::reopen::{is_retryable, reopen, report_host, warn_unresponsive};
 use super::show::{Column, table};
 use super::{Context, printer, project, show};
-use crate::api::{AppStats, HostNote, ReplicaStats, ServiceStats, SilentHost, one_of};
-use crate::model::AppName;
+use muster_api::{AppStats, HostNote, ReplicaStats, ServiceStats, SilentHost, one_of};
+use muster_model::AppName;
 
 /// Polling interval. Hosts do not measure more often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

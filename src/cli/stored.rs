@@ -9,8 +9,8 @@ use data_encoding::BASE64;
 use super::errors::{CliError, Outcome};
 use super::show::Column;
 use super::{Context, args, show, terminal};
-use crate::api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest};
-use crate::model::{AppName, StoredKind, StoredName};
+use muster_api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest};
+use muster_model::{AppName, StoredKind, StoredName};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateArgs {

@@ -84,7 +84,7 @@ fn parse_bool(text: &str) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::foreign;
+    use crate::foreign;
 
     #[test]
     fn values_are_stripped_only_from_known_flags() {

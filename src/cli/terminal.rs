@@ -6,7 +6,7 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwins
 
 use super::errors::CliError;
 use super::printer::Printer;
-use crate::model::TerminalSize;
+use muster_model::TerminalSize;
 
 /// Maximum length of an answer in bytes.
 const LINE_MAX: u64 = 4096;

@@ -6,8 +6,8 @@ use super::errors::{CliError, Outcome};
 use super::reopen::warn_unresponsive;
 use super::show::Column;
 use super::{Context, args, show};
-use crate::api::{RemoveToken, TokenRequest, TokenView};
-use crate::swarm::{Token, TokenError};
+use muster_api::{RemoveToken, TokenRequest, TokenView};
+use muster_swarm::{Token, TokenError};
 
 /// Create tokens for new hosts; list and revoke tokens and invitations
 #[derive(Debug, clap::Args)]

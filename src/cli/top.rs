@@ -16,8 +16,8 @@ use self::state::{Key, Snapshot, State};
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, printer, project};
-use crate::api::client::ClientError;
-use crate::model::AppName;
+use muster_api::client::ClientError;
+use muster_model::AppName;
 
 /// Polling interval. Hosts do not measure more often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

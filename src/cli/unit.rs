@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::agent::{LogFormatArg, RunArgs};
 use super::errors::CliError;
-use crate::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoice};
+use muster_runtime::config::{AgentConfig, DEFAULT_DATA_DIR, DEFAULT_SOCKET, StateKeyChoice};
 
 /// Returns the unit of an agent with these options. It has no sandbox: the agent controls Docker, so none could confine
 /// it, and it would hide folders from it and break the programs of users that it runs.
@@ -187,7 +187,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::Cli;
 
     /// What systemd runs, by systemd.syntax(7) and systemd.service(5).
     fn parse_exec_start(unit: &str) -> Vec<OsString> {
@@ -231,7 +231,7 @@ mod tests {
 
     fn parsed(words: &[OsString]) -> (RunArgs, Option<PathBuf>) {
         let cli = Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{words:?}: {error}"));
-        let crate::cli::Command::Agent(agent) = cli.command else { panic!("{words:?}") };
+        let crate::Command::Agent(agent) = cli.command else { panic!("{words:?}") };
         (agent.run, cli.global.socket)
     }
 

@@ -14,9 +14,9 @@ use super::lifecycle::manually_stopped;
 use super::wanted::{ApplyOptions, DesiredApp, Recreate, Selection};
 use super::watch::WatchConfig;
 use super::{Context, args, exits, folders, one_host, pull, registry, scale, start};
-use crate::api::client::Client;
-use crate::api::{AppDetail, SubmitRequest};
-use crate::model::AppName;
+use muster_api::client::Client;
+use muster_api::{AppDetail, SubmitRequest};
+use muster_model::AppName;
 
 /// Run a Compose file on the cluster
 ///

@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::errors::CliError;
 use super::follow::{Until, failure_of, follow_current, status_hint};
 use super::{Context, args, last_words};
-use crate::api::{AppDetail, ReplicaView};
-use crate::logic::locate::own_data_of;
-use crate::model::{AppName, Phase, SealedRevision, ServiceName, is_of_any_host};
+use muster_api::{AppDetail, ReplicaView};
+use muster_logic::locate::own_data_of;
+use muster_model::{AppName, Phase, SealedRevision, ServiceName, is_of_any_host};
 
 /// Options of commands that replace the data of services.
 #[derive(Debug, clap::Args)]
@@ -118,7 +118,7 @@ impl VolumeUsers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
+    use muster_api::fake::samples;
 
     /// Checks the result for a volume of `db/1` that moves from `old` to `new`.
     #[track_caller]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::errors::{CliError, ErrorMessage, Kind, Outcome};
 use super::{Context, show};
-use crate::kubernetes::{self, Finding};
+use muster_kubernetes::Finding;
 
 /// Maximum number of files.
 const FILES_MAX: usize = 20_000;
@@ -16,7 +16,7 @@ pub(super) fn run(folder: &Path, context: &Context) -> Result<Outcome, CliError>
     read(folder, "", &mut files)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", folder.display())))?;
     files.sort();
-    let findings = kubernetes::validate(&files);
+    let findings = muster_kubernetes::validate(&files);
     if context.json {
         context.printer.json(&findings)?;
     }

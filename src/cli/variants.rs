@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::args::ProjectArgs;
 use super::project;
-use crate::compose::{Loaded, Skip};
+use muster_compose::{Loaded, Skip};
 
 /// Returns the project without its override files, if that is possible, and the overlays: one with
 /// all files, and one for each disabled profile.

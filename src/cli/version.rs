@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::Context;
 use super::drop_in::{self, Dialect};
 use super::errors::{CliError, Outcome};
-use crate::api::client::{Client, ClientError};
-use crate::version::Version;
+use muster_api::client::{Client, ClientError};
+use muster_runtime::version::Version;
 
 /// Maximum time to wait for the versions of the agents. People run this command when something hangs.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);

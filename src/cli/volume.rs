@@ -10,9 +10,9 @@ use super::errors::{CliError, Outcome};
 use super::reopen::warn_unresponsive;
 use super::show::{self, Column};
 use super::{Context, printer, terminal};
-use crate::api::client::Client;
-use crate::api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
-use crate::model::AppName;
+use muster_api::client::Client;
+use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
+use muster_model::AppName;
 
 /// Longest pause between two listings of volumes, for which Docker reads all their files.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);

@@ -8,9 +8,9 @@ use super::errors::{CliError, Outcome};
 use super::format::{self, Format};
 use super::show::Column;
 use super::{Context, printer, project, show};
-use crate::api::ReplicaView;
-use crate::api::edits;
-use crate::model::{Deployment, ServiceName, VolumeSpec};
+use muster_api::ReplicaView;
+use muster_api::edits;
+use muster_model::{Deployment, ServiceName, VolumeSpec};
 
 /// List the named volumes of an app
 ///

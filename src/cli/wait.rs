@@ -8,8 +8,8 @@ use super::args::ProjectArgs;
 use super::errors::{CliError, Kind, Outcome};
 use super::follow::{POLL_INTERVAL, RESPONSE_TIMEOUT, is_transient};
 use super::{Context, down, project, ps, show};
-use crate::api::{AppDetail, ReplicaView, ServiceView};
-use crate::model::{AppName, Held, Phase};
+use muster_api::{AppDetail, ReplicaView, ServiceView};
+use muster_model::{AppName, Held, Phase};
 
 /// Wait until the containers of services exit
 ///
@@ -124,7 +124,7 @@ fn exit_code_since(before: &AppDetail, now: &ReplicaView) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
+    use muster_api::fake::samples;
 
     #[test]
     fn restarted_container_reports_its_last_exit_code() {

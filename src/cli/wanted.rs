@@ -7,13 +7,13 @@ use super::errors::CliError;
 use super::exits::OnExit;
 use super::project::TranslatedProject;
 use super::{Context, build, folders, one_host, project};
-use crate::api::client::Client;
-use crate::api::{PlanPreview, Refusal, edits};
-use crate::model::{
+use muster_api::client::Client;
+use muster_api::{PlanPreview, Refusal, edits};
+use muster_model::{
     ContainerAction, ContainerRequest, Deployment, Held, Hold, Intent, RestartPolicy, Revision,
     SealedRevision, ServiceName,
 };
-use crate::translate::Translation;
+use muster_translate::Translation;
 
 /// Selects a project and its services.
 #[derive(Debug, Default, clap::Args)]
@@ -157,7 +157,7 @@ impl ApplyOptions {
 #[derive(Debug)]
 pub(super) struct DesiredApp {
     pub(super) translation: Translation,
-    /// See [`crate::api::SubmitRequest::folder`].
+    /// See [`muster_api::SubmitRequest::folder`].
     pub(super) folder: String,
     /// The selected services; empty means all.
     pub(super) selected: Vec<String>,

@@ -20,7 +20,7 @@ use self::session::Session;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::{Context, project, up};
-use crate::model::AppName;
+use muster_model::AppName;
 
 /// Update containers when source files change
 ///

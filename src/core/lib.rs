@@ -1,6 +1,3 @@
-//! Shared by all parts of muster: the data model, and the decisions based on it. Performs no I/O and reads no clock.
+//! The model and the logic, under the paths that programs for earlier releases use.
 
-pub mod logic;
-pub mod model;
-
-mod deprecated;
+pub use {muster_logic as logic, muster_model as model};

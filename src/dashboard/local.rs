@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::secret;
 use super::session::{Sessions, invalid_link};
-use crate::api::client::Client;
-use crate::api::{ApiError, SignedIn};
 pub use crate::deprecated::local::*;
+use muster_api::client::Client;
+use muster_api::{ApiError, SignedIn};
 
 /// Lifetime of the link.
 pub const LINK_TTL: Duration = Duration::from_secs(15 * 60);

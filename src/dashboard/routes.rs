@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::session::{self, Sessions, api_error, no_session};
 use super::{files, shell};
-use crate::api::builds::BUILD_HEADER;
-use crate::api::console::CONSOLE_HEADER;
-use crate::api::router::browser_paths;
-use crate::api::{ApiError, SignIn, forbidden};
+use muster_api::builds::BUILD_HEADER;
+use muster_api::console::CONSOLE_HEADER;
+use muster_api::router::browser_paths;
+use muster_api::{ApiError, SignIn, forbidden};
 
 /// Maximum size of a request to sign in, in bytes.
 const SIGN_IN_MAX: usize = 1024;

@@ -21,10 +21,10 @@ use tower::Service;
 
 use super::routes::{Browser, router};
 use super::session::Sessions;
-use crate::api::client::Duplex;
-use crate::ingress::certificate;
-use crate::model::KeyPair;
-use crate::supervisor::Supervisor;
+use muster_api::client::Duplex;
+use muster_ingress::certificate;
+use muster_model::KeyPair;
+use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of connections. A browser opens up to six.
 const CONNECTIONS_MAX: usize = 512;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::api::client::{Client, ClientError};
-use crate::api::{ApiError, SignedIn, forbidden};
+use muster_api::client::{Client, ClientError};
+use muster_api::{ApiError, SignedIn, forbidden};
 
 /// Interval at which open streams and shells check their session.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -12,8 +12,8 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::session::{self, Sessions, api_error, no_session};
-use crate::api::console::{FRAME_MAX, decode_frames};
-use crate::api::{ApiError, ExecRequest, Frame, Frames};
+use muster_api::console::{FRAME_MAX, decode_frames};
+use muster_api::{ApiError, ExecRequest, Frame, Frames};
 
 /// Maximum size of a message in bytes.
 pub(super) const MESSAGE_MAX: usize = 2 * FRAME_MAX;

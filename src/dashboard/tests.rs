@@ -8,10 +8,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::local::{LINK_TTL, LocalSession, SESSION_TTL};
 use super::{Sessions, server};
-use crate::api::client::Client;
-use crate::api::fake::FakeBackend;
-use crate::api::server::Listener;
-use crate::supervisor::Supervisor;
+use muster_api::client::Client;
+use muster_api::fake::FakeBackend;
+use muster_api::server::Listener;
+use muster_runtime::supervisor::Supervisor;
 
 struct TestServer {
     address: SocketAddr,

@@ -56,7 +56,7 @@ use super::{
     CreateVolume, Engine, EngineError, EngineInfo, Exec, ExecEnd, ImageExport, ImageInfo,
     ImageOutline, Labelled, LogChunk, LogOptions, Program, RegistryImage, VolumeInfo,
 };
-use muster_core::model::{
+use muster_model::{
     Container, FileSpec, Hook, LocalImage, LocalVolume, NewFiles, PathStat, RegistryLogin, Resize,
     Subnets, TerminalSize, Usage,
 };

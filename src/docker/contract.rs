@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep};
 use super::fake::{Behaviour, FakeExec, FakeExit, FakeImage};
 use super::{CreateContainer, CreateNetwork, Engine, EngineError, LogOptions};
 pub use crate::deprecated::contract::*;
-use muster_core::model::{Container, ContainerSpec, Generation, NetworkSpec, ReplicaId};
+use muster_model::{Container, ContainerSpec, Generation, NetworkSpec, ReplicaId};
 
 /// Timeout. A real daemon on a busy machine takes seconds to start a container.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_core::logic::operation::Failure;
+use muster_model::Failure;
 
 /// Why an engine operation failed. The engine's state is unchanged unless stated otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

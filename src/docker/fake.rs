@@ -32,7 +32,7 @@ use super::{
     ImageOutline, Labelled, Layer, LogChunk, LogOptions, Offers, Program, RegistryImage,
     VolumeInfo,
 };
-use muster_core::model::{
+use muster_model::{
     Container, ContainerSpec, ContainerState, FileSpec, Generation, Hook, LocalImage, LocalVolume,
     Moment, NewFiles, PathStat, RegistryLogin, ReplicaId, Resize, Subnets, TerminalSize, Usage,
 };

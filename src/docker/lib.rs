@@ -5,6 +5,8 @@
 
 pub mod api;
 pub mod contract;
+#[macro_use]
+pub mod dynamic;
 pub mod fake;
 pub mod label;
 pub mod logins;
@@ -42,7 +44,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 
 pub use crate::deprecated::*;
-use muster_core::model::{
+use muster_model::{
     Container, ContainerSpec, DeviceRequest, FileSpec, Generation, Hook, HostDevice, LocalImage,
     LocalVolume, NewFiles, PathStat, RegistryLogin, ReplicaId, Resize, Subnets, TerminalSize,
     Usage,
@@ -51,281 +53,191 @@ use muster_core::model::{
 /// A stream that can be sent between tasks.
 pub type BoxStream<T> = Pin<Box<dyn Stream<Item = T> + Send>>;
 
-/// A container engine. Every call has a timeout of its own.
-pub trait Engine: ComposeEngine + Send + Sync + 'static {
-    /// Returns version, platform, CPUs and memory.
-    fn info(&self) -> impl Future<Output = Result<EngineInfo, EngineError>> + Send;
+engine_trait! {
+    /// A container engine. Every call has a timeout of its own.
+    pub trait Engine: ComposeEngine {
+        /// Returns version, platform, CPUs and memory.
+        async fn info(&self) -> Result<EngineInfo, EngineError>;
 
-    /// Returns every container with muster's labels, running or not.
-    fn containers(&self) -> impl Future<Output = Result<Vec<Container>, EngineError>> + Send;
+        /// Returns every container with muster's labels, running or not.
+        async fn containers(&self) -> Result<Vec<Container>, EngineError>;
 
-    /// Sends a hint when one of muster's objects may have changed. The stream may end or lose events at any time, so
-    /// callers resynchronize with [`Engine::containers`].
-    fn changes(&self) -> BoxStream<()>;
+        /// Creates the network if it does not exist. An existing one with another subnet is recreated if it is unused;
+        /// otherwise, this is an error. One with other options is replaced, as by [`Engine::adapt_networks`].
+        async fn ensure_network(&self, network: &CreateNetwork) -> Result<(), EngineError>;
 
-    /// Creates the network if it does not exist. An existing one with another subnet is recreated if it is unused;
-    /// otherwise, this is an error. One with other options is replaced, as by [`Engine::adapt_networks`].
-    fn ensure_network(
-        &self,
-        network: &CreateNetwork,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Replaces muster's networks that were created for an incompatible version of the engine, or that have
+        /// addresses of a former subnet of this host. Their containers are kept and continue to run.
+        async fn adapt_networks(&self, subnets: &Subnets) -> Result<(), EngineError>;
 
-    /// Replaces muster's networks that were created for an incompatible version of the engine, or that have addresses
-    /// of a former subnet of this host. Their containers are kept and continue to run.
-    fn adapt_networks(
-        &self,
-        subnets: &Subnets,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Removes a network. Succeeds if it does not exist.
+        async fn remove_network(&self, name: &str) -> Result<(), EngineError>;
 
-    /// Removes a network. Succeeds if it does not exist.
-    fn remove_network(&self, name: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Returns muster's networks with their Docker name, app and key.
+        async fn networks(&self) -> Result<Vec<Labelled>, EngineError>;
 
-    /// Returns muster's networks with their Docker name, app and key.
-    fn networks(&self) -> impl Future<Output = Result<Vec<Labelled>, EngineError>> + Send;
+        /// Creates the volume if it does not exist.
+        async fn ensure_volume(&self, volume: &CreateVolume) -> Result<(), EngineError>;
 
-    /// Creates the volume if it does not exist.
-    fn ensure_volume(
-        &self,
-        volume: &CreateVolume,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Removes a volume. Succeeds if it does not exist.
+        async fn remove_volume(&self, name: &str) -> Result<(), EngineError>;
 
-    /// Removes a volume. Succeeds if it does not exist.
-    fn remove_volume(&self, name: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Removes a volume, even if muster did not create it. Succeeds if it does not exist.
+        async fn discard_volume(&self, name: &str) -> Result<(), EngineError>;
 
-    /// Removes a volume, even if muster did not create it. Succeeds if it does not exist.
-    fn discard_volume(&self, name: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Returns the volume with this name, even if muster did not create it.
+        async fn volume(&self, name: &str) -> Result<Option<VolumeInfo>, EngineError>;
 
-    /// Returns the volume with this name, even if muster did not create it.
-    fn volume(
-        &self,
-        name: &str,
-    ) -> impl Future<Output = Result<Option<VolumeInfo>, EngineError>> + Send;
+        /// Returns muster's volumes with their Docker name, app and key.
+        async fn volumes(&self) -> Result<Vec<Labelled>, EngineError>;
 
-    /// Returns muster's volumes with their Docker name, app and key.
-    fn volumes(&self) -> impl Future<Output = Result<Vec<Labelled>, EngineError>> + Send;
+        /// Returns all volumes and the containers that mount them, sorted by name. Their sizes are slow to determine.
+        async fn local_volumes(&self, with_size: bool) -> Result<Vec<LocalVolume>, EngineError>;
 
-    /// Returns all volumes and the containers that mount them, sorted by name. Their sizes are slow to determine.
-    fn local_volumes(
-        &self,
-        with_size: bool,
-    ) -> impl Future<Output = Result<Vec<LocalVolume>, EngineError>> + Send;
+        /// Returns the names of the containers that mount a volume and are not stopped.
+        async fn volume_users(&self, name: &str) -> Result<BTreeSet<String>, EngineError>;
 
-    /// Returns the names of the containers that mount a volume and are not stopped.
-    fn volume_users(
-        &self,
-        name: &str,
-    ) -> impl Future<Output = Result<BTreeSet<String>, EngineError>> + Send;
+        /// Returns the names of the running containers that can write to a volume. Omits paused ones.
+        async fn volume_writers(&self, name: &str) -> Result<BTreeSet<String>, EngineError>;
 
-    /// Returns the names of the running containers that can write to a volume. Omits paused ones.
-    fn volume_writers(
-        &self,
-        name: &str,
-    ) -> impl Future<Output = Result<BTreeSet<String>, EngineError>> + Send;
+        /// Returns the image with this reference if it exists on the host.
+        async fn image(&self, reference: &str) -> Result<Option<ImageInfo>, EngineError>;
 
-    /// Returns the image with this reference if it exists on the host.
-    fn image(
-        &self,
-        reference: &str,
-    ) -> impl Future<Output = Result<Option<ImageInfo>, EngineError>> + Send;
+        /// Returns all references (`name:tag`) of all images on the host.
+        async fn images(&self) -> Result<BTreeSet<String>, EngineError>;
 
-    /// Returns all references (`name:tag`) of all images on the host.
-    fn images(&self) -> impl Future<Output = Result<BTreeSet<String>, EngineError>> + Send;
+        /// Pulls an image from its registry. Without a login, uses that of `docker login` on this host, if any.
+        async fn pull(&self, reference: &str, login: Option<&RegistryLogin>) -> Result<(), EngineError>;
 
-    /// Pulls an image from its registry. Without a login, uses that of `docker login` on this host, if any.
-    fn pull(
-        &self,
-        reference: &str,
-        login: Option<&RegistryLogin>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Checks whether a registry accepts a login. If not, fails with status 401 or 403.
+        async fn check_login(&self, login: &RegistryLogin) -> Result<(), EngineError>;
 
-    /// Checks whether a registry accepts a login. If not, fails with status 401 or 403.
-    fn check_login(
-        &self,
-        login: &RegistryLogin,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Looks up an image in its registry, without pulling it. For `login`, see [`Engine::pull`].
+        async fn registry_image(&self, reference: &str, login: Option<&RegistryLogin>)
+            -> Result<RegistryImage, EngineError>;
 
-    /// Looks up an image in its registry, without pulling it. For `login`, see [`Engine::pull`].
-    fn registry_image(
-        &self,
-        reference: &str,
-        login: Option<&RegistryLogin>,
-    ) -> impl Future<Output = Result<RegistryImage, EngineError>> + Send;
+        /// Returns all images on the host and how they are used. [`LocalImage::own_size`] is slow to determine: without
+        /// `with_own_size`, it is the whole size.
+        async fn local_images(&self, with_own_size: bool) -> Result<Vec<LocalImage>, EngineError>;
 
-    /// Returns all images on the host and how they are used. [`LocalImage::own_size`] is slow to determine: without
-    /// `with_own_size`, it is the whole size.
-    fn local_images(
-        &self,
-        with_own_size: bool,
-    ) -> impl Future<Output = Result<Vec<LocalImage>, EngineError>> + Send;
+        /// Removes a reference of an image, and the image with its last one. Fails if a container uses the image.
+        /// Succeeds if it does not exist.
+        async fn remove_image(&self, name: &str) -> Result<(), EngineError>;
 
-    /// Removes a reference of an image, and the image with its last one. Fails if a container uses the image. Succeeds
-    /// if it does not exist.
-    fn remove_image(&self, name: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Pushes an image to the registry of `target`, which becomes one of its references. For `login`, see
+        /// [`Engine::pull`].
+        async fn push(&self, image: &str, target: &str, login: Option<&RegistryLogin>) -> Result<(), EngineError>;
 
-    /// Pushes an image to the registry of `target`, which becomes one of its references. For `login`, see
-    /// [`Engine::pull`].
-    fn push(
-        &self,
-        image: &str,
-        target: &str,
-        login: Option<&RegistryLogin>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Opens an image for an export. The receiving engine may already have some of its layers, which can be left
+        /// out. Fails with [`EngineError::NoImage`] if the image does not exist.
+        async fn export_image(&self, reference: &str) -> Result<ImageExport, EngineError>;
 
-    /// Exports the image as a tar stream, like `docker save`.
-    fn save_image(&self, reference: &str) -> BoxStream<Result<Bytes, EngineError>>;
+        /// Returns the indices of the layers that this engine does not have.
+        async fn missing_layers(&self, image: &ImageOutline) -> Result<BTreeSet<usize>, EngineError>;
 
-    /// Opens an image for an export. The receiving engine may already have some of its layers, which can be left out.
-    /// Fails with [`EngineError::NoImage`] if the image does not exist.
-    fn export_image(
-        &self,
-        reference: &str,
-    ) -> impl Future<Output = Result<ImageExport, EngineError>> + Send;
+        /// Imports an image from another host. If layers are missing, some engines succeed without creating the image.
+        async fn load_image(&self, tar: BoxStream<Bytes>) -> Result<(), EngineError>;
 
-    /// Returns the indices of the layers that this engine does not have.
-    fn missing_layers(
-        &self,
-        image: &ImageOutline,
-    ) -> impl Future<Output = Result<BTreeSet<usize>, EngineError>> + Send;
+        /// Creates, connects and starts a container, and returns its id. An existing one of the same replica and
+        /// generation is started instead.
+        async fn run(&self, container: &CreateContainer) -> Result<String, EngineError>;
 
-    /// Imports an image from another host. If layers are missing, some engines succeed without creating the image.
-    fn load_image(
-        &self,
-        tar: BoxStream<Bytes>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Overwrites the secret files that are mounted into a container. Does nothing for a container of an older
+        /// version, which has its own copies. Succeeds if the container was removed.
+        async fn write_secrets(&self, id: &str, secrets: &[FileSpec]) -> Result<(), EngineError>;
 
-    /// Builds an image from a context folder packed as tar. The stream ends with an error if the build fails. Uses
-    /// `logins` for base images, and those of `docker login` on this host.
-    fn build_image(
-        &self,
-        build: BuildImage,
-        logins: Vec<RegistryLogin>,
-        context: BoxStream<Bytes>,
-    ) -> BoxStream<Result<BuildEvent, EngineError>>;
+        /// Starts an exited container. After a restart of the host, its secret files are missing: see
+        /// [`Engine::write_secrets`].
+        async fn start(&self, id: &str) -> Result<(), EngineError>;
 
-    /// Creates, connects and starts a container, and returns its id. An existing one of the same replica and generation
-    /// is started instead.
-    fn run(
-        &self,
-        container: &CreateContainer,
-    ) -> impl Future<Output = Result<String, EngineError>> + Send;
+        /// Changes the resource limits of a container without stopping it. Succeeds if the container was removed.
+        async fn resize(&self, id: &str, to: &Resize) -> Result<(), EngineError>;
 
-    /// Overwrites the secret files that are mounted into a container. Does nothing for a container of an older version,
-    /// which has its own copies. Succeeds if the container was removed.
-    fn write_secrets(
-        &self,
-        id: &str,
-        secrets: &[FileSpec],
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Updates a container's secrets and configs to those of another spec and sends a signal to its main process.
+        /// Afterwards, [`Container::files`] names that spec. Succeeds if the container was removed.
+        async fn reload(&self, id: &str, files: &NewFiles) -> Result<(), EngineError>;
 
-    /// Starts an exited container. After a restart of the host, its secret files are missing: see
-    /// [`Engine::write_secrets`].
-    fn start(&self, id: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Like [`Engine::stop`], with another grace period in seconds.
+        async fn stop_within(&self, id: &str, timeout: Option<u32>) -> Result<(), EngineError>;
 
-    /// Changes the resource limits of a container without stopping it. Succeeds if the container was removed.
-    fn resize(&self, id: &str, to: &Resize)
-    -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Pauses or unpauses a container. Succeeds if there is nothing to change.
+        async fn pause(&self, id: &str, paused: bool) -> Result<(), EngineError>;
 
-    /// Updates a container's secrets and configs to those of another spec and sends a signal to its main process.
-    /// Afterwards, [`Container::files`] names that spec. Succeeds if the container was removed.
-    fn reload(
-        &self,
-        id: &str,
-        files: &NewFiles,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Sends a signal to the main process of a container. Succeeds if it is not running.
+        async fn signal(&self, id: &str, signal: &str) -> Result<(), EngineError>;
 
-    /// Asks a container to stop, and kills it after its grace period. Succeeds if it was removed or has exited.
-    fn stop(&self, id: &str) -> impl Future<Output = Result<(), EngineError>> + Send {
-        self.stop_within(id, None)
+        /// Renames a container. Fails if another one has the name. Succeeds if it does not exist.
+        async fn rename(&self, id: &str, name: &str) -> Result<(), EngineError>;
+
+        /// Removes a container and its anonymous volumes, killing it if necessary. Succeeds if it does not exist.
+        async fn remove(&self, id: &str) -> Result<(), EngineError>;
+
+        /// Runs a command in a running container and returns its exit code. If it exceeds its timeout, it is killed if
+        /// possible, and the result is [`EngineError::TimedOut`]. Only the last [`OUTPUT_MAX`] bytes of output are
+        /// kept.
+        async fn exec(&self, id: &str, exec: &Exec) -> Result<ExecEnd, EngineError>;
+
+        /// Runs an interactive command in a running container. If it cannot be started, it ends with the engine's exit
+        /// code, 126 or 127.
+        async fn open(&self, id: &str, program: &Program) -> Result<Console, EngineError>;
+
+        /// Runs a command in a running container without waiting for it.
+        async fn launch(&self, id: &str, hook: &Hook) -> Result<(), EngineError>;
+
+        /// Returns the streams of a container created with [`ContainerSpec::stdin_once`], including all output since
+        /// its start. Works once, within [`ATTACH_MAX`] of the start; later or for other containers, returns `None`.
+        async fn attach(&self, id: &str) -> Result<Option<Console>, EngineError>;
+
+        /// Sets the size of a terminal.
+        async fn resize_terminal(&self, of: &ConsoleTarget, size: TerminalSize) -> Result<(), EngineError>;
+
+        /// Sends SIGHUP to a program whose terminal was closed, if its process can be reached. Succeeds if it has
+        /// exited.
+        async fn hang_up(&self, of: &ConsoleTarget) -> Result<(), EngineError>;
+
+        /// Returns information about a path in a container, running or not, or `None` if it does not exist. Follows
+        /// symbolic links in parent folders, and a final one if the path ends in `/`.
+        async fn path_stat(&self, id: &str, path: &str) -> Result<Option<PathStat>, EngineError>;
+
+        /// Extracts a tar stream into an existing folder, with the owners in the archive. Does not replace folders by
+        /// files, or the reverse. An error item in the stream means that the sender is gone: this then fails, but keeps
+        /// the files extracted so far.
+        async fn write_folder(&self, id: &str, folder: &str, tar: BoxStream<io::Result<Bytes>>)
+            -> Result<(), EngineError>;
+
+        /// Returns the resource usage of a container, or `None` if it is not running.
+        async fn usage(&self, id: &str) -> Result<Option<Usage>, EngineError>;
     }
 
-    /// Like [`Engine::stop`], with another grace period in seconds.
-    fn stop_within(
-        &self,
-        id: &str,
-        timeout: Option<u32>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+    streams {
+        /// Sends a hint when one of muster's objects may have changed. The stream may end or lose events at any time,
+        /// so callers resynchronize with [`Engine::containers`].
+        fn changes(&self) -> BoxStream<()>;
 
-    /// Pauses or unpauses a container. Succeeds if there is nothing to change.
-    fn pause(&self, id: &str, paused: bool)
-    -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Exports the image as a tar stream, like `docker save`.
+        fn save_image(&self, reference: &str) -> BoxStream<Result<Bytes, EngineError>>;
 
-    /// Sends a signal to the main process of a container. Succeeds if it is not running.
-    fn signal(
-        &self,
-        id: &str,
-        signal: &str,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Builds an image from a context folder packed as tar. The stream ends with an error if the build fails. Uses
+        /// `logins` for base images, and those of `docker login` on this host.
+        fn build_image(&self, build: BuildImage, logins: Vec<RegistryLogin>, context: BoxStream<Bytes>)
+            -> BoxStream<Result<BuildEvent, EngineError>>;
 
-    /// Renames a container. Fails if another one has the name. Succeeds if it does not exist.
-    fn rename(&self, id: &str, name: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Returns the file or folder as a tar stream. The names in it start with the last component of the path, which
+        /// is `.` for the content of a folder.
+        fn read_path(&self, id: &str, path: &str) -> BoxStream<Result<Bytes, EngineError>>;
 
-    /// Removes a container and its anonymous volumes, killing it if necessary. Succeeds if it does not exist.
-    fn remove(&self, id: &str) -> impl Future<Output = Result<(), EngineError>> + Send;
+        /// Returns the container's output.
+        fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>>;
+    }
 
-    /// Runs a command in a running container and returns its exit code. If it exceeds its timeout, it is killed if
-    /// possible, and the result is [`EngineError::TimedOut`]. Only the last [`OUTPUT_MAX`] bytes of output are kept.
-    fn exec(
-        &self,
-        id: &str,
-        exec: &Exec,
-    ) -> impl Future<Output = Result<ExecEnd, EngineError>> + Send;
+    provided {
+        /// Asks a container to stop, and kills it after its grace period. Succeeds if it was removed or has exited.
+        fn stop(&self, id: &str) -> impl Future<Output = Result<(), EngineError>> + Send {
+            self.stop_within(id, None)
+        }
 
-    /// Runs an interactive command in a running container. If it cannot be started, it ends with the engine's exit
-    /// code, 126 or 127.
-    fn open(
-        &self,
-        id: &str,
-        program: &Program,
-    ) -> impl Future<Output = Result<Console, EngineError>> + Send;
-
-    /// Runs a command in a running container without waiting for it.
-    fn launch(&self, id: &str, hook: &Hook)
-    -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// Returns the streams of a container created with [`ContainerSpec::stdin_once`], including all output since its
-    /// start. Works once, within [`ATTACH_MAX`] of the start; later or for other containers, returns `None`.
-    fn attach(&self, id: &str)
-    -> impl Future<Output = Result<Option<Console>, EngineError>> + Send;
-
-    /// Sets the size of a terminal.
-    fn resize_terminal(
-        &self,
-        of: &ConsoleTarget,
-        size: TerminalSize,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// Sends SIGHUP to a program whose terminal was closed, if its process can be reached. Succeeds if it has exited.
-    fn hang_up(&self, of: &ConsoleTarget) -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// Returns information about a path in a container, running or not, or `None` if it does not exist. Follows
-    /// symbolic links in parent folders, and a final one if the path ends in `/`.
-    fn path_stat(
-        &self,
-        id: &str,
-        path: &str,
-    ) -> impl Future<Output = Result<Option<PathStat>, EngineError>> + Send;
-
-    /// Returns the file or folder as a tar stream. The names in it start with the last component of the path, which is
-    /// `.` for the content of a folder.
-    fn read_path(&self, id: &str, path: &str) -> BoxStream<Result<Bytes, EngineError>>;
-
-    /// Extracts a tar stream into an existing folder, with the owners in the archive. Does not replace folders by
-    /// files, or the reverse. An error item in the stream means that the sender is gone: this then fails, but keeps the
-    /// files extracted so far.
-    fn write_folder(
-        &self,
-        id: &str,
-        folder: &str,
-        tar: BoxStream<io::Result<Bytes>>,
-    ) -> impl Future<Output = Result<(), EngineError>> + Send;
-
-    /// Returns the resource usage of a container, or `None` if it is not running.
-    fn usage(&self, id: &str) -> impl Future<Output = Result<Option<Usage>, EngineError>> + Send;
-
-    /// Returns the container's output.
-    fn logs(&self, id: &str, options: LogOptions) -> BoxStream<Result<LogChunk, EngineError>>;
-
-    deprecated_engine_methods!();
+        deprecated_engine_methods!();
+    }
 }
 
 /// An image on a host.

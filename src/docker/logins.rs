@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 pub use crate::deprecated::logins::*;
-use muster_core::model::{DOCKER_HUB, RegistryLogin, registry_of_address};
+use muster_model::{DOCKER_HUB, RegistryLogin, registry_of_address};
 
 /// Address of Docker Hub in `config.json`.
 pub(crate) const HUB_ADDRESS: &str = "https://index.docker.io/v1/";

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use ipnet::Ipv4Net;
 
-use muster_core::model::{NetworkSpec, VolumeSpec};
+use muster_model::{NetworkSpec, VolumeSpec};
 
 /// A Docker network or volume that belongs to muster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

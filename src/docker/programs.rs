@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::io::AsyncWrite;
 
 use super::{BoxStream, EngineError};
-use muster_core::model::{Hook, TerminalSize};
+use muster_model::{Hook, TerminalSize};
 
 /// How long the streams of an interactive container are kept until a user attaches.
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(60);

@@ -19,7 +19,7 @@ pub(crate) use self::archive::write;
 use self::classic::ClassicStore;
 use self::content::ContentStore;
 use self::tar_split::SplitLayer;
-use muster_core::model::sha256_hex;
+use muster_model::sha256_hex;
 
 /// An image as a list of layers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

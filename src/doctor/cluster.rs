@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::Finding;
-use crate::api::{ClusterBackups, Node, WebAddressesView};
-use crate::version::Version;
+use muster_api::Finding;
+use muster_api::{ClusterBackups, Node, WebAddressesView};
+use muster_runtime::version::Version;
 
 /// Reports hosts with different versions or commits of muster.
 pub fn judge_versions(nodes: &[Node]) -> Finding {

@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::api::Finding;
-use crate::network;
-use crate::telemetry::chain;
+use muster_api::Finding;
+use muster_runtime::telemetry::chain;
 
 const CHECK: &str = "docker rules";
 
@@ -21,7 +20,7 @@ pub(super) async fn check() -> Option<Finding> {
     {
         return None;
     }
-    Some(match network::has_docker_chains().await {
+    Some(match muster_network::has_docker_chains().await {
         Ok(true) => Finding::ok(CHECK, "Docker's firewall chains exist"),
         Ok(false) => Finding::problem(
             CHECK,

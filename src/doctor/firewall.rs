@@ -9,9 +9,8 @@ use std::{fmt, fs, io};
 use ipnet::Ipv4Net;
 
 use self::rules::{firewalld_allows, ufw_allows};
-use crate::api::Finding;
-use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
-use crate::network;
+use muster_api::Finding;
+use muster_model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 
 /// Where `ufw allow` and `ufw deny` store their rules.
 const UFW_RULES: &str = "/etc/ufw/user.rules";
@@ -20,35 +19,41 @@ const DOCKER_POLICY: &str = "docker-forwarding";
 
 /// A host firewall.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Firewall {
+pub enum Firewall {
+    /// Common on Debian and Ubuntu.
     Ufw,
+    /// Common on Fedora and RHEL.
     Firewalld,
 }
 
 /// A port that must be reachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Port {
-    pub(crate) number: u16,
-    pub(crate) protocol: Protocol,
+pub struct Port {
+    /// Port number.
+    pub number: u16,
+    /// TCP or UDP.
+    pub protocol: Protocol,
     /// What happens while it is closed.
     effect: &'static str,
 }
 
 impl Port {
     /// Returns the ports of an agent. Nothing listens on the TCP port: a refused connection shows that the host is on.
-    pub(crate) fn for_agent(number: u16) -> [Self; 2] {
+    pub fn for_agent(number: u16) -> [Self; 2] {
         let effect = "other hosts cannot connect to this one";
         let udp = Self { number, protocol: Protocol::Udp, effect };
         let effect = "other hosts cannot tell whether this one is on, which `failover: auto` needs";
         [udp, Self { number, protocol: Protocol::Tcp, effect }]
     }
 
-    pub(crate) fn for_ingress() -> [Self; 2] {
+    /// Returns the HTTP and HTTPS ports.
+    pub fn for_ingress() -> [Self; 2] {
         let effect = "clients cannot reach web addresses on this host";
         WEB_PORTS.map(|number| Self { number, protocol: Protocol::Tcp, effect })
     }
 
-    pub(crate) fn for_dashboard(number: u16) -> Self {
+    /// Returns the dashboard's TCP port.
+    pub fn for_dashboard(number: u16) -> Self {
         let effect = "browsers cannot reach the dashboard on this host";
         Self { number, protocol: Protocol::Tcp, effect }
     }
@@ -63,11 +68,11 @@ impl Port {
             protocol,
             mode: PortMode::Host,
         };
-        protocol == Protocol::Tcp && !network::conflicting_ports(&[port].into()).is_empty()
+        protocol == Protocol::Tcp && !muster_network::conflicting_ports(&[port].into()).is_empty()
     }
 
     /// Joins ports for a message.
-    pub(crate) fn list(ports: &[Self]) -> String {
+    pub fn list(ports: &[Self]) -> String {
         ports.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")
     }
 }

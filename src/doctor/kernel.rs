@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::api::Finding;
-use crate::swarm::write_private;
+use muster_api::Finding;
+use muster_swarm::write_private;
 
 /// Where changed settings are stored for the next boot.
 const FILE: &str = "/etc/sysctl.d/90-muster.conf";

@@ -13,13 +13,13 @@ use rustix::io::Errno;
 use super::docker_chains;
 use super::firewall::{self, Firewall, Port};
 use super::kernel::{self, Limit, setting};
-use crate::api::Finding;
-use crate::docker::api::{DockerApi, EngineReport};
-use crate::docker::{Engine, EngineError, EngineInfo};
-use crate::logic::room::Space;
-use crate::model::{Overlay, PortMode, Protocol, PublishedPort};
-use crate::network::{self, NetworkError};
-use crate::telemetry::chain;
+use muster_api::Finding;
+use muster_docker::api::{DockerApi, EngineReport};
+use muster_docker::{Engine, EngineError, EngineInfo};
+use muster_logic::room::Space;
+use muster_model::{Overlay, PortMode, Protocol, PublishedPort};
+use muster_network::NetworkError;
+use muster_runtime::telemetry::chain;
 
 /// With less free space, writing state or pulling images is about to fail.
 const FREE_SPACE_MIN: u64 = 200 << 20;
@@ -76,7 +76,7 @@ pub async fn fix(agent: AgentState) -> Vec<Finding> {
 }
 
 /// Checks whether the firewall allows the ingress and dashboard ports.
-pub(crate) async fn check_ports(ports: Vec<Port>) -> Vec<Finding> {
+pub async fn check_ports(ports: Vec<Port>) -> Vec<Finding> {
     if ports.is_empty() {
         return Vec::new();
     }
@@ -85,7 +85,7 @@ pub(crate) async fn check_ports(ports: Vec<Port>) -> Vec<Finding> {
 }
 
 /// Opens ports in the firewall. Returns the result of each change.
-pub(crate) async fn open_ports(ports: Vec<Port>) -> Vec<Finding> {
+pub async fn open_ports(ports: Vec<Port>) -> Vec<Finding> {
     let open = move |firewall: Firewall| firewall.open(&ports);
     blocking(move || Firewall::enabled().into_iter().filter_map(open).collect()).await
 }
@@ -112,7 +112,10 @@ fn run_checks(
     findings.push(check_port(subject));
     findings.push(check_privileges());
     findings.push(check_firewall_program());
-    findings.push(check_addresses(subject.pool, network::preflight(subject.pool, subject.overlay)));
+    findings.push(check_addresses(
+        subject.pool,
+        muster_network::preflight(subject.pool, subject.overlay),
+    ));
     findings.push(check_forwarding(&setting("net.ipv4.ip_forward"), subject.agent));
     findings.push(check_bridges(setting("net.bridge.bridge-nf-call-iptables").is_some()));
     findings.extend(kernel::limits().iter().map(Limit::check));
@@ -191,7 +194,8 @@ pub(super) fn check_port(subject: &Subject) -> Finding {
         protocol: Protocol::Udp,
         mode: PortMode::Host,
     };
-    let holder = network::ports_taken(&[wanted]).into_iter().next().map(|(_, holder)| holder);
+    let holder =
+        muster_network::ports_taken(&[wanted]).into_iter().next().map(|(_, holder)| holder);
     let is_agents = match &holder {
         Some(holder) => {
             holder.contains("muster") || holder.ends_with(&format!("(process {})", process::id()))
@@ -234,7 +238,7 @@ fn check_privileges() -> Finding {
 }
 
 fn check_firewall_program() -> Finding {
-    match network::has_nft() {
+    match muster_network::has_nft() {
         true => Finding::ok("nftables", "`nft` is installed"),
         false => Finding::problem(
             "nftables",

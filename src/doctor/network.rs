@@ -1,11 +1,11 @@
 //! Evaluates the network paths between all hosts, and their DNS resolvers. Pure.
 
 use super::relays::check_relays;
-use crate::api::Finding;
-use crate::api::{
+use muster_api::Finding;
+use muster_api::{
     HostPaths, Liveness, NetworkReport, PathReport, PathResults, ResolverReport, TunnelReport,
 };
-use crate::model::Overlay;
+use muster_model::Overlay;
 
 /// Smallest acceptable MTU in bytes, as RFC 8200 requires for IPv6. Smaller ones are rare and slow.
 const MTU_MIN: u16 = 1_280;
@@ -215,7 +215,7 @@ pub fn judge_resolver(host: Option<&str>, report: &ResolverReport) -> Vec<Findin
 mod tests {
     use super::super::Verdict;
     use super::*;
-    use crate::api::{NameReport, RoundTrips};
+    use muster_api::{NameReport, RoundTrips};
 
     fn round_trips(sent: u16, answered: u16) -> RoundTrips {
         let time = (answered > 0).then_some(400);

@@ -1,8 +1,8 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
 use super::network::HIGH_LATENCY_HINT;
-use crate::api::Finding;
-use crate::api::{Liveness, Node, PeerReport, TunnelReport};
+use muster_api::Finding;
+use muster_api::{Liveness, Node, PeerReport, TunnelReport};
 
 /// Clock difference that makes logs and events hard to correlate. No decision depends on it.
 const SKEW_MAX_MS: u64 = 1_000;

@@ -1,6 +1,6 @@
 //! Explains why packets between two hosts are relayed, and what would make the path direct. Pure.
 
-use crate::api::{Finding, HostPaths, NetworkReport, Node, RouterReport};
+use muster_api::{Finding, HostPaths, NetworkReport, Node, RouterReport};
 
 /// Returns a warning for each host that this one only reaches through another.
 pub fn judge_routes(nodes: &[Node]) -> Vec<Finding> {
@@ -72,7 +72,7 @@ fn remedy(a: &HostPaths, b: &HostPaths) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{Liveness, NameReport, PathResults, ResolverReport};
+    use muster_api::{Liveness, NameReport, PathResults, ResolverReport};
 
     fn host(name: &str, router: Option<(u8, bool, Option<u16>)>) -> HostPaths {
         let router = router.map(|(last, varying_ports, mapped)| RouterReport {

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::*;
-use crate::api::{Liveness, PeerReport, TunnelReport};
-use crate::docker::api::EngineReport;
-use crate::network::NetworkError;
+use muster_api::{Liveness, PeerReport, TunnelReport};
+use muster_docker::api::EngineReport;
+use muster_network::NetworkError;
 
 fn verdicts(findings: &[Finding]) -> Vec<(&str, Verdict)> {
     findings.iter().map(|finding| (finding.check.as_str(), finding.verdict)).collect()
@@ -179,8 +179,8 @@ fn agent_recognizes_its_own_socket() {
             data_dir: "/nowhere".into(),
             docker: String::new(),
             listen: (listen, port).into(),
-            pool: crate::config::default_pool(),
-            overlay: crate::model::Overlay::Quic,
+            pool: muster_runtime::config::default_pool(),
+            overlay: muster_model::Overlay::Quic,
             agent: AgentState::Member,
         };
         assert_eq!(

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hyper::header::{HeaderMap, HeaderValue, REFERER, USER_AGENT};
 use hyper::{Method, Uri};
-use muster_core::model::{AppName, ServiceName};
+use muster_model::{AppName, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use crate::counters::GaugeGuard;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use muster_core::model::Route;
+use muster_model::Route;
 
 use crate::lookup::{Lookup, PathComparison};
 use crate::path::{escapes_root, interpretations, is_plain};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use muster_core::model::{AppName, ServiceName};
+use muster_model::{AppName, ServiceName};
 
 use crate::report::{BOUNDS_MS, SiteReport};
 

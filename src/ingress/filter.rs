@@ -14,7 +14,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
-use muster_core::model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
+use muster_model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
 use tokio::time::timeout;
 
 use crate::body::ResponseBody;

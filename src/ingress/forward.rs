@@ -12,7 +12,7 @@ use hyper::header::{HOST, UPGRADE};
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Scheme};
 use hyper::{Method, Request, Response, StatusCode, Uri, Version};
-use muster_core::model::Upstream;
+use muster_model::Upstream;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use hyper::header::{HOST, HeaderName};
 use ipnet::IpNet;
-use muster_core::model::{Matcher, PathMatch, REGEX_SIZE_MAX, RegexRedirect, Route, host_matches};
+use muster_model::{Matcher, PathMatch, REGEX_SIZE_MAX, RegexRedirect, Route, host_matches};
 use regex_lite::{Regex, RegexBuilder};
 
 use crate::lookup::{Lookup, PathComparison};

@@ -1,6 +1,6 @@
 //! Compares the path of a request with that of a route, by the rules of the route's origin.
 
-use muster_core::model::{PathMatch, Route, RouteOrigin};
+use muster_model::{PathMatch, Route, RouteOrigin};
 
 use crate::lookup::PathComparison;
 use crate::path::{decode, for_routing, normalize};

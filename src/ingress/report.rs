@@ -1,6 +1,6 @@
 //! What the ingress reports about its work.
 
-use muster_core::model::{AppName, ServiceName};
+use muster_model::{AppName, ServiceName};
 use serde::{Deserialize, Serialize};
 
 /// Upper bounds of the classes in [`SiteReport::durations`], in milliseconds. The last class has none.

@@ -1,6 +1,6 @@
 //! Removes and adds path prefixes on the way to a backend.
 
-use muster_core::model::{Route, RouteOrigin};
+use muster_model::{Route, RouteOrigin};
 
 use crate::path::{decode, leading_escape};
 use crate::pattern::has_string_prefixes;
@@ -45,7 +45,7 @@ fn split_prefix<'p>(path: &'p str, prefix: &str, ignores_case: bool) -> Option<(
 
 #[cfg(test)]
 mod tests {
-    use muster_core::model::Filters;
+    use muster_model::Filters;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use hyper::header::{HeaderName, HeaderValue};
-use muster_core::model::{
+use muster_model::{
     AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
 };
 
@@ -56,7 +56,7 @@ pub(crate) struct Site {
     pub(crate) request_headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The same for the response.
     pub(crate) response_headers: Vec<(HeaderName, Option<HeaderValue>)>,
-    /// See [`ProxyRule::redirects`](muster_core::model::ProxyRule::redirects).
+    /// See [`ProxyRule::redirects`](muster_model::ProxyRule::redirects).
     pub(crate) redirects: Vec<UrlRedirect>,
     /// The condition that replaces the paths of the route.
     matcher: Option<Condition>,

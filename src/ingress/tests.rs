@@ -12,9 +12,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use muster_core::model::{
-    Challenge, Filters, KeyPair, PathMatch, Route, RouteTls, SiteRoute, Sites,
-};
+use muster_model::{Challenge, Filters, KeyPair, PathMatch, Route, RouteTls, SiteRoute, Sites};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 

@@ -7,7 +7,7 @@ use std::fs::File;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use muster_core::model::Challenge;
+use muster_model::Challenge;
 use rustls::ServerConfig;
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@
 use super::draft::Draft;
 use super::object::{AutoscalerSpec, Body, Metric, MetricTarget, ResourceMetric, Target};
 use super::unit::Unit;
-use muster_core::model::{Autoscale, ScaleBehavior, ScaleMetric, ScaleTarget};
+use muster_model::{Autoscale, ScaleBehavior, ScaleMetric, ScaleTarget};
 use muster_translate::autoscale::{AutoscaleConfig, KEY, Problem, read, vertical};
 
 /// Adds the autoscaler of a unit that has `x-autoscale`.

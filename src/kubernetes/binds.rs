@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::disk::{Disk, Found};
 use muster_compose::project::VolumeMount;
-use muster_core::model::is_within;
+use muster_model::is_within;
 
 /// Folders that belong to the host, not to a project.
 const SYSTEM_PATHS: &[&str] = &[

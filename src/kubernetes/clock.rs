@@ -7,8 +7,8 @@ use super::draft::Draft;
 use super::object::{Body, CronJobSpec, JobSpec, JobTemplate};
 use super::task::Task;
 use super::unit::Unit;
-use muster_core::logic::cron::Times;
-use muster_core::model::Schedule;
+use muster_model::Schedule;
+use muster_model::cron::Times;
 
 /// The schedule of a suspended CronJob: the API requires one.
 const PLACEHOLDER_SCHEDULE: &str = "0 0 1 1 *";

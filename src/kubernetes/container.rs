@@ -14,7 +14,7 @@ use super::task::Task;
 use super::unit::Unit;
 use super::{env, mounts, names, probes, rename, resources, security};
 use muster_compose::project::Healthcheck;
-use muster_core::model::{Checks, ProbeAction};
+use muster_model::{Checks, ProbeAction};
 use muster_translate::{backup, reload};
 
 /// The container of a unit.

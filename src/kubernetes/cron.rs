@@ -1,7 +1,7 @@
 //! Converts cron expressions for CronJobs, which have five fields, accept only 0 for Sunday, and do not support `L`,
 //! `W`, `#` and `+`.
 
-use muster_core::logic::cron::{Days, Times};
+use muster_model::cron::{Days, Times};
 
 /// A schedule of a CronJob.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ fn weekdays(field: &str, numbers: &[u16]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use muster_core::model::{Concurrency, MissedFires, Schedule, WallSeconds};
+    use muster_model::{Concurrency, MissedFires, Schedule, WallSeconds};
     use proptest::prelude::*;
 
     use super::*;

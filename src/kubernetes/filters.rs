@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::object::{
     Header, HeaderModifier, PathModifier, RequestRedirect, RouteFilter, UrlRewrite,
 };
-use muster_core::model::{Filters, PathMatch, Redirect, Route, RouteTls, Upstream};
+use muster_model::{Filters, PathMatch, Redirect, Route, RouteTls, Upstream};
 
 /// Returns the setting without which a route must not be exported, if there is no equivalent.
 pub(super) fn blocking_setting(route: &Route, has_gateway: bool) -> Option<&'static str> {

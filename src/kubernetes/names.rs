@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_core::model::sha256_hex;
+use muster_model::sha256_hex;
 
 /// Maximum length of a workload's name. StatefulSets and CronJobs append eleven characters, and labels have at most
 /// 63.

@@ -7,7 +7,7 @@ use super::object::{
 };
 use super::service::{is_global, replicas};
 use super::unit::Unit;
-use muster_core::model::Architecture;
+use muster_model::Architecture;
 
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const ARCH_LABEL: &str = "kubernetes.io/arch";

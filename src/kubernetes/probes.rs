@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::object::{Exec, Header, HttpGet, Probe, TcpSocket};
 use muster_compose::project::Healthcheck;
-use muster_core::model::{Check, ProbeAction};
+use muster_model::{Check, ProbeAction};
 
 /// Defaults of Compose.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);

@@ -10,7 +10,7 @@ use super::task::Task;
 use super::unit::Unit;
 use super::validate::POD_NAME;
 use muster_compose::project::{MountType, Service};
-use muster_core::model::{AppName, Replicas, TemplateValues, Templates, placeholders};
+use muster_model::{AppName, Replicas, TemplateValues, Templates, placeholders};
 
 /// Variables that a pod gets for templates, with the field that has the value.
 const FIELDS: [(&str, &str); 4] = [

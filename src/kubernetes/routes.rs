@@ -13,7 +13,7 @@ use super::traffic;
 use super::unit::Unit;
 use super::{filters, gateway};
 use muster_compose::project::Service;
-use muster_core::model::{PathMatch, Route, RouteTls};
+use muster_model::{PathMatch, Route, RouteTls};
 use muster_translate::ingress::{Address, Reader, is_host};
 use muster_translate::{Notes, Verdict};
 

@@ -9,7 +9,7 @@ use super::object::{HostAlias, NameValue, Os, PodSpec};
 use super::pod::Pod;
 use super::service::namespace_owner;
 use super::unit::Unit;
-use muster_core::model::placeholders;
+use muster_model::placeholders;
 
 /// Maximum name servers: the API allows three, and one is that of the cluster.
 const NAME_SERVERS_MAX: usize = 2;

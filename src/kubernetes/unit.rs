@@ -8,7 +8,7 @@ use super::names::Names;
 use super::service::namespace_owner;
 use super::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
-use muster_core::model::{ScaleMetric, ScaleRule, ScaleTarget};
+use muster_model::{ScaleMetric, ScaleRule, ScaleTarget};
 use muster_translate::autoscale::{AutoscaleConfig, read};
 
 /// One service or job.

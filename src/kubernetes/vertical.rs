@@ -10,7 +10,7 @@ use super::object::{
 };
 use super::unit::Unit;
 use super::{Vpa, quantity};
-use muster_core::model::{Bounds, Vertical};
+use muster_model::{Bounds, Vertical};
 use muster_translate::autoscale::{self, vertical};
 
 /// The definition that the cluster needs.

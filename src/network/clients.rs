@@ -26,8 +26,8 @@ use super::nft::{self, CLIENTS_TABLE};
 use super::table::{Ruleset, Table};
 use super::{NetworkError, routes, sysctl};
 use crate::overlay::DEVICE as TUN;
-use muster_core::logic::addresses::resolver_address;
-use muster_core::model::NetworkIntent;
+use muster_model::NetworkIntent;
+use muster_model::addresses::resolver_address;
 
 /// Bit used in packet and connection marks. Kubernetes, Tailscale and WireGuard use other bits.
 const MARK: u32 = 0x0800_0000;
@@ -188,7 +188,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use muster_core::model::{HostId, NextHop};
+    use muster_model::{HostId, NextHop};
 
     #[test]
     fn client_address_is_preserved_for_hosts_that_accept_it() {

@@ -12,8 +12,8 @@ use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 
 use super::netlink::{ACKNOWLEDGE, BlockingSocket, DUMP, attributes};
 use super::{NetworkError, ruleset};
-use muster_core::logic::addresses::service_range;
-use muster_core::model::{NetworkIntent, Protocol, ipv4_origin};
+use muster_model::addresses::service_range;
+use muster_model::{NetworkIntent, Protocol, ipv4_origin};
 
 /// ctnetlink message types: subsystem, then get or delete.
 const GET: u16 = 0x101;
@@ -221,7 +221,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use muster_core::model::{Affinity, Published};
+    use muster_model::{Affinity, Published};
 
     /// One service and one published port, both with the endpoint 10.208.0.66.
     fn intent() -> NetworkIntent {

@@ -10,8 +10,8 @@
 
 use super::{BRIDGE_PREFIX, NetworkError, nft, program};
 use crate::overlay::DEVICE as TUN;
-use muster_core::logic::addresses::resolver_address;
-use muster_core::model::{NetworkIntent, ipv6_range};
+use muster_model::addresses::resolver_address;
+use muster_model::{NetworkIntent, ipv6_range};
 
 /// Wait up to 5 seconds for the lock of iptables.
 const WAIT_ARGS: [&str; 2] = ["-w", "5"];

@@ -18,7 +18,7 @@ use super::netlink::{failed, with_handle};
 use super::routes::{self, Kind, PROTOCOL, REPLY_TABLE};
 use super::{NetworkError, clients, device, nft, sysctl};
 use crate::overlay::DEVICE as TUN;
-use muster_core::model::{NetworkIntent, ipv6_range};
+use muster_model::{NetworkIntent, ipv6_range};
 
 /// Table, destination and target of a route.
 type Route = (u8, Ipv6Net, Kind);

@@ -51,7 +51,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use ipnet::Ipv4Net;
 use tokio::sync::watch;
 
-use muster_core::model::{NetworkIntent, Overlay, Protocol, PublishedPort};
+use muster_model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{ConnectionCount, connection_counts};
@@ -66,7 +66,7 @@ pub use crate::deprecated::*;
 pub const DEVICE: &str = "muster0";
 /// The command line of the ingress. It never counts as the holder of a port, since it gives way to published ones.
 pub const INGRESS_COMMAND: [&str; 2] = ["muster", "ingress-proxy"];
-/// Prefix of the names of muster's Docker bridges (see [`muster_core::logic::addresses::bridge_name`]).
+/// Prefix of the names of muster's Docker bridges (see [`muster_model::addresses::bridge_name`]).
 const BRIDGE_PREFIX: &str = "mst";
 
 /// Returns true for the name of a device for containers or virtual machines.
@@ -87,7 +87,7 @@ fn is_docker_bridge(device: &str) -> bool {
 pub struct Applied {
     /// The intent that the rules implement.
     pub intent: NetworkIntent,
-    /// See [`HostFacts::own_addresses`](muster_core::model::HostFacts::own_addresses).
+    /// See [`HostFacts::own_addresses`](muster_model::HostFacts::own_addresses).
     pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
 }
 

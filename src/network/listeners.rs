@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::INGRESS_COMMAND;
 use super::sockets::{is_free, is_unsupported};
-use muster_core::model::Protocol;
+use muster_model::Protocol;
 
 pub(super) const DNS_PORT: u16 = 53;
 /// Addresses of systemd-resolved's stub resolver. Publishing port 53 on all addresses excludes these.

@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 
 use super::sockets::{BindAddress, ReuseMode, bind, bind_addresses, is_unsupported};
 use super::{NetworkError, listeners};
-use muster_core::model::{Protocol, Published};
+use muster_model::{Protocol, Published};
 
 /// A socket that reserves an address.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ mod tests {
     use std::net::{TcpListener, UdpSocket};
 
     use super::*;
-    use muster_core::model::Affinity;
+    use muster_model::Affinity;
 
     fn published(port: u16, protocol: Protocol) -> BTreeSet<Published> {
         let host_ip = Some(Ipv4Addr::LOCALHOST.into());

@@ -30,8 +30,8 @@ use super::{
     send_if_changed,
 };
 use crate::overlay::DEVICE as TUN;
-use muster_core::logic::addresses::resolver_address;
-use muster_core::model::{NetworkIntent, Protocol};
+use muster_model::addresses::resolver_address;
+use muster_model::{NetworkIntent, Protocol};
 use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks. Each takes a few milliseconds if nothing has changed. Rules deleted by another program must

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::table::{Port, Table};
-use muster_core::model::{NetworkIntent, Published};
+use muster_model::{NetworkIntent, Published};
 
 /// How long a refusal is remembered. Clients repeat the first packet after one second, and again after two more.
 const REFUSAL_TTL: &str = "5s";

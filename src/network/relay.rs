@@ -20,7 +20,7 @@ use tokio::sync::{Semaphore, watch};
 use self::targets::Targets;
 use super::sockets::{BindAddress, bind_addresses, is_unsupported};
 use super::{NetworkError, listeners};
-use muster_core::model::{Protocol, Published};
+use muster_model::{Protocol, Published};
 use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of relayed connections and UDP clients on this host. Each uses two of the agent's 65536 file

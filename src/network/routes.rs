@@ -18,8 +18,8 @@ use rtnetlink::{Handle, RouteMessageBuilder};
 use super::netlink::{BlockingSocket, DUMP, failed};
 use super::{BRIDGE_PREFIX, DEVICE, NetworkError};
 use crate::overlay::DEVICE as TUN;
-use muster_core::logic::addresses::{resolver_address, service_range};
-use muster_core::model::NetworkIntent;
+use muster_model::NetworkIntent;
+use muster_model::addresses::{resolver_address, service_range};
 
 /// Protocol number of our routes. Not listed in iproute2's `/etc/iproute2/rt_protos`.
 pub(super) const PROTOCOL: RouteProtocol = RouteProtocol::Other(77);

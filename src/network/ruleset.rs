@@ -39,8 +39,8 @@ use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
 use super::{BRIDGE_PREFIX, DEVICE, clients, guard, refusals};
 use crate::overlay::DEVICE as TUN;
-use muster_core::logic::addresses::{resolver_address, service_range};
-use muster_core::model::{NetworkIntent, Published};
+use muster_model::addresses::{resolver_address, service_range};
+use muster_model::{NetworkIntent, Published};
 
 /// Time without packets from the agent after which its tunnels are considered down. It probes another host every half
 /// second.
@@ -421,7 +421,7 @@ fn port_key((address, protocol, port): &Port) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use muster_core::model::{Affinity, Protocol};
+    use muster_model::{Affinity, Protocol};
 
     fn intent() -> NetworkIntent {
         NetworkIntent::new("10.208.0.0/12".parse().unwrap(), "10.208.0.0/20".parse().unwrap())

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use muster_core::model::NetworkIntent;
+use muster_model::NetworkIntent;
 
 /// A network that containers of this host reach from their address on another network.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, sockopt};
 
-use muster_core::model::Protocol;
+use muster_model::Protocol;
 
 /// A port on an address.
 pub(super) type BindAddress = (Protocol, SocketAddr);

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use muster_core::model::{Affinity, Published, stable_hash};
+use muster_model::{Affinity, Published, stable_hash};
 
 /// Matches while the agent is alive. Every packet has the same IP version, so the set acts as a flag with a timeout.
 const AGENT_ALIVE: &str = "ip version @agent_alive";

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use muster_core::model::Protocol;
+use muster_model::Protocol;
 
 /// The script for one of our tables.
 #[derive(Debug, Clone, PartialEq, Eq)]

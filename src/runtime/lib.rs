@@ -3,3 +3,4 @@
 pub mod config;
 pub mod supervisor;
 pub mod telemetry;
+pub mod version;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use muster_core::model::{HostId, WallSeconds, sha256_hex};
+use muster_model::{HostId, WallSeconds, sha256_hex};
 
 /// The current file. Rotated files have a number.
 const FILE: &str = "audit.jsonl";

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-use muster_core::model::WallSeconds;
+use muster_model::WallSeconds;
 
 /// 2026-01-01. No agent is older than its source code, so an earlier time is wrong. Boards without a battery-backed
 /// clock boot in 1970.

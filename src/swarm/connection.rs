@@ -16,7 +16,7 @@ use super::endpoint::STREAMS_MAX;
 use super::incoming::Incoming;
 use super::paths::Paths;
 use super::stream::{BusyGuard, RecvStream, SendStream};
-use muster_core::model::HostId;
+use muster_model::HostId;
 use muster_runtime::supervisor::Supervisor;
 
 /// Stream code: no response.

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quinn::{Connection, VarInt};
 
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Open connections of one kind.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::tunnel::{Sent, Tunnel};
 
 pub(crate) mod store {
-    use muster_core::model::StoreWrite;
+    use muster_model::StoreWrite;
 
     use crate::store::journal::Batch;
 

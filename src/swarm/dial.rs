@@ -10,7 +10,7 @@ use super::codes::{DUPLICATE, UNRESPONSIVE};
 use super::endpoint::{self, CONNECT_TIMEOUT, IDLE_TIMEOUT, TunnelPath};
 use super::paths::{HEADER_LEN as RELAY_OVERHEAD, Paths, is_alias};
 use super::transport::{Shared, Transport};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// How long an attempt waits for a path before it tries the last known address.
 const PATH_SEARCH_TIMEOUT: Duration = Duration::from_millis(250);

@@ -17,7 +17,7 @@ use super::paths::Paths;
 use super::thread::PacketThread;
 use super::tls::server_name_for;
 use super::tunnel::{NoCongestionControl, marked_id};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Idle timeout of a connection. The peer is dialled again afterwards.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -20,7 +20,7 @@ use super::clock;
 use super::encryption::recovery_hint;
 use super::subject::host_id_from_spki;
 use super::tls::Trust;
-use muster_core::model::{HostId, WallSeconds, sha256_hex};
+use muster_model::{HostId, WallSeconds, sha256_hex};
 
 mod authority;
 mod credentials;

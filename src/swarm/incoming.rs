@@ -9,7 +9,7 @@ use super::join::{JoinHello, JoinRefused};
 use super::stream::{CallStream, RecvStream, SendStream};
 use super::tokens::Invitation;
 use super::tunnel::Tunnel;
-use muster_core::model::{HostId, Role};
+use muster_model::{HostId, Role};
 
 /// An incoming message, request, stream or connection.
 #[derive(Debug)]

@@ -24,7 +24,7 @@ use super::endpoint;
 use super::identity::{Admission, Grant, HostKey, Identity};
 use super::tls::{self, JOIN_NAME, PinVerifier};
 use super::token::Token;
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 pub use enrol::{Enrolled, enrol};
 use error::ConnectionFailure;

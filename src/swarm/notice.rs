@@ -12,7 +12,7 @@ use super::endpoint;
 use super::identity::Identity;
 use super::remote::RESPONSE_TIMEOUT;
 use super::tls::{self, ALPN_MEMBER, Members, TlsContext};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 

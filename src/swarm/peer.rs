@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::codes::{DUPLICATE, is_rejection};
 use super::connection::{Link, LinkError};
 use super::transport::{Shared, TransportError};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Maximum number of queued messages per peer. When exceeded, the oldest is dropped.
 pub const QUEUE_MAX: usize = 64;

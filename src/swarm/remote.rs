@@ -18,7 +18,7 @@ use super::endpoint;
 use super::identity::{Credentials, HostKey, Identity, IdentityError};
 use super::stream::CallStream;
 use super::tls::{self, ALPN_API, Members, TlsContext, Trust};
-use muster_core::model::{HostId, Role};
+use muster_model::{HostId, Role};
 
 /// Delay before the next member is tried in parallel, in case the previous one is dead.
 const FALLBACK_DELAY: Duration = Duration::from_millis(1500);

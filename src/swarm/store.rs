@@ -30,8 +30,7 @@ use self::folder::Folder;
 use self::journal::{Batch, Files, Journal, OpenError};
 use super::encryption::Encryption;
 pub use crate::deprecated::store::*;
-use muster_core::logic::quarantine::attempt;
-use muster_core::model::{HostId, NetworkBlock, Record, RecordKey, SealedRevision, StoreWrite};
+use muster_model::{HostId, NetworkBlock, Record, RecordKey, SealedRevision, StoreWrite};
 
 /// A table of the journal.
 type Table = u8;
@@ -323,7 +322,7 @@ fn values<T: DeserializeOwned, F: Files>(
     let mut values = Vec::new();
     for entry in journal.scan(table) {
         let (key, value) = entry?;
-        match attempt(|| serde_json::from_slice(&value)) {
+        match std::panic::catch_unwind(|| serde_json::from_slice(&value)).ok() {
             Some(Ok(value)) => values.push(value),
             failed => {
                 let (key, error) = (key.replace(SEPARATOR, " "), failed.and_then(Result::err));

@@ -1,6 +1,6 @@
 //! Subject fields of certificates.
 
-use muster_core::model::{HostId, Role, sha256_hex};
+use muster_model::{HostId, Role, sha256_hex};
 
 /// `OU` of a member's certificate, which is required for `muster/1`. Operator certificates have their role there.
 pub(super) const ROLE_MEMBER: &str = "member";

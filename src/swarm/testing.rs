@@ -19,7 +19,7 @@ use super::store::Store;
 use super::tokens::Tokens;
 use super::transport::{Transport, TransportError, TransportStart};
 use super::tunnel::{Sent, Tunnel};
-use muster_core::model::{HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 use muster_runtime::supervisor::Supervisor;
 
 /// Longer than anything takes here on a busy machine.

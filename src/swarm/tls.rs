@@ -26,7 +26,7 @@ use tokio::sync::watch;
 
 use super::clock::WallClock;
 use super::identity::{FormerHost, Identity};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 pub(super) use bearer::{Bearer, BearerRole, bearer_of, cluster_of, host_of, validity};
 use verifier::MemberVerifier;

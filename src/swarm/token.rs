@@ -59,7 +59,7 @@ impl Secret {
 
     /// Returns the hash that the issuer stores.
     pub(super) fn hash(&self) -> String {
-        muster_core::model::sha256_hex(&self.0)
+        muster_model::sha256_hex(&self.0)
     }
 }
 

@@ -15,7 +15,7 @@ use super::identity::Identity;
 use super::random::random_bytes;
 use super::store::{Durability, Store, StoreError, TOKENS, json};
 use super::token::{Secret, Token, id_of};
-use muster_core::model::{HostId, Role, WallSeconds};
+use muster_model::{HostId, Role, WallSeconds};
 
 /// How long used and expired tokens are kept, to explain why they are rejected.
 const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -29,7 +29,7 @@ use super::thread::PacketThread;
 use super::tls::{self, ALPN_MEMBER, Bearer, CertifiedKeys, Members, Protocol, TlsContext, Trust};
 use super::tokens::Tokens;
 use super::tunnel;
-use muster_core::model::HostId;
+use muster_model::HostId;
 use muster_runtime::supervisor::Supervisor;
 
 /// Capacity of the queue to the agent. When it is full, peers have to wait.

@@ -23,7 +23,7 @@ use super::codes::DUPLICATE;
 use super::endpoint;
 use super::paths::Paths;
 use super::tls::{self, ALPN_TUNNEL};
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Target batch size of [`Tunnel::receive`], in packets.
 const BATCH_SIZE: usize = 128;

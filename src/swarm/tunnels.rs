@@ -11,7 +11,7 @@ use super::incoming::Incoming;
 use super::paths::is_alias;
 use super::transport::{Shared, Transport, TransportError};
 use super::tunnel::Tunnel;
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Maximum number of tunnels with one member: one dialled by each side, and as many that are dead but not yet timed
 /// out.

@@ -22,9 +22,9 @@ use super::scope::{Scope, millis};
 use super::service::replica_count;
 pub use crate::deprecated::autoscale::*;
 use muster_compose::project::{Service, parse_duration};
-use muster_core::logic::autoscale::Basis;
-use muster_core::model::limits::{REPLICAS_MAX, SCALE_INTERVALS_MS, SCALE_RULES_MAX};
-use muster_core::model::{
+use muster_model::Basis;
+use muster_model::limits::{REPLICAS_MAX, SCALE_INTERVALS_MS, SCALE_RULES_MAX};
+use muster_model::{
     Autoscale, HttpUrl, Resources, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep, ScaleTarget,
     Select, StepSize, Vertical,
 };

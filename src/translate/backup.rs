@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::Project;
-use muster_core::model::{Hook, ServiceRules, VolumeRules};
+use muster_model::{Hook, ServiceRules, VolumeRules};
 
 /// Name of the key.
 pub const KEY: &str = "x-backup";

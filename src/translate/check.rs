@@ -9,7 +9,7 @@ use super::used::{LocationIndex, used_keys};
 use super::verdict::{Cell, Note, Row, Verdict};
 use super::{Context, translate};
 use muster_compose::{Loaded, Location};
-use muster_core::model::{HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 
 pub use super::keys::add_kubernetes_notes;
 

@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 use super::scope::{Scope, millis};
 use super::service::local_network_mode;
 use muster_compose::project::parse_duration;
-use muster_core::model::limits::CHECK_INTERVALS_MS;
-use muster_core::model::{Check, Checks, ProbeAction};
+use muster_model::limits::CHECK_INTERVALS_MS;
+use muster_model::{Check, Checks, ProbeAction};
 
 const KEY: &str = "x-health";
 /// Default interval. A probe is cheap: it opens a connection and starts no process.

@@ -6,7 +6,7 @@ use super::scope::{Scope, millis};
 use super::service::local_network_mode;
 use super::{build, contents, devices as requested, files, health, mounts, resources};
 use muster_compose::project::{Service, Ulimit};
-use muster_core::model::{ContainerSpec, Hooks, PullPolicy};
+use muster_model::{ContainerSpec, Hooks, PullPolicy};
 
 /// Reason for refusing a shared namespace.
 const SHARED_NAMESPACE_REASON: &str = "two services cannot share a namespace yet";

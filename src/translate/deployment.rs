@@ -13,7 +13,7 @@ use super::{
 use muster_compose::project::{
     DependsOnCondition, Deploy, Project, Service, UpdateConfig, parse_duration,
 };
-use muster_core::model::{
+use muster_model::{
     Affinity, Canary, Condition, Dependency, Deployment, EndpointMode, FailureAction, Life,
     Replicas, RestartPolicy, ServiceName, UpdatePolicy,
 };

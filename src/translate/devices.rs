@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::scope::Scope;
 use muster_compose::project::{DeployResource, DeviceRequest as Asked, Service};
-use muster_core::model::{DeviceRequest, DeviceShare};
+use muster_model::{DeviceRequest, DeviceShare};
 
 /// Key of generic resources.
 const GENERIC_RESOURCES_KEY: &str = "deploy.resources.reservations.generic_resources";

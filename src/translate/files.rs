@@ -9,7 +9,7 @@ use super::in_use::UsedObjects;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{FileObject, FileReference, Project};
-use muster_core::model::{FileSpec, StoredKind, StoredName, clean_path};
+use muster_model::{FileSpec, StoredKind, StoredName, clean_path};
 
 /// Default permission bits.
 const DEFAULT_MODE: u32 = 0o444;

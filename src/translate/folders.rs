@@ -10,7 +10,7 @@ use super::project_files::{ProjectFiles, source};
 use super::service::is_global;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{MountType, Project, Volume, VolumeMount, VolumeOptions};
-use muster_core::model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
+use muster_model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
 
 /// Number of hexadecimal digits of a path's hash in the name of its volume.
 const HASH_DIGITS: usize = 8;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::pods;
 use super::scope::{Scope, millis};
 use muster_compose::project::parse_duration;
-use muster_core::model::Gang;
+use muster_model::Gang;
 
 const KEY: &str = "x-gang";
 

@@ -2,7 +2,7 @@
 
 use super::scope::millis;
 use muster_compose::project::Service;
-use muster_core::model::HealthSpec;
+use muster_model::HealthSpec;
 
 /// Returns the health check of a service. `None` means that of the image.
 pub(super) fn convert(service: &Service) -> Option<HealthSpec> {

@@ -11,7 +11,7 @@ use super::service::items;
 use super::verdict::Notes;
 use super::{build, container, networks};
 use muster_compose::project::Service;
-use muster_core::model::{
+use muster_model::{
     Attachment, ContainerSpec, HealthSpec, Hook, Hooks, Mount, MountSource, NetworkName, Step,
 };
 

@@ -28,8 +28,8 @@ use self::budget::Budget;
 use self::traefik::Traefik;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, Service};
-use muster_core::model::Route;
-use muster_core::model::limits::Limit;
+use muster_model::Route;
+use muster_model::limits::Limit;
 
 pub(super) use cluster::add;
 pub use values::is_host;

@@ -11,10 +11,8 @@ use super::scope::Scope;
 use super::service::{as_service, is_shared};
 use super::verdict::Notes;
 use muster_compose::project::Project;
-use muster_core::logic::cron::{CronProblem, Times};
-use muster_core::model::{
-    Concurrency, Job, Life, MissedFires, RestartPolicy, Schedule, ServiceName,
-};
+use muster_model::cron::{CronProblem, Times};
+use muster_model::{Concurrency, Job, Life, MissedFires, RestartPolicy, Schedule, ServiceName};
 
 /// Returns the jobs of a project, and the images to build for them.
 pub(super) fn convert(

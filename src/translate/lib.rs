@@ -59,7 +59,7 @@ pub use verdict::{AppliedBy, Cell, Note, Row, Verdict};
 
 pub use crate::deprecated::*;
 use muster_compose::project::{Project, Service};
-use muster_core::model::{
+use muster_model::{
     AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds, clean_path,
 };
 use project_files::ProjectFiles;

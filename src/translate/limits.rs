@@ -9,8 +9,8 @@ use super::project_files::ProjectFiles;
 use super::service::{as_service, steps_of};
 use super::verdict::{Note, Verdict};
 use muster_compose::project::{Project, Service};
-use muster_core::model::Revision;
-use muster_core::model::limits::{
+use muster_model::Revision;
+use muster_model::limits::{
     self, COLLECTIONS_MAX, Footprint, Limit, LimitExceeded, MOUNTS_MAX, SCHEDULES_MAX,
     VOLUMES_FROM_MAX,
 };

@@ -4,7 +4,7 @@ use super::scope::Scope;
 use super::service::{is_global, replica_count};
 use super::{autoscale, pods, templates, volumes};
 use muster_compose::project::{BindOptions, MountType, Service, VolumeMount, parse_bytes};
-use muster_core::model::{
+use muster_model::{
     FileSpec, Mount, MountSource, Reach, VolumeSpec, is_system_path, leaves_volume,
 };
 

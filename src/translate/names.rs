@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::Project;
-use muster_core::logic::names::{host_form, host_forms, unresolvable};
-use muster_core::model::{Revision, is_of_any_host};
+use muster_model::hostnames::{host_form, host_forms, unresolvable};
+use muster_model::{Revision, is_of_any_host};
 
 /// Remedy for invalid names.
 const REMEDY: &str = "use letters, digits, `-` and `_`, at most 63 between two dots";

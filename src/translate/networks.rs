@@ -7,7 +7,7 @@ use super::service::{is_shared, local_network_mode};
 use super::verdict::{Notes, Verdict};
 use super::{addresses, pods};
 use muster_compose::project::{Network, Project};
-use muster_core::model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, ServiceName};
+use muster_model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, ServiceName};
 
 /// Network of services that name none.
 const DEFAULT_NETWORK: &str = "default";

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::devices;
 use super::scope::Scope;
-use muster_core::model::{Constraint, Placement, ZONE_ATTRIBUTE};
+use muster_model::{Constraint, Placement, ZONE_ATTRIBUTE};
 
 /// Attributes of a host, besides labels.
 const ATTRIBUTES: [&str; 5] =

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::scope::Scope;
 use super::service::{is_global, replica_count};
 use muster_compose::project::{Project, Service};
-use muster_core::model::{Deployment, ServiceName};
+use muster_model::{Deployment, ServiceName};
 
 /// Maximum length of a chain of services in which each shares the network of the next.
 const CHAIN_MAX: usize = 16;

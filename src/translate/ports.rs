@@ -7,7 +7,7 @@ use super::scope::Scope;
 use super::service::local_network_mode;
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::Port;
-use muster_core::model::{Deployment, PortMode, Protocol, PublishedPort, ServiceName};
+use muster_model::{Deployment, PortMode, Protocol, PublishedPort, ServiceName};
 
 /// Ports of a service.
 pub(super) struct Ports {

@@ -11,7 +11,7 @@ use data_encoding::BASE64;
 use super::contents::read;
 use super::service::{as_service, steps_of};
 use muster_compose::project::{MountType, Project, Service, VolumeMount};
-use muster_core::model::{FileSpec, clean_path, is_within};
+use muster_model::{FileSpec, clean_path, is_within};
 
 /// Maximum size of all project files of an app in bytes. Every copy of the revision contains them.
 const TOTAL_BYTES_MAX: usize = 4 << 20;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::pods;
 use super::scope::Scope;
-use muster_core::model::signal;
+use muster_model::signal;
 
 /// Name of the key.
 pub const KEY: &str = "x-reload";

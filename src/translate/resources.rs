@@ -1,7 +1,7 @@
 //! Limits, reservations and rare settings. `deploy.resources` takes precedence over the older keys.
 
 use muster_compose::project::{BlkioConfig, DeployResource, Service, ThrottleDevice};
-use muster_core::model::{BlockIo, Resources, Tuning};
+use muster_model::{BlockIo, Resources, Tuning};
 
 /// Returns the limits and reservations of a replica.
 pub(super) fn convert(service: &Service) -> Resources {

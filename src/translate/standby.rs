@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::verdict::{Notes, Verdict};
 use muster_compose::project::{Project, parse_duration};
-use muster_core::model::StandbyRules;
-use muster_core::model::limits::STANDBY_COPIES;
+use muster_model::StandbyRules;
+use muster_model::limits::STANDBY_COPIES;
 
 /// Name of the key.
 pub const KEY: &str = "x-standby";

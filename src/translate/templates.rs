@@ -5,7 +5,7 @@ use super::scope::Scope;
 use super::service::is_global;
 use super::verdict::Verdict;
 use super::volumes;
-use muster_core::model::{
+use muster_model::{
     AppName, Deployment, MountSource, Replicas, ServiceName, TemplateValues, Templates, VolumeSpec,
     placeholders,
 };

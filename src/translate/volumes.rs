@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::verdict::Notes;
 use super::{backup, standby};
 use muster_compose::project::Project;
-use muster_core::model::{Deployment, Job, ServiceName, VolumeRules, VolumeSpec};
+use muster_model::{Deployment, Job, ServiceName, VolumeRules, VolumeSpec};
 
 /// Returns the volumes that are in use.
 pub(super) fn mounted(

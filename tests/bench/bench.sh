@@ -416,7 +416,7 @@ bench_plans() {
   with_muster || return 0
   say "building the simulator"
   (cd "$REPOSITORY" && cargo test --config 'profile.dev.package.muster.opt-level=3' \
-    --config 'profile.dev.package.muster-core.opt-level=3' --locked -q \
+    --config=profile.dev.package.muster-{model,logic}.opt-level=3 --locked -q \
     -p muster --test sim measure_plans -- --exact --ignored --nocapture) >"$WORK/plans" 2>&1 ||
     fail "plans: $(tail -n 3 "$WORK/plans")"
   while read -r word hosts replicas services first again deaths memory; do

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 PATTERNS = {
-    "rust": "src/core/logic/*.rs",
+    "rust": "src/logic/*.rs",
     "python": "tests/behave/*.py",
     "shell": "tests/lab/*.sh",
     "markdown": "docs/guides/*.md",

@@ -5,12 +5,12 @@ use std::sync::{Mutex, PoisonError};
 
 use ipnet::Ipv4Net;
 
-use crate::logic::addresses::subnet_from;
-use crate::model::HostId;
+use muster_model::HostId;
+use muster_model::addresses::subnet_from;
 
 /// Subnets assigned to hosts that joined here, until their own record arrives.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct ReservedSubnets(Mutex<BTreeMap<HostId, Ipv4Net>>);
+pub(crate) struct ReservedSubnets(Mutex<BTreeMap<HostId, Ipv4Net>>);
 
 impl ReservedSubnets {
     /// Reserves a subnet for `host` that is neither in `used` nor reserved for another host. See [`subnet_from`].

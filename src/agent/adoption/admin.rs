@@ -6,18 +6,19 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::{Adoptions, RETIRED_SUFFIX};
-use crate::agent::audit::AuditChange;
-use crate::agent::handle::Agent;
-use crate::api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
-use crate::docker::{Alteration, Engine, EngineError};
-use crate::logic::adoption::begin;
-use crate::logic::core::Core;
-use crate::model::{
+use crate::audit::AuditChange;
+use crate::handle::Agent;
+use muster_api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
+use muster_docker::dynamic::Engine;
+use muster_docker::{Alteration, EngineError};
+use muster_logic::adoption::begin;
+use muster_logic::core::Core;
+use muster_model::{
     Adoption, AdoptionStage, AppName, ComposeContainer, Intent, ServiceName, WallSeconds,
 };
 
 #[async_trait]
-impl<E: Engine> ComposeProjects for Agent<E> {
+impl ComposeProjects for Agent {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, ApiError> {
         let all = self.engine.compose_containers().await.map_err(failed)?;
         Ok(all.into_iter().filter(|one| !one.name.ends_with(RETIRED_SUFFIX)).collect())
@@ -52,7 +53,7 @@ impl<E: Engine> ComposeProjects for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     async fn begin_adoption(&self, request: AdoptProject) -> Result<AdoptedImages, ApiError> {
         let AdoptProject { project, services, seconds } = request;
         let (cluster, name) = (self.cluster()?, project.clone());
@@ -97,7 +98,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Adoptions<E> {
+impl Adoptions {
     /// Adds a project, unless muster has already stopped some of its containers.
     async fn add(self: &Arc<Self>, app: AppName, adoption: Adoption) -> Result<(), ApiError> {
         let name = app.clone();
@@ -130,8 +131,8 @@ fn failed(error: EngineError) -> ApiError {
 
 /// Returns a reference for the image from which each service runs. Adds one if the old reference now denotes another
 /// image.
-async fn images<E: Engine>(
-    engine: &E,
+async fn images(
+    engine: &dyn Engine,
     containers: &[ComposeContainer],
 ) -> Result<BTreeMap<ServiceName, String>, EngineError> {
     let mut images = BTreeMap::new();

@@ -3,15 +3,15 @@
 use tempfile::TempDir;
 
 use super::*;
-use crate::docker::ComposeEngine;
-use crate::docker::fake::{Behaviour, FakeEngine, FakeImage, web};
-use crate::logic::adoption::begin;
-use crate::model::{ComposeContainer, ContainerState, WallSeconds};
+use muster_docker::ComposeEngine;
+use muster_docker::fake::{Behaviour, FakeEngine, FakeImage, web};
+use muster_logic::adoption::begin;
+use muster_model::{ComposeContainer, ContainerState, WallSeconds};
 
 struct Fixture {
     engine: Arc<FakeEngine>,
     folder: TempDir,
-    adoptions: Arc<Adoptions<FakeEngine>>,
+    adoptions: Arc<Adoptions>,
 }
 
 impl Fixture {
@@ -33,7 +33,7 @@ impl Fixture {
             host.add_image("web:1", FakeImage::new(Behaviour::default()));
             host.add_compose(old.clone());
         });
-        let adoptions = Adoptions::load(Arc::clone(&engine), folder.path());
+        let adoptions = Adoptions::load(engine.clone(), folder.path());
         let adoption = begin(&"a".into(), vec![old], WallSeconds(100));
         adoptions.update(|all| all.insert("a".into(), adoption)).await.unwrap();
         Self { engine, folder, adoptions }
@@ -41,7 +41,7 @@ impl Fixture {
 
     /// Starts another agent with the same folder.
     fn restart(&mut self) {
-        self.adoptions = Adoptions::load(Arc::clone(&self.engine), self.folder.path());
+        self.adoptions = Adoptions::load(self.engine.clone(), self.folder.path());
     }
 
     async fn old_container(&self) -> ComposeContainer {
@@ -105,7 +105,7 @@ async fn rollback_restarts_old_container_and_blocks_new_ones() {
         shop.restart();
     }
     // Until a user stops it.
-    shop.engine.stop("old").await.unwrap();
+    shop.engine.stop_within("old", None).await.unwrap();
     shop.adoptions.replace(web(), &[]).await.unwrap();
     shop.check((false, true));
 }

@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::markup;
-use crate::logic::alerts::Notice;
-use crate::model::{Alert, AlertKind, WallSeconds};
+use muster_logic::alerts::Notice;
+use muster_model::{Alert, AlertKind, WallSeconds};
 
 /// Maximum length of the text in bytes. Discord accepts 2000 characters, ntfy 4096 bytes.
 const TEXT_MAX: usize = 1_900;

@@ -1,13 +1,13 @@
 //! Detects cluster problems that need attention. Pure.
 
-use crate::agent::git_deploys::view::blocked;
-use crate::agent::standby::format_age;
-use crate::agent::views;
-use crate::agent::volume_backups;
-use crate::api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
-use crate::logic::alerts::standbys::{Overdue, overdue};
-use crate::logic::core::Core;
-use crate::model::{
+use crate::git_deploys::view::blocked;
+use crate::standby::format_age;
+use crate::views;
+use crate::volume_backups;
+use muster_api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use muster_logic::alerts::standbys::{Overdue, overdue};
+use muster_logic::core::Core;
+use muster_model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
     RunState, Stage, WallSeconds,
 };
@@ -61,7 +61,7 @@ pub(super) fn crash_loop_alert(status: &ReplicaStatus) -> Alert {
 }
 
 /// Describes standby copies that are overdue.
-pub(in crate::agent) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> String {
+pub(crate) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> String {
     let on = hosts.join("`, `");
     match seconds {
         _ if hosts.is_empty() => format!("no host can keep a standby copy of volume `{volume}`"),
@@ -186,8 +186,8 @@ fn backup_alerts(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples::{detail, replica, service};
-    use crate::api::{RolloutView, VolumeBackupView};
+    use muster_api::fake::samples::{detail, replica, service};
+    use muster_api::{RolloutView, VolumeBackupView};
 
     /// Checks the alert for a service whose only replica is not ready.
     #[track_caller]

@@ -8,16 +8,15 @@ use futures_util::future::join_all;
 
 use super::message::Message;
 use super::{problems, send};
-use crate::agent::certificates;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::stored::managed::read_all;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::alerts::crashes::Crashes;
-use crate::logic::alerts::{self, Notice, OpenAlerts, Tracker};
-use crate::logic::core::Core;
-use crate::model::{Channel, HostId, Moment, StoredKind, StoredName};
+use crate::certificates;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::stored::managed::read_all;
+use muster_api::ApiError;
+use muster_logic::alerts::crashes::Crashes;
+use muster_logic::alerts::{self, Notice, OpenAlerts, Tracker};
+use muster_logic::core::Core;
+use muster_model::{Channel, HostId, Moment, StoredKind, StoredName};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,12 +36,12 @@ pub(super) fn sender(core: &Core) -> HostId {
 }
 
 /// Returns a message from this host.
-pub(super) fn message<E>(cluster: &Cluster<E>, notices: &[Notice]) -> Message {
+pub(super) fn message(cluster: &Cluster, notices: &[Notice]) -> Message {
     Message::new(cluster.identity.cluster(), &cluster.settings.name, notices)
 }
 
 /// Runs until the agent stops, or this host is removed from the cluster.
-pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut sending = AlertSender::default();
     loop {
@@ -68,11 +67,7 @@ struct AlertSender {
 
 impl AlertSender {
     /// Returns an error when the agent is stopping.
-    async fn tick<E: Engine>(
-        &mut self,
-        agent: &Agent<E>,
-        cluster: &Cluster<E>,
-    ) -> Result<(), ApiError> {
+    async fn tick(&mut self, agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now();
         let look = move |core: &Core| {
             let (channels, open) = load(core);
@@ -108,12 +103,7 @@ impl AlertSender {
     }
 
     /// Sends one message to each channel for which something is due.
-    async fn deliver<E: Engine>(
-        &mut self,
-        cluster: &Cluster<E>,
-        channels: &Channels,
-        open: &mut OpenAlerts,
-    ) {
+    async fn deliver(&mut self, cluster: &Cluster, channels: &Channels, open: &mut OpenAlerts) {
         let now = cluster.core.now().moment;
         self.retries.retain(|name, (failed, _)| channels.get(name) == Some(failed));
         let is_ready = |name: &String| self.retries.get(name).is_none_or(|(_, at)| *at <= now);
@@ -151,9 +141,9 @@ impl AlertSender {
 }
 
 /// Stores the differences between two versions of the open alerts.
-async fn save<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+async fn save(
+    agent: &Agent,
+    cluster: &Cluster,
     old: &OpenAlerts,
     new: &OpenAlerts,
 ) -> Result<(), ApiError> {

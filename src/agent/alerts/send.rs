@@ -9,9 +9,9 @@ use url::Url;
 
 use super::markup;
 use super::message::Message;
-use crate::agent::outbound::{self, DELIVERY_TIMEOUT, Endpoint, SendError};
-use crate::agent::programs;
-use crate::model::Receiver;
+use crate::outbound::{self, DELIVERY_TIMEOUT, Endpoint, SendError};
+use crate::programs;
+use muster_model::Receiver;
 
 const HTTP_SCHEMES: &[&str] = &["https", "http"];
 /// With STARTTLS, with TLS from the start, and without encryption.

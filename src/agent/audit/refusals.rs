@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use crate::model::WallSeconds;
+use muster_model::WallSeconds;
 
 /// Maximum number of denied requests per client and minute in the log. Without it, a viewer could fill the log until
 /// older lines are deleted.
@@ -11,7 +11,7 @@ const DENIALS_MAX: u32 = 10;
 
 /// Number of recently recorded denials by client.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct DenialLimiter(Mutex<(u64, BTreeMap<String, u32>)>);
+pub(crate) struct DenialLimiter(Mutex<(u64, BTreeMap<String, u32>)>);
 
 impl DenialLimiter {
     /// Returns true if another denial may be recorded.

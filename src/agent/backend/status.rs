@@ -1,14 +1,13 @@
 //! Identity and state of the agent, with or without a cluster.
 
-use crate::agent::ask::live_members;
-use crate::agent::handle::{Agent, with_short_timeout};
-use crate::agent::setup;
-use crate::api::{ApiError, Status};
-use crate::docker::Engine;
-use crate::version::Version;
+use crate::ask::live_members;
+use crate::handle::{Agent, with_short_timeout};
+use crate::setup;
+use muster_api::{ApiError, Status};
+use muster_runtime::version::Version;
 
-impl<E: Engine> Agent<E> {
-    pub(in crate::agent) async fn local_status(&self) -> Result<Status, ApiError> {
+impl Agent {
+    pub(crate) async fn local_status(&self) -> Result<Status, ApiError> {
         let info = with_short_timeout(self.engine.info()).await;
         let engine_version = info.and_then(Result::ok).map(|info| info.version).unwrap_or_default();
         let Version { version, commit } = Version::own();

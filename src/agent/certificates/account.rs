@@ -7,12 +7,11 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use super::acme::error_message;
 use super::client::AcmeHttpClient;
 use super::stored::{self, StoredCertificates};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::programs::check_executable;
-use crate::api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
-use crate::docker::Engine;
-use crate::model::AcmeAccount;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::programs::check_executable;
+use muster_api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
+use muster_model::AcmeAccount;
 
 /// Type of the error of an authority whose customers need an account elsewhere.
 const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
@@ -43,11 +42,11 @@ pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Changes the settings. Registers an account if there is none with this authority.
     pub(super) async fn update_acme(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         asker: &Principal,
         request: SetAcme,
     ) -> Result<AcmeView, ApiError> {

@@ -9,9 +9,9 @@ use instant_acme::{
     NewOrder, Order as AcmeOrder, OrderStatus, Problem, RetryPolicy,
 };
 
-use crate::logic::certificates::Order;
-use crate::model::{Challenge, KeyPair, Proof};
-use crate::telemetry::chain;
+use muster_logic::certificates::Order;
+use muster_model::{Challenge, KeyPair, Proof};
+use muster_runtime::telemetry::chain;
 
 /// How long to wait until the authority has checked a proof, and until it has issued a certificate.
 const POLL_POLICY: RetryPolicy = RetryPolicy::new()

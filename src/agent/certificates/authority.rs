@@ -8,8 +8,8 @@ use rcgen::{
 };
 
 use super::{constraints, x509};
-use crate::logic::certificates::Scope;
-use crate::model::{self, Certificate, LocalAuthority, WallSeconds};
+use muster_logic::certificates::Scope;
+use muster_model::{Certificate, LocalAuthority, WallSeconds};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much, to tolerate clock differences.
@@ -44,7 +44,7 @@ pub(super) fn create(
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let ends = set_validity(&mut params, now, CA_LIFETIME);
     let chain = params.self_signed(&key)?.pem();
-    let pair = model::KeyPair { chain, key: key.serialize_pem() };
+    let pair = muster_model::KeyPair { chain, key: key.serialize_pem() };
     Ok(LocalAuthority { subject, pair, ends })
 }
 
@@ -68,7 +68,7 @@ pub(super) fn sign_pair(
     authority: &LocalAuthority,
     hosts: &[String],
     now: WallSeconds,
-) -> Result<model::KeyPair, rcgen::Error> {
+) -> Result<muster_model::KeyPair, rcgen::Error> {
     let scope = constraints::decode(authority);
     let is_covered = |host: &&String| scope.as_ref().is_none_or(|scope| scope.covers(host));
     let covered: Vec<&String> = hosts.iter().filter(is_covered).collect();
@@ -91,7 +91,7 @@ pub(super) fn sign_pair(
         let issuer = Issuer::new(authority_params(&authority.subject), issuer);
         format!("{}{}", params.signed_by(&key, &issuer)?.pem(), authority.pair.chain)
     };
-    Ok(model::KeyPair { chain, key: key.serialize_pem() })
+    Ok(muster_model::KeyPair { chain, key: key.serialize_pem() })
 }
 
 fn authority_params(subject: &str) -> CertificateParams {

@@ -21,7 +21,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
-use crate::telemetry::chain;
+use muster_runtime::telemetry::chain;
 
 /// Timeout for the headers of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,9 +8,9 @@ use rcgen::{CidrSubnet, GeneralSubtree, NameConstraints};
 use x509_parser::extensions::{self, GeneralName};
 
 use super::x509;
-use crate::ingress::certificate;
-use crate::logic::certificates::Scope;
-use crate::model::LocalAuthority;
+use muster_ingress::certificate;
+use muster_logic::certificates::Scope;
+use muster_model::LocalAuthority;
 
 /// Returns the extension for a new authority.
 pub(super) fn encode(scope: &Scope) -> NameConstraints {

@@ -6,13 +6,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Semaphore, watch};
 
-use crate::agent::ingress::Ingress;
-use crate::logic::certificates::Window;
-use crate::model::{Certificate, Challenge, NetworkIntent, Sites};
+use crate::ingress::Ingress;
+use muster_logic::certificates::Window;
+use muster_model::{Certificate, Challenge, NetworkIntent, Sites};
 
 /// Certificates in memory.
 #[derive(Debug)]
-pub(in crate::agent) struct CertificateCache {
+pub(crate) struct CertificateCache {
     intents: watch::Receiver<Option<NetworkIntent>>,
     /// Signed by the cluster's authority, by host name.
     local: Mutex<BTreeMap<String, Certificate>>,
@@ -25,7 +25,7 @@ pub(in crate::agent) struct CertificateCache {
 
 impl CertificateCache {
     /// Follows the routes in the network configuration.
-    pub(in crate::agent) fn new(intents: watch::Receiver<Option<NetworkIntent>>) -> Self {
+    pub(crate) fn new(intents: watch::Receiver<Option<NetworkIntent>>) -> Self {
         let (local, windows, challenges) = Default::default();
         Self { intents, local, windows, challenges, turn: Semaphore::new(1) }
     }
@@ -58,7 +58,7 @@ impl CertificateCache {
     /// # Errors
     ///
     /// If the ingress does not respond.
-    pub(in crate::agent) async fn set_challenge(
+    pub(crate) async fn set_challenge(
         &self,
         ingress: &Ingress,
         challenge: Challenge,

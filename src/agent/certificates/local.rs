@@ -2,16 +2,15 @@
 
 use super::authority;
 use super::stored::{self, StoredCertificates};
-use crate::agent::cluster::Cluster;
-use crate::agent::dashboard::stored::Settings;
-use crate::agent::handle::Agent;
-use crate::agent::stored::managed::decode;
-use crate::api::{ApiError, RotateLocalAuthority, StoredChanged};
-use crate::docker::Engine;
-use crate::logic::certificates::{Scope, needed_with, relies_on_local};
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{KeyPair, LocalAuthority};
+use crate::cluster::Cluster;
+use crate::dashboard::stored::Settings;
+use crate::handle::Agent;
+use crate::stored::managed::decode;
+use muster_api::{ApiError, RotateLocalAuthority, StoredChanged};
+use muster_logic::certificates::{Scope, needed_with, relies_on_local};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{KeyPair, LocalAuthority};
 
 /// The names and addresses that the authority is for.
 pub(super) struct Subjects {
@@ -24,8 +23,8 @@ pub(super) struct Subjects {
 }
 
 impl Subjects {
-    pub(super) async fn of<E: Engine>(
-        cluster: &Cluster<E>,
+    pub(super) async fn of(
+        cluster: &Cluster,
         stored: &StoredCertificates,
     ) -> Result<Self, ApiError> {
         let (account, now) = (stored.account.as_ref(), cluster.core.now().wall);
@@ -52,9 +51,9 @@ impl Subjects {
 }
 
 /// Creates the cluster's authority if there is none, or if it expires soon. It covers `names` and those in use.
-pub(in crate::agent) async fn ensure_authority<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+pub(crate) async fn ensure_authority(
+    agent: &Agent,
+    cluster: &Cluster,
     names: &[String],
 ) -> Result<(), ApiError> {
     let (stored, now) = (StoredCertificates::load(cluster).await?, cluster.core.now().wall);
@@ -70,9 +69,9 @@ pub(in crate::agent) async fn ensure_authority<E: Engine>(
 }
 
 /// Replaces the cluster's authority. Every host reissues its certificates when it receives the new one.
-pub(super) async fn rotate<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+pub(super) async fn rotate(
+    agent: &Agent,
+    cluster: &Cluster,
     request: RotateLocalAuthority,
 ) -> Result<(LocalAuthority, StoredChanged), ApiError> {
     let RotateLocalAuthority { names, only } = request;
@@ -94,9 +93,9 @@ pub(super) async fn rotate<E: Engine>(
     create(agent, cluster, &scope, |_| true).await
 }
 
-async fn create<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+async fn create(
+    agent: &Agent,
+    cluster: &Cluster,
     scope: &Scope,
     is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
 ) -> Result<(LocalAuthority, StoredChanged), ApiError> {
@@ -112,13 +111,13 @@ async fn create<E: Engine>(
 }
 
 /// Returns the cluster's authority, once this host knows it.
-pub(in crate::agent) fn current(state: &State) -> Option<LocalAuthority> {
+pub(crate) fn current(state: &State) -> Option<LocalAuthority> {
     decode(&state.stored_text(&stored::authority())?)
 }
 
 /// Returns a new certificate for host names and addresses. It is valid for a few days.
-pub(in crate::agent) fn sign<E: Engine>(
-    cluster: &Cluster<E>,
+pub(crate) fn sign(
+    cluster: &Cluster,
     authority: Option<&LocalAuthority>,
     names: &[String],
 ) -> Result<KeyPair, ApiError> {

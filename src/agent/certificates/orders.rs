@@ -9,13 +9,12 @@ use super::acme::{error_message, obtain};
 use super::client::AcmeHttpClient;
 use super::proofs::ClusterSolver;
 use super::{account, stored, x509};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{ClusterEvent, ClusterEventKind};
-use crate::docker::Engine;
-use crate::logic::certificates::{Order, Step, Window, failed};
-use crate::logic::state::State;
-use crate::model::{AcmeAccount, Certificate, CertificateEntry, Ordered, WallSeconds};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{ClusterEvent, ClusterEventKind};
+use muster_logic::certificates::{Order, Step, Window, failed};
+use muster_logic::state::State;
+use muster_model::{AcmeAccount, Certificate, CertificateEntry, Ordered, WallSeconds};
 
 /// Maximum time of an order, including the user's program for DNS.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(900);
@@ -27,15 +26,15 @@ const RENEWAL_INFO_RETRY_DELAY: Duration = Duration::from_secs(12 * 3600);
 const RENEWAL_INFO_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
 /// Works on the certificate of one host name.
-pub(super) struct OrderWorker<E> {
-    pub(super) agent: Agent<E>,
-    pub(super) cluster: Arc<Cluster<E>>,
+pub(super) struct OrderWorker {
+    pub(super) agent: Agent,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) account: AcmeAccount,
     /// What the cluster stores about the name.
     pub(super) entry: CertificateEntry,
 }
 
-impl<E: Engine> OrderWorker<E> {
+impl OrderWorker {
     pub(super) async fn execute(self, step: Step) {
         match step {
             Step::Order(order) => self.order(&order).await,

@@ -1,20 +1,19 @@
 //! Certificates that users add themselves.
 
 use super::{stored, x509};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{
     AddCertificate, ApiError, CertificateAdded, ErrorKind, OwnCertificateView, RemoveCertificate,
     StoredChanged, did_you_mean,
 };
-use crate::docker::Engine;
-use crate::model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSeconds};
+use muster_model::{Certificate, CertificateEntry, KeyPair, StoredKind, WallSeconds};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Checks a certificate and stores it for all hosts.
     pub(super) async fn store_certificate(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: AddCertificate,
     ) -> Result<CertificateAdded, ApiError> {
         let AddCertificate { certificate, key } = request;
@@ -29,7 +28,7 @@ impl<E: Engine> Agent<E> {
     /// Removes a certificate that a user has added.
     pub(super) async fn delete_certificate(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: RemoveCertificate,
     ) -> Result<StoredChanged, ApiError> {
         let RemoveCertificate { name } = request;

@@ -7,14 +7,13 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 
 use super::acme::{ChallengeResponse, ChallengeSolver};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::programs::{call, check_executable};
-use crate::agent::rpc::Request;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{Challenge, HostId, Liveness};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::programs::{call, check_executable};
+use crate::rpc::Request;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_model::{Challenge, HostId, Liveness};
 
 /// Timeout for another host, whose ingress has to apply the change.
 const HOST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -24,14 +23,14 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(300);
 const STDERR_MAX: usize = 300;
 
 /// Uses the hosts of this cluster, or the program.
-pub(super) struct ClusterSolver<'a, E> {
-    pub(super) agent: &'a Agent<E>,
-    pub(super) cluster: &'a Cluster<E>,
+pub(super) struct ClusterSolver<'a> {
+    pub(super) agent: &'a Agent,
+    pub(super) cluster: &'a Cluster,
     pub(super) program: Option<&'a str>,
 }
 
 #[async_trait]
-impl<E: Engine> ChallengeSolver for ClusterSolver<'_, E> {
+impl ChallengeSolver for ClusterSolver<'_> {
     async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String> {
         match evidence {
             ChallengeResponse::Served(challenge) => Ok(self.serve(challenge, false).await),
@@ -54,7 +53,7 @@ impl<E: Engine> ChallengeSolver for ClusterSolver<'_, E> {
     }
 }
 
-impl<E: Engine> ClusterSolver<'_, E> {
+impl ClusterSolver<'_> {
     /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others may
     /// suffice.
     async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {

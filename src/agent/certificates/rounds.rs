@@ -11,15 +11,14 @@ use tokio::time::MissedTickBehavior;
 use super::orders::OrderWorker;
 use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
 use super::{authority, local};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::certificates::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::ApiError;
+use muster_logic::certificates::{
     Visibility, chosen, is_local_due, needed_with, obsolete, orderer, steps,
 };
-use crate::logic::core::Core;
-use crate::model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
+use muster_logic::core::Core;
+use muster_model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
 
 /// Interval between checks for new routes and certificates.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +31,7 @@ const ORDERS_MAX: usize = 4;
 const SETTLE_DELAY: Duration = Duration::from_secs(10);
 
 /// Gives the ingress its certificates until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     // All other hosts count as dead until then, and this one would order certificates as well.
     cluster.await_members().await;
     let mut rounds = Reconciler::new(agent, cluster);
@@ -60,9 +59,9 @@ struct Input {
     time: u64,
 }
 
-struct Reconciler<E> {
-    agent: Agent<E>,
-    cluster: Arc<Cluster<E>>,
+struct Reconciler {
+    agent: Agent,
+    cluster: Arc<Cluster>,
     /// Number of changes of the core's state and membership that were seen.
     seen: Option<(u64, u64)>,
     texts: EncodedObjects,
@@ -79,8 +78,8 @@ struct Reconciler<E> {
     tasks: BTreeMap<String, JoinHandle<()>>,
 }
 
-impl<E: Engine> Reconciler<E> {
-    fn new(agent: Agent<E>, cluster: Arc<Cluster<E>>) -> Self {
+impl Reconciler {
+    fn new(agent: Agent, cluster: Arc<Cluster>) -> Self {
         Self {
             agent,
             cluster,

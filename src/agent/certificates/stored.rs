@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::authority::is_due;
-use crate::agent::cluster::Cluster;
-use crate::agent::stored::managed::decode;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::certificates::Entries;
-use crate::logic::state::State;
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::stored::managed::decode;
+use muster_api::ApiError;
+use muster_logic::certificates::Entries;
+use muster_logic::state::State;
+use muster_model::{
     AcmeAccount, CertificateEntry, LocalAuthority, StoredKind, StoredName, WallSeconds,
 };
 
@@ -82,7 +81,7 @@ impl StoredCertificates {
     }
 
     /// Reads everything that a host knows.
-    pub(super) async fn load<E: Engine>(cluster: &Cluster<E>) -> Result<Self, ApiError> {
+    pub(super) async fn load(cluster: &Cluster) -> Result<Self, ApiError> {
         Ok(Self::read(&cluster.core.query(|core| encoded_objects(core.state())).await?))
     }
 }

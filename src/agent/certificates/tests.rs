@@ -16,9 +16,9 @@ use super::acme::{ChallengeResponse, ChallengeSolver, obtain};
 use super::client::AcmeHttpClient;
 use super::orders::{identifier, window};
 use super::{account, authority, constraints, x509};
-use crate::api::{ApiError, ExternalAccount};
-use crate::logic::certificates::{Order, Scope};
-use crate::model::{
+use muster_api::{ApiError, ExternalAccount};
+use muster_logic::certificates::{Order, Scope};
+use muster_model::{
     AcmeAccount, Certificate, Challenge, KeyPair, LocalAuthority, Ordered, Proof, WallSeconds,
 };
 use pebble::{Checks, Pebble, serve_names};
@@ -381,6 +381,6 @@ fn largest_ca_fits_in_the_store() {
     scope.include(&(0..1000).map(long).collect::<Vec<_>>());
     assert!(scope.covers(&long(100)));
     let own = authority::create("c1", &scope, WallSeconds(1_790_000_000)).unwrap();
-    let max = crate::model::StoredKind::Ingress.kib_max() * 1024;
+    let max = muster_model::StoredKind::Ingress.kib_max() * 1024;
     assert!(serde_json::to_vec(&own).unwrap().len() <= max);
 }

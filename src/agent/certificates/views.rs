@@ -5,25 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::local::Subjects;
 use super::stored::StoredCertificates;
 use super::{account, constraints, own};
-use crate::agent::cluster::Cluster;
-use crate::agent::ingress::with_reasons;
-use crate::api::{
+use crate::cluster::Cluster;
+use crate::ingress::with_reasons;
+use muster_api::{
     ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, PermittedNames, SiteView,
     WebAddressesView,
 };
-use crate::docker::Engine;
-use crate::logic::certificates::{
+use muster_logic::certificates::{
     Problem, Scope, Visibility, chosen, needed_with, problem, relies_on_local,
 };
-use crate::logic::core::Core;
-use crate::model::{
+use muster_logic::core::Core;
+use muster_model::{
     Certificate, HostFacts, LocalAuthority, RouteTls, SiteRoute, Sites, WallSeconds,
 };
 
 /// Returns all web addresses with their certificates.
-pub(in crate::agent) async fn view<E: Engine>(
-    cluster: &Cluster<E>,
-) -> Result<WebAddressesView, ApiError> {
+pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError> {
     let stored = StoredCertificates::load(cluster).await?;
     let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
     let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);
@@ -42,9 +39,7 @@ pub(in crate::agent) async fn view<E: Engine>(
 }
 
 /// Returns the certificate of the cluster's authority.
-pub(super) async fn authority<E: Engine>(
-    cluster: &Cluster<E>,
-) -> Result<LocalAuthorityView, ApiError> {
+pub(super) async fn authority(cluster: &Cluster) -> Result<LocalAuthorityView, ApiError> {
     let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
         message: "the cluster has no authority for web addresses yet".to_owned(),
@@ -54,8 +49,8 @@ pub(super) async fn authority<E: Engine>(
 }
 
 /// Describes an authority, with the names in use that it is not valid for.
-pub(super) async fn authority_view<E: Engine>(
-    cluster: &Cluster<E>,
+pub(super) async fn authority_view(
+    cluster: &Cluster,
     authority: LocalAuthority,
 ) -> Result<LocalAuthorityView, ApiError> {
     let scope = constraints::decode(&authority);
@@ -153,9 +148,7 @@ fn with_certificate(
 }
 
 /// Returns when the certificate of each host name expires, in seconds since 1970.
-pub(in crate::agent) async fn expiries<E: Engine>(
-    cluster: &Cluster<E>,
-) -> Result<BTreeMap<String, u64>, ApiError> {
+pub(crate) async fn expiries(cluster: &Cluster) -> Result<BTreeMap<String, u64>, ApiError> {
     let sites = view(cluster).await?.sites.into_iter();
     Ok(sites.filter_map(|site| Some((site.host, site.expires?))).collect())
 }

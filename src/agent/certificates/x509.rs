@@ -3,8 +3,8 @@
 use rustls::pki_types::CertificateDer;
 use x509_parser::time::ASN1Time;
 
-use crate::ingress::certificate;
-use crate::model::{Certificate, KeyPair, Ordered, WallSeconds};
+use muster_ingress::certificate;
+use muster_model::{Certificate, KeyPair, Ordered, WallSeconds};
 
 /// Returns the first certificate in PEM, which is that of the server.
 ///

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::logic::targets::deployments_of;
-use crate::logic::view::{ClusterView, HostView};
-use crate::model::{Liveness, PortMode, Protocol, ReplicaStatus, WEB_PORTS};
+use muster_logic::targets::deployments_of;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{Liveness, PortMode, Protocol, ReplicaStatus, WEB_PORTS};
 
 /// Number of containers to try. One may have a firewall of its own, as VPN clients do.
 const ATTEMPTS: usize = 3;

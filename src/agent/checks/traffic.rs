@@ -16,17 +16,17 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::targets::{Peer, Source, Targets};
-use crate::agent::cluster::Cluster;
-use crate::agent::{processes, question};
-use crate::api::{Finding, Verdict};
-use crate::logic::addresses::resolver_address;
-use crate::swarm::tcp_probe;
+use crate::cluster::Cluster;
+use crate::{processes, question};
+use muster_api::{Finding, Verdict};
+use muster_model::addresses::resolver_address;
+use muster_swarm::tcp_probe;
 
 /// Allows for two SYN retransmissions.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns no finding for a path that no replica uses.
-pub(super) async fn check_traffic<E>(cluster: &Cluster<E>) -> Vec<Finding> {
+pub(super) async fn check_traffic(cluster: &Cluster) -> Vec<Finding> {
     let has_ingress = cluster.ingress.report().await.is_some();
     let targets = cluster.core.on_snapshot(move |core| Targets::of(&core.view(), has_ingress));
     let Targets { sources, replicas, peer, failing } = match targets.await {

@@ -12,10 +12,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{StartedOperation, api_error, containers};
-use crate::agent::core_handle::CoreHandle;
-use crate::api::{ApiError, CopyStep, Frame, Frames, StatResponse};
-use crate::docker::{BoxStream, Engine, EngineError};
-use crate::model::{Container, ContainerState, ReplicaId};
+use crate::core_handle::CoreHandle;
+use muster_api::{ApiError, CopyStep, Frame, Frames, StatResponse};
+use muster_docker::dynamic::Engine;
+use muster_docker::{BoxStream, EngineError};
+use muster_model::{Container, ContainerState, ReplicaId};
 
 /// Interval of keep-alive frames, which detect disconnected users.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,8 +30,8 @@ pub(super) enum CopyOperation {
 }
 
 /// A file copy and its user.
-pub(super) struct CopySession<E> {
-    pub(super) engine: Arc<E>,
+pub(super) struct CopySession {
+    pub(super) engine: Arc<dyn Engine>,
     pub(super) copy: CopyOperation,
     /// The archive to extract. It must end with [`Frame::InputEnd`]; otherwise the sender has disconnected.
     pub(super) input: Frames,
@@ -50,8 +51,8 @@ pub(super) fn audit_description(step: &CopyStep, app: &str, replica: &str) -> Op
 }
 
 /// Starts an operation in the container of a replica on this host.
-pub(super) async fn start<E: Engine>(
-    engine: &E,
+pub(super) async fn start(
+    engine: &dyn Engine,
     core: &CoreHandle,
     host: &str,
     (replica, step): (&ReplicaId, &CopyStep),
@@ -96,7 +97,7 @@ fn select_container(mut all: Vec<Container>) -> Option<String> {
 }
 
 /// Copies until everything is transferred, the user disconnects, or the agent stops.
-pub(super) async fn run<E: Engine>(carry: CopySession<E>) {
+pub(super) async fn run(carry: CopySession) {
     let CopySession { engine, copy, input, output, stop } = carry;
     let last = {
         let work = async {
@@ -196,9 +197,9 @@ pub(super) fn archive_stream(input: Frames) -> BoxStream<io::Result<Bytes>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::docker::fake::{Behaviour, FakeEngine, FakeImage, FakeNode, web};
-    use crate::docker::stream_of;
-    use crate::supervisor::Supervisor;
+    use muster_docker::fake::{Behaviour, FakeEngine, FakeImage, FakeNode, web};
+    use muster_docker::stream_of;
+    use muster_runtime::supervisor::Supervisor;
 
     /// A user who copies files.
     struct TestClient {
@@ -219,7 +220,7 @@ mod tests {
         let (output, heard) = mpsc::channel(1);
         let (stop, tasks) = (CancellationToken::new(), Supervisor::new());
         let carried = CopySession {
-            engine: Arc::clone(&engine),
+            engine: engine.clone(),
             copy,
             input: stream_of(input),
             output,
@@ -250,7 +251,7 @@ mod tests {
         }
 
         fn file(&self) -> Option<FakeNode> {
-            let found = |files: &mut crate::docker::fake::FakeTree| {
+            let found = |files: &mut muster_docker::fake::FakeTree| {
                 files.get("/tmp/file").map(|file| file.node.clone())
             };
             self.engine.with_files(&self.container, found)

@@ -13,14 +13,14 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
 
 use super::copies::{KEEPALIVE_INTERVAL, archive_stream};
-use crate::agent::volumes::Mover;
-use crate::api::{ApiError, FillVolume, Frame, Frames};
-use crate::docker::{CreateVolume, Engine};
-use crate::model::VolumeSpec;
+use crate::volumes::Mover;
+use muster_api::{ApiError, FillVolume, Frame, Frames};
+use muster_docker::CreateVolume;
+use muster_model::VolumeSpec;
 
 /// A new volume and its user.
-pub(super) struct FillSession<E> {
-    pub(super) mover: Arc<Mover<E>>,
+pub(super) struct FillSession {
+    pub(super) mover: Arc<Mover>,
     pub(super) request: FillVolume,
     /// The archive to extract. Ends when the user disconnects.
     pub(super) input: Frames,
@@ -30,7 +30,7 @@ pub(super) struct FillSession<E> {
 }
 
 /// Creates the volume once the archive is complete.
-pub(super) async fn fill<E: Engine>(filling: FillSession<E>) {
+pub(super) async fn fill(filling: FillSession) {
     let FillSession { mover, request, input, output, stop } = filling;
     if output.send(Ok(Frame::Begun)).await.is_err() {
         return;

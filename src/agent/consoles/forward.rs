@@ -9,13 +9,13 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::core_handle::CoreHandle;
-use crate::agent::jobs::not_found;
-use crate::api::tunnel::{bytes_over, serve};
-use crate::api::{ApiError, Frame, Frames};
-use crate::logic::core::Core;
-use crate::logic::view::ClusterView;
-use crate::model::{Phase, ReplicaId, ReplicaStatus};
+use crate::core_handle::CoreHandle;
+use crate::jobs::not_found;
+use muster_api::tunnel::{bytes_over, serve};
+use muster_api::{ApiError, Frame, Frames};
+use muster_logic::core::Core;
+use muster_logic::view::ClusterView;
+use muster_model::{Phase, ReplicaId, ReplicaStatus};
 
 /// Timeout for connecting to a container of this host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -128,7 +128,7 @@ fn address(view: &ClusterView<'_>, replica: &ReplicaId, ready: bool) -> Result<I
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{Cluster, deployment, revision};
+    use muster_logic::testing::{Cluster, deployment, revision};
 
     /// Checks the address of replica 1, first for clients that need a ready replica, then for clients that accept any
     /// running one.

@@ -1,9 +1,9 @@
 //! Selects the replica and host for an interactive session. Pure.
 
-use crate::agent::jobs::{not_found, running, runs_of};
-use crate::api::{ApiError, AttachRequest, one_of};
-use crate::logic::view::ClusterView;
-use crate::model::{AppName, Assignment, HostId, Liveness, Phase, Plan, ReplicaId, ServiceName};
+use crate::jobs::{not_found, running, runs_of};
+use muster_api::{ApiError, AttachRequest, one_of};
+use muster_logic::view::ClusterView;
+use muster_model::{AppName, Assignment, HostId, Liveness, Phase, Plan, ReplicaId, ServiceName};
 
 /// Location of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -230,7 +230,7 @@ pub(super) fn find_run(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{Cluster, app, deployment, host, revision};
+    use muster_logic::testing::{Cluster, app, deployment, host, revision};
 
     /// Three hosts with one replica each of `web`, and none of `idle`.
     fn cluster() -> Cluster {
@@ -361,6 +361,6 @@ mod tests {
         check(&cluster, "web", Some(index), &format!("{message}; {message}"));
         let run = AttachRequest { app: app(), name: "web-run".into(), run: 1 };
         let error = cluster.look(|view| find_run(view, &run)).expect_err("it was never run");
-        assert_eq!(error.kind, crate::api::ErrorKind::NotFound);
+        assert_eq!(error.kind, muster_api::ErrorKind::NotFound);
     }
 }

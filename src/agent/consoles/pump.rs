@@ -9,8 +9,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{ApiError, Frame, Frames};
-use crate::docker::{Console, ConsoleTarget, Engine, ExecOutput};
+use muster_api::{ApiError, Frame, Frames};
+use muster_docker::dynamic::Engine;
+use muster_docker::{Console, ConsoleTarget, ExecOutput};
 
 /// Interval of keep-alive frames. Without them, a dead connection is not noticed while there is no input or output.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -18,8 +19,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session between a user and a program.
-pub(super) struct Pump<E> {
-    pub(super) engine: Arc<E>,
+pub(super) struct Pump {
+    pub(super) engine: Arc<dyn Engine>,
     pub(super) console: Console,
     /// The user's input. If it ends, the user has disconnected.
     pub(super) input: Frames,
@@ -39,7 +40,7 @@ enum EndReason {
 
 /// Returns when the program has exited, the user has disconnected, or the agent stops. The program has then been
 /// notified by the end of its input or a hangup, and no local resources remain.
-pub(super) async fn pump<E: Engine>(pump: Pump<E>) {
+pub(super) async fn pump(pump: Pump) {
     let Pump { engine, console, input, output, stop } = pump;
     let Console { of, terminal, input: typed, output: mut said } = console;
     let end = {
@@ -92,8 +93,8 @@ pub(super) async fn pump<E: Engine>(pump: Pump<E>) {
 }
 
 /// Forwards input until the user disconnects.
-async fn forward_input<E: Engine>(
-    engine: &E,
+async fn forward_input(
+    engine: &dyn Engine,
     of: &ConsoleTarget,
     typed: impl tokio::io::AsyncWrite + Send,
     mut input: Frames,

@@ -12,27 +12,26 @@ use tokio_util::io::ReaderStream;
 
 use super::place::{ReplicaLocation, unreachable_error};
 use super::{copies, program_name, start_operation};
-use crate::agent::audit::AuditChange;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{ExecOperation, RemoteExec, StreamHeader, encode};
-use crate::api::console::decode_frames;
-use crate::api::{ApiError, Frame, Frames};
-use crate::docker::Engine;
-use crate::model::{HostId, ReplicaId};
-use crate::swarm::{Actor, RecvStream, SendStream};
-use crate::telemetry::chain;
+use crate::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{ExecOperation, RemoteExec, StreamHeader, encode};
+use muster_api::console::decode_frames;
+use muster_api::{ApiError, Frame, Frames};
+use muster_model::{HostId, ReplicaId};
+use muster_runtime::telemetry::chain;
+use muster_swarm::{Actor, RecvStream, SendStream};
 
 /// Timeout for starting a program, which may be slow if the engine is busy.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Read buffer size.
 const CHUNK_SIZE: usize = 64 * 1024;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Starts a session through the agent of another host, and relays it to the user.
     pub(super) async fn open_remote_session(
         &self,
-        cluster: &Arc<Cluster<E>>,
+        cluster: &Arc<Cluster>,
         ReplicaLocation { replica, host, name }: &ReplicaLocation,
         order: &RemoteExec,
         input: Frames,
@@ -68,9 +67,9 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Connects a user of another agent to a program on this host.
-    pub(in crate::agent) async fn serve_console(
+    pub(crate) async fn serve_console(
         self,
-        cluster: Arc<Cluster<E>>,
+        cluster: Arc<Cluster>,
         from: HostId,
         order: RemoteExec,
         (send, receive): (SendStream, RecvStream),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::api::ApiError;
+use muster_api::ApiError;
 
 /// Maximum number of sessions with programs on this host.
 const LOCAL_MAX: usize = 64;
@@ -14,7 +14,7 @@ const REMOTE_MAX: usize = 16;
 
 /// Limits the number of sessions.
 #[derive(Debug)]
-pub(in crate::agent) struct ExecLimiter {
+pub(crate) struct ExecLimiter {
     here: Arc<Semaphore>,
     away: Arc<Semaphore>,
 }
@@ -30,7 +30,7 @@ impl Default for ExecLimiter {
 
 impl ExecLimiter {
     /// Returns the number of sessions with programs on this host, and from here with those on other hosts.
-    pub(in crate::agent) fn in_use(&self) -> [usize; 2] {
+    pub(crate) fn in_use(&self) -> [usize; 2] {
         [LOCAL_MAX - self.here.available_permits(), REMOTE_MAX - self.away.available_permits()]
     }
 

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
-use crate::model::TerminalSize;
-use crate::supervisor::Supervisor;
+use muster_docker::dynamic::Engine;
+use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
+use muster_model::TerminalSize;
+use muster_runtime::supervisor::Supervisor;
 
 /// A user of a program.
 struct TestClient {
@@ -30,7 +31,7 @@ async fn connect(command: &str, terminal: Option<TerminalSize>) -> TestClient {
     let (output, said) = mpsc::channel(1);
     let (stop, tasks) = (CancellationToken::new(), Supervisor::new());
     let input = stream_of(input);
-    let pumped = Pump { engine: Arc::clone(&engine), console, input, output, stop: stop.clone() };
+    let pumped = Pump { engine: engine.clone(), console, input, output, stop: stop.clone() };
     tasks.spawn("console", pump(pumped));
     TestClient { engine, typed: Some(typed), said, stop, tasks }
 }

@@ -3,14 +3,13 @@
 use std::net::SocketAddr;
 
 use super::stored::{self, Session, Settings};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::{hosts, operators};
-use crate::api::{ApiError, Link, LinkRequest, Principal, forbidden};
-use crate::dashboard::secret;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{HostId, Role, WallSeconds};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::{hosts, operators};
+use muster_api::{ApiError, Link, LinkRequest, Principal, forbidden};
+use muster_dashboard::secret;
+use muster_logic::core::Core;
+use muster_model::{HostId, Role, WallSeconds};
 
 /// Maximum number of links and sessions that one host creates.
 const SLOTS_MAX: usize = 200;
@@ -20,9 +19,9 @@ const SESSIONS_PER_USER_MAX: usize = 20;
 const DAYS_MAX: u64 = 90;
 
 /// Creates a link, and stores it durably on min(2, live) hosts.
-pub(super) async fn create<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+pub(super) async fn create(
+    agent: &Agent,
+    cluster: &Cluster,
     asker: &Principal,
     request: LinkRequest,
 ) -> Result<Link, ApiError> {

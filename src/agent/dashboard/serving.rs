@@ -8,16 +8,15 @@ use tokio::sync::watch;
 
 use super::sessions::StoredSessions;
 use super::stored::Settings;
-use crate::agent::certificates::local;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::ingress;
-use crate::api::ApiError;
-use crate::dashboard::server::{self, Tls};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::LocalAuthority;
-use crate::supervisor::Supervisor;
+use crate::certificates::local;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::ingress;
+use muster_api::ApiError;
+use muster_dashboard::server::{self, Tls};
+use muster_logic::core::Core;
+use muster_model::LocalAuthority;
+use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks of the settings.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +26,7 @@ const PORT_RETRIES: u32 = 3;
 const RENEWAL_SECONDS: u64 = 24 * 3600;
 
 /// Follows the settings until the host leaves its cluster.
-pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     let (agent, own) = (agent.clone(), Arc::clone(cluster));
     cluster.supervisor.spawn_essential("dashboard settings", async move {
         let (mut server, mut logged) = (None, None);
@@ -82,9 +81,9 @@ struct Server {
     tasks: Supervisor,
 }
 
-async fn reconcile<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+async fn reconcile(
+    agent: &Agent,
+    cluster: &Cluster,
     server: &mut Option<Server>,
 ) -> Result<(), ApiError> {
     let read = |core: &Core| Some((Settings::of(core.state())?.served, core.facts().address.ip()));

@@ -6,28 +6,27 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::stored::{self, Session};
-use crate::agent::audit::AuditChange;
-use crate::agent::handle::Agent;
-use crate::api::client::{Client, ClientError, Connect, Duplex};
-use crate::api::server::OperatorServer;
-use crate::api::{ApiError, Principal, SignedIn, forbidden};
-use crate::dashboard::{Sessions, invalid_link, secret};
-use crate::docker::Engine;
-use crate::model::WallSeconds;
-use crate::swarm::Caller;
+use crate::audit::AuditChange;
+use crate::handle::Agent;
+use muster_api::client::{Client, ClientError, Connect, Duplex};
+use muster_api::server::OperatorServer;
+use muster_api::{ApiError, Principal, SignedIn, forbidden};
+use muster_dashboard::{Sessions, invalid_link, secret};
+use muster_model::WallSeconds;
+use muster_swarm::Caller;
 
 /// Size of the buffer between the dashboard's server and the API, in bytes.
 const BUFFER_SIZE: usize = 64 * 1024;
 
 /// The sessions that the cluster stores.
-pub(super) struct StoredSessions<E> {
-    agent: Agent<E>,
+pub(super) struct StoredSessions {
+    agent: Agent,
     /// Limits requests of browsers separately, so that they cannot lock out the command line.
     calls: OperatorServer,
 }
 
-impl<E: Engine> StoredSessions<E> {
-    pub(super) fn new(agent: &Agent<E>) -> Self {
+impl StoredSessions {
+    pub(super) fn new(agent: &Agent) -> Self {
         Self {
             agent: agent.clone(),
             calls: OperatorServer::new(Arc::new(agent.clone()), &agent.supervisor),
@@ -66,7 +65,7 @@ impl<E: Engine> StoredSessions<E> {
 }
 
 #[async_trait]
-impl<E: Engine> Sessions for StoredSessions<E> {
+impl Sessions for StoredSessions {
     async fn sign_in(&self, code: &str, from: SocketAddr) -> Result<SignedIn, ApiError> {
         let link = self.find(code, false).await?.ok_or_else(invalid_link)?;
         let cluster = self.agent.cluster()?;

@@ -6,24 +6,23 @@ use std::net::SocketAddr;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::stored::managed::decode;
-use crate::api::{ApiError, DashboardSettings, StoredChanged};
-use crate::dashboard::secret;
-use crate::docker::Engine;
-use crate::logic::state::State;
-use crate::model::{HostId, Role, StoredKind, StoredName, WallSeconds};
-use crate::swarm::{Actor, Caller, DASHBOARD_ID};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::stored::managed::decode;
+use muster_api::{ApiError, DashboardSettings, StoredChanged};
+use muster_dashboard::secret;
+use muster_logic::state::State;
+use muster_model::{HostId, Role, StoredKind, StoredName, WallSeconds};
+use muster_swarm::{Actor, Caller, DASHBOARD_ID};
 
 /// Name of the settings. All other objects of their kind are sessions.
 const SETTINGS: &str = "settings";
 
 /// The settings, which exist while the dashboard is enabled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::agent) struct Settings {
+pub(crate) struct Settings {
     #[serde(flatten)]
-    pub(in crate::agent) served: DashboardSettings,
+    pub(crate) served: DashboardSettings,
     /// Random text that changes when the dashboard is enabled again, so that earlier sessions stay invalid.
     pub(super) epoch: String,
 }
@@ -31,12 +30,12 @@ pub(in crate::agent) struct Settings {
 /// A link, and the session that it becomes. It is stored in a slot, which its code and token start with. Slots are
 /// reused, because every name leaves a record in the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::agent) struct Session {
+pub(crate) struct Session {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) invited_by: String,
     /// Operators whose removal ends it: its creator, and the person if they have a certificate.
-    pub(in crate::agent) operators: Vec<HostId>,
+    pub(crate) operators: Vec<HostId>,
     /// See [`Settings::epoch`].
     pub(super) epoch: String,
     /// The only host that accepts the code. Two hosts could both accept it before they hear of each other.
@@ -62,9 +61,9 @@ fn host_of(slot: &str) -> HostId {
 }
 
 /// Ends the sessions and links of a person. Returns `None` if there are none.
-pub(in crate::agent) async fn end_sessions<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+pub(crate) async fn end_sessions(
+    agent: &Agent,
+    cluster: &Cluster,
     person: &str,
 ) -> Result<Option<StoredChanged>, ApiError> {
     let now = cluster.core.now().wall;
@@ -96,7 +95,7 @@ impl Settings {
         name(SETTINGS)
     }
 
-    pub(in crate::agent) fn of(state: &State) -> Option<Self> {
+    pub(crate) fn of(state: &State) -> Option<Self> {
         decode(&state.stored_text(&Self::name())?)
     }
 }
@@ -125,7 +124,7 @@ impl Session {
     }
 
     /// Returns the valid session whose token has this hash.
-    pub(in crate::agent) fn with_hash(state: &State, hash: &str, now: WallSeconds) -> Option<Self> {
+    pub(crate) fn with_hash(state: &State, hash: &str, now: WallSeconds) -> Option<Self> {
         Self::all(state, now).into_values().find(|session| session.hash == hash)
     }
 
@@ -144,7 +143,7 @@ impl Session {
     }
 
     /// Returns the hash of a client's session, or `None` if it has a certificate.
-    pub(in crate::agent) fn hash_of(caller: &Caller) -> Option<String> {
+    pub(crate) fn hash_of(caller: &Caller) -> Option<String> {
         (caller.id.as_str() == DASHBOARD_ID).then(|| HEXLOWER.encode(&caller.public_key))
     }
 

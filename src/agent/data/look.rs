@@ -11,8 +11,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use muster_sync::{open_beneath, path_of};
 use rustix::fs::{CWD, Mode, OFlags, openat, readlinkat};
 
-use crate::agent::shares::share;
-use crate::model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
+use crate::shares::share;
+use muster_model::{DataCopy, WallSeconds, clean_path, is_os_path, sha256_hex};
 
 /// Maximum number of folder entries to read. A folder with more contains data rather than configuration, and is not
 /// compared.

@@ -3,8 +3,8 @@
 use tempfile::TempDir;
 
 use super::*;
-use crate::docker::api::testing::devices_of;
-use crate::model::{DeviceRequest, DeviceShare};
+use muster_docker::api::testing::devices_of;
+use muster_model::{DeviceRequest, DeviceShare};
 
 fn tree(files: &[(&str, &str)]) -> TempDir {
     let root = TempDir::new().unwrap();

@@ -1,9 +1,9 @@
 //! Which events are kept, and in which order they are sent.
 
-use crate::api::ClusterEventKind;
-use crate::logic::core::{Event, Now, Start};
-use crate::logic::testing::{deployment, facts, host, revision};
-use crate::model::{Availability, HostWanted, Moment, SealedRevision};
+use muster_api::ClusterEventKind;
+use muster_logic::core::{Event, Now, Start};
+use muster_logic::testing::{deployment, facts, host, revision};
+use muster_model::{Availability, HostWanted, Moment, SealedRevision};
 
 use super::*;
 

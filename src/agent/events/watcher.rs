@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use self::backups::backup_events;
 use self::services::{resize_event, rollout_event, scale_event};
 use self::takeovers::takeover_event;
-use crate::api::{ClusterEvent, ClusterEventKind};
-use crate::logic::core::Core;
-use crate::model::{
+use muster_api::{ClusterEvent, ClusterEventKind};
+use muster_logic::core::Core;
+use muster_model::{
     AppName, AuthorityId, Availability, Fact, FleetDecision, Generation, Health, HostBackups,
     HostId, HostWanted, Liveness, Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, RevisionId,
     ScaleDecision, ServiceName, SizeDecision, Stage, WallSeconds,

@@ -10,11 +10,10 @@ use std::time::Duration;
 use super::confined;
 use super::remote::folder_name;
 use super::repository::{Repository, with_clean_environment};
-use crate::agent::handle::Agent;
-use crate::agent::programs;
-use crate::api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
-use crate::docker::Engine;
-use crate::model::AppName;
+use crate::handle::Agent;
+use crate::programs;
+use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
+use muster_model::AppName;
 
 /// Timeout for planning a commit.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -36,19 +35,15 @@ pub(super) fn folder(data_dir: &Path) -> PathBuf {
 }
 
 /// A temporary folder for the commits of a repository.
-pub(super) struct Checkout<'a, E> {
+pub(super) struct Checkout<'a> {
     folder: PathBuf,
-    agent: &'a Agent<E>,
+    agent: &'a Agent,
     settings: &'a GitRequest,
 }
 
-impl<'a, E: Engine> Checkout<'a, E> {
+impl<'a> Checkout<'a> {
     /// Uses the folder of `app`, or one of its own. Creates nothing yet.
-    pub(super) fn new(
-        agent: &'a Agent<E>,
-        settings: &'a GitRequest,
-        app: Option<&AppName>,
-    ) -> Self {
+    pub(super) fn new(agent: &'a Agent, settings: &'a GitRequest, app: Option<&AppName>) -> Self {
         let name = app.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
         Self { folder: folder(&agent.config.data_dir).join(name), agent, settings }
     }
@@ -149,7 +144,7 @@ impl<'a, E: Engine> Checkout<'a, E> {
     }
 }
 
-impl<E> Drop for Checkout<'_, E> {
+impl Drop for Checkout<'_> {
     /// Deletes the files of a checkout that was cancelled. Otherwise, there are none left.
     fn drop(&mut self) {
         // What remains is deleted before the next checkout, or when the agent starts.

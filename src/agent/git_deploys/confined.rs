@@ -8,21 +8,20 @@ use std::sync::Arc;
 
 use tokio::net::UnixListener;
 
-use crate::agent::handle::Agent;
-use crate::agent::projects::source_name;
-use crate::api::ApiError;
-use crate::api::server::OperatorServer;
-use crate::docker::Engine;
-use crate::model::{AppName, HostId, Role};
-use crate::swarm::Caller;
+use crate::handle::Agent;
+use crate::projects::source_name;
+use muster_api::ApiError;
+use muster_api::server::OperatorServer;
+use muster_model::{AppName, HostId, Role};
+use muster_swarm::Caller;
 
 /// Runs `work` while the socket is served. Without an app, its client has no role in any project.
 ///
 /// # Errors
 ///
 /// If the socket fails, or `work` does.
-pub(super) async fn with_socket<E: Engine, T>(
-    agent: &Agent<E>,
+pub(super) async fn with_socket<T>(
+    agent: &Agent,
     socket: &Path,
     app: Option<&AppName>,
     work: impl Future<Output = Result<T, ApiError>>,

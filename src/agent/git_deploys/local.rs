@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{Notify, watch};
 
-use crate::model::{AppName, WallSeconds};
+use muster_model::{AppName, WallSeconds};
 
 /// Shared by requests and the polling task.
 #[derive(Debug)]
-pub(in crate::agent) struct PollerState {
+pub(crate) struct PollerState {
     /// The `muster` program that applies checkouts.
     pub(super) program: PathBuf,
     checks: watch::Sender<BTreeMap<AppName, WallSeconds>>,
@@ -19,13 +19,13 @@ pub(in crate::agent) struct PollerState {
 }
 
 impl PollerState {
-    pub(in crate::agent) fn new(program: PathBuf) -> Self {
+    pub(crate) fn new(program: PathBuf) -> Self {
         let checks = watch::channel(BTreeMap::new()).0;
         Self { program, checks, requests: Notify::new(), n_plans: AtomicU64::new(0) }
     }
 
     /// Returns when this host last checked the repository of each app.
-    pub(in crate::agent) fn checks(&self) -> BTreeMap<AppName, WallSeconds> {
+    pub(crate) fn checks(&self) -> BTreeMap<AppName, WallSeconds> {
         self.checks.borrow().clone()
     }
 

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::stored::managed::decode;
-use crate::api::{ApiError, ErrorKind, GitPlan, GitRequest};
-use crate::logic::state::State;
-use crate::model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
+use crate::stored::managed::decode;
+use muster_api::{ApiError, ErrorKind, GitPlan, GitRequest};
+use muster_logic::state::State;
+use muster_model::{AppName, HostId, RevisionId, StoredKind, StoredName, sha256_hex};
 
 /// Suffix of [`Part::ConfinedSource`], no longer than the others.
 const CONFINED_SUFFIX: &str = ".jail";

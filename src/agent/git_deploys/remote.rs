@@ -2,7 +2,7 @@
 
 use url::Url;
 
-use crate::api::ApiError;
+use muster_api::ApiError;
 
 /// How a repository is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use tokio::process::Command;
 
 use super::remote::Remote;
 use super::server::Server;
-use crate::agent::programs::{self, Secret};
-use crate::api::{ApiError, GitCredential, GitRequest};
+use crate::programs::{self, Secret};
+use muster_api::{ApiError, GitCredential, GitRequest};
 
 /// Timeout for looking up a branch.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);

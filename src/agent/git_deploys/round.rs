@@ -4,21 +4,20 @@ use super::checkout::Checkout;
 use super::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
 use super::repository::Repository;
 use super::{steps, view};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::history::fingerprint;
-use crate::api::{ApiError, short_commit};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::state::State;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::history::fingerprint;
+use muster_api::{ApiError, short_commit};
+use muster_logic::core::Core;
+use muster_logic::state::State;
 
 /// Maximum length of a stored error in characters.
 const REASON_MAX: usize = 4000;
 
 /// A check in progress.
-pub(super) struct SyncRound<'a, E> {
-    agent: &'a Agent<E>,
-    cluster: &'a Cluster<E>,
+pub(super) struct SyncRound<'a> {
+    agent: &'a Agent,
+    cluster: &'a Cluster,
     /// Its status is updated as the check proceeds.
     followed: TrackedApp,
     /// The last stored status.
@@ -28,10 +27,10 @@ pub(super) struct SyncRound<'a, E> {
     has_failed: bool,
 }
 
-impl<'a, E: Engine> SyncRound<'a, E> {
+impl<'a> SyncRound<'a> {
     pub(super) fn new(
-        agent: &'a Agent<E>,
-        cluster: &'a Cluster<E>,
+        agent: &'a Agent,
+        cluster: &'a Cluster,
         followed: TrackedApp,
         may_retry: bool,
     ) -> Self {
@@ -81,7 +80,7 @@ impl<'a, E: Engine> SyncRound<'a, E> {
     async fn follow(
         &mut self,
         repository: &Repository<'_>,
-        checkout: &Checkout<'_, E>,
+        checkout: &Checkout<'_>,
         latest: &str,
     ) -> Result<(), ApiError> {
         // The failure of an approved commit stays visible until the branch moves again.
@@ -118,7 +117,7 @@ impl<'a, E: Engine> SyncRound<'a, E> {
     async fn apply(
         &mut self,
         repository: &Repository<'_>,
-        checkout: &Checkout<'_, E>,
+        checkout: &Checkout<'_>,
         commit: &str,
     ) -> Result<(), ApiError> {
         let TrackedApp { app, source, requests, .. } = &self.followed;

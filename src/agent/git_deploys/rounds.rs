@@ -10,11 +10,10 @@ use futures_util::stream::FuturesUnordered;
 use super::records::{self, TrackedApp};
 use super::round::SyncRound;
 use super::{checkout, settings, steps};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::AppName;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_logic::core::Core;
+use muster_model::AppName;
 
 /// Interval for noticing requests that other hosts have stored.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -71,7 +70,7 @@ impl Schedule {
 }
 
 /// Runs until the agent stops, or this host is removed from the cluster.
-pub(super) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     checkout::remove(&checkout::folder(&agent.config.data_dir)).await;
     cluster.await_members().await;
     let mut schedules: BTreeMap<AppName, Schedule> = BTreeMap::new();
@@ -108,14 +107,14 @@ pub(super) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
     }
 }
 
-fn is_removed<E>(cluster: &Cluster<E>) -> bool {
+fn is_removed(cluster: &Cluster) -> bool {
     *cluster.removed.borrow()
 }
 
 /// Runs a round unless it becomes obsolete. Returns its app, and whether it has failed.
-async fn run_round<E: Engine>(
-    agent: &Agent<E>,
-    cluster: &Cluster<E>,
+async fn run_round(
+    agent: &Agent,
+    cluster: &Cluster,
     followed: TrackedApp,
     may_retry: bool,
 ) -> (AppName, bool) {
@@ -133,7 +132,7 @@ async fn run_round<E: Engine>(
 }
 
 /// Returns once the settings are replaced or removed, or a third host has taken over.
-async fn until_obsolete<E: Engine>(cluster: &Cluster<E>, followed: &TrackedApp) {
+async fn until_obsolete(cluster: &Cluster, followed: &TrackedApp) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let app = followed.app.clone();

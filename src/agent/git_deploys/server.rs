@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use url::Url;
 
 use super::remote::Remote;
-use crate::agent::projects::loopback::is_host_only;
-use crate::api::{ApiError, forbidden};
+use crate::projects::loopback::is_host_only;
+use muster_api::{ApiError, forbidden};
 
 /// A server with its checked addresses.
 pub(super) struct Server {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::records::{Part, TrackedApp};
 use super::remote::Remote;
-use crate::agent::destinations::check_local;
-use crate::api::{
+use crate::destinations::check_local;
+use muster_api::{
     ApiError, GitCredential, GitProject, GitRequest, Permissions, Principal, forbidden,
 };
-use crate::model::{AppName, ProjectRole, clean_path};
+use muster_model::{AppName, ProjectRole, clean_path};
 
 /// Default polling interval.
 const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(60);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::records::TrackedApp;
 use super::settings;
-use crate::api::{ApiError, ErrorKind, short_commit};
-use crate::logic::coordinator::weight;
-use crate::logic::core::Core;
-use crate::model::{HostId, Liveness, RevisionId};
+use muster_api::{ApiError, ErrorKind, short_commit};
+use muster_logic::coordinator::weight;
+use muster_logic::core::Core;
+use muster_model::{HostId, Liveness, RevisionId};
 
 /// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
 /// older version never try, so the others cannot wait for them.
@@ -129,7 +129,7 @@ pub(super) fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Durat
 mod tests {
     use super::super::records::{Approval, Deployed, Failure, Pending, Requests, Source, Status};
     use super::*;
-    use crate::api::GitPlan;
+    use muster_api::GitPlan;
 
     const OLD: &str = "aaaaaaaaaa";
     const NEW: &str = "bbbbbbbbbb";

@@ -2,12 +2,12 @@
 
 use super::records::{self, Deployed, TrackedApp};
 use super::{settings, steps};
-use crate::agent::history::{differences, fingerprint};
-use crate::agent::views;
-use crate::api::{AppDetail, GitState, GitView, short_commit};
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
+use crate::history::{differences, fingerprint};
+use crate::views;
+use muster_api::{AppDetail, GitState, GitView, short_commit};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
 
 /// Maximum number of listed differences.
 const DRIFT_MAX: usize = 50;
@@ -74,7 +74,7 @@ pub(super) fn view(core: &Core, followed: &TrackedApp, wall: WallSeconds) -> Git
 }
 
 /// Returns the apps that cannot follow their branch, each with the reason. Failed rollouts have alerts of their own.
-pub(in crate::agent) fn blocked(core: &Core) -> Vec<(AppName, String)> {
+pub(crate) fn blocked(core: &Core) -> Vec<(AppName, String)> {
     let all = records::all(core.state()).into_iter();
     // Viewers can read alerts, and an excerpt of a file can contain credentials.
     let is_excerpt = |line: &&str| {

@@ -9,28 +9,28 @@ use super::ImageRequest;
 use super::cleanup::needed;
 use super::pulled;
 use super::transfer::{Counter, Receiver, Source};
-use crate::agent::audit::AuditChange;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::logins::login;
-use crate::agent::progress::Progress;
-use crate::agent::projects::confine::check_pull;
-use crate::agent::rpc::{Request, Response};
-use crate::agent::submit::not_in_registry;
-use crate::api::{
+use crate::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::logins::login;
+use crate::progress::Progress;
+use crate::projects::confine::check_pull;
+use crate::rpc::{Request, Response};
+use crate::submit::not_in_registry;
+use muster_api::{
     ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
 };
-use crate::docker::{Engine, EngineError};
-use crate::logic::core::Core;
-use crate::logic::operation::OperationId;
-use crate::model::{AppName, LocalImage, PullPolicy, normal_reference};
+use muster_docker::EngineError;
+use muster_logic::core::Core;
+use muster_logic::operation::OperationId;
+use muster_model::{AppName, LocalImage, PullPolicy, normal_reference};
 
 /// Timeout for requests to other hosts. Docker is slow to compute the sizes of images and to remove large ones.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
-impl<E: Engine> Images for Agent<E> {
+impl Images for Agent {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
         let cluster = self.cluster()?;
         let read = |answer| match answer {
@@ -100,17 +100,13 @@ fn api_error(error: &EngineError) -> ApiError {
     ApiError::user(message).hint(hint)
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Returns once an image is on this host, for purposes other than starting a replica.
     ///
     /// # Errors
     ///
     /// Why the image is not available.
-    pub(in crate::agent) async fn fetch_image(
-        &self,
-        image: &str,
-        policy: PullPolicy,
-    ) -> Result<(), String> {
+    pub(crate) async fn fetch_image(&self, image: &str, policy: PullPolicy) -> Result<(), String> {
         let (reference, wanted) = (image.to_owned(), image.to_owned());
         let sources = self.core.query(move |core| core.view().image_sources(&wanted)).await;
         let sources = sources.map_err(|error| error.message)?;
@@ -122,12 +118,9 @@ impl<E: Engine> Cluster<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the images on this host.
-    pub(in crate::agent) async fn local_images(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<Vec<ImageView>, ApiError> {
+    pub(crate) async fn local_images(&self, cluster: &Cluster) -> Result<Vec<ImageView>, ApiError> {
         let images = self.engine.local_images(true).await;
         let images = images.map_err(|error| ApiError::cluster(error.sentence()))?;
         let needed = cluster.core.query(|core| needed(core.state())).await?;
@@ -139,9 +132,9 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes images from this host.
-    pub(in crate::agent) async fn remove_local_images(
+    pub(crate) async fn remove_local_images(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &RemoveImages,
     ) -> Result<Vec<RemovedImage>, ApiError> {
         let images = self.local_images(cluster).await?;
@@ -168,7 +161,7 @@ impl<E: Engine> Agent<E> {
     /// the image from here.
     async fn pull_newest(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         reference: String,
     ) -> Result<PulledImage, ApiError> {
         let login = login(&cluster.core, &reference).await;
@@ -202,7 +195,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Pushes an image from this host, which copies it from another one if necessary.
-    async fn handle_push(&self, cluster: &Cluster<E>, request: &PushImage) -> Result<(), ApiError> {
+    async fn handle_push(&self, cluster: &Cluster, request: &PushImage) -> Result<(), ApiError> {
         let PushImage { image, target } = request;
         if !self.has_image(image).await {
             self.copy_image(cluster, image).await?;
@@ -212,7 +205,7 @@ impl<E: Engine> Agent<E> {
         pushed.map_err(|error| ApiError::user(error.sentence()))
     }
 
-    async fn copy_image(&self, cluster: &Cluster<E>, image: &str) -> Result<(), ApiError> {
+    async fn copy_image(&self, cluster: &Cluster, image: &str) -> Result<(), ApiError> {
         let reference = normal_reference(image);
         let wanted = reference.clone();
         let sources = cluster.core.query(move |core| core.view().image_sources(&wanted)).await?;

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::agent::clock::wall_millis;
-use crate::agent::core_handle::CoreHandle;
-use crate::docker::{Engine, EngineError};
-use crate::doctor::space_of;
-use crate::logic::cleanup::{Cleanup, Policy};
-use crate::logic::state::State;
-use crate::model::{AppName, WallSeconds, normal_reference};
-use crate::swarm::write_private;
+use crate::clock::wall_millis;
+use crate::core_handle::CoreHandle;
+use muster_docker::EngineError;
+use muster_docker::dynamic::Engine;
+use muster_doctor::space_of;
+use muster_logic::cleanup::{Cleanup, Policy};
+use muster_logic::state::State;
+use muster_model::{AppName, WallSeconds, normal_reference};
+use muster_swarm::write_private;
 
 /// How often unneeded images are removed, unless they are kept for a shorter time.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
@@ -24,14 +25,14 @@ const FILE: &str = "images.json";
 
 /// Images that muster pulled, copied or built on this host. The list is also saved to disk.
 #[derive(Debug)]
-pub(in crate::agent) struct ManagedImages {
+pub(crate) struct ManagedImages {
     file: PathBuf,
     images: Mutex<Cleanup>,
 }
 
 impl ManagedImages {
     /// Reads the list from the agent's folder. If this fails, muster never removes the images that were in it.
-    pub(in crate::agent) fn load(folder: &Path) -> Arc<Self> {
+    pub(crate) fn load(folder: &Path) -> Arc<Self> {
         let file = folder.join(FILE);
         let text = std::fs::read(&file).unwrap_or_default();
         let images = Mutex::new(serde_json::from_slice(&text).unwrap_or_default());
@@ -39,7 +40,7 @@ impl ManagedImages {
     }
 
     /// Records that an image is about to be pulled, copied or built.
-    pub(in crate::agent) async fn record(self: &Arc<Self>, name: &str) {
+    pub(crate) async fn record(self: &Arc<Self>, name: &str) {
         let (name, now) = (name.to_owned(), now());
         self.update(move |images| images.note(&name, now)).await;
     }
@@ -83,8 +84,8 @@ pub(super) fn needed(state: &State) -> BTreeMap<String, BTreeSet<AppName>> {
 }
 
 /// Periodically removes images that have not been needed for the time `keep`.
-pub(in crate::agent) async fn run<E: Engine>(
-    engine: Arc<E>,
+pub(crate) async fn run(
+    engine: Arc<dyn Engine>,
     core: CoreHandle,
     managed: Arc<ManagedImages>,
     keep: Duration,
@@ -101,8 +102,8 @@ pub(in crate::agent) async fn run<E: Engine>(
     }
 }
 
-async fn clean_up<E: Engine>(
-    engine: &E,
+async fn clean_up(
+    engine: &dyn Engine,
     core: &CoreHandle,
     managed: &Arc<ManagedImages>,
     keep: Duration,

@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::preview::unseal;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::preview::unseal;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{
     ContainerSpec, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind, StoredName,
     WallSeconds, normal_reference, stable_hash,
 };
@@ -97,11 +96,11 @@ fn add_digests(state: &State, revision: &mut Revision) -> bool {
     is_any
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Adds the pinned digests to the images of a revision that comes from a Compose file.
-    pub(in crate::agent) async fn with_digests(
+    pub(crate) async fn with_digests(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: SealedRevision,
     ) -> Result<SealedRevision, ApiError> {
         let is_pulled =

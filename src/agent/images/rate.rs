@@ -17,15 +17,15 @@ const WRITE_MAX: usize = 16 * 1024;
 
 /// A limit in bytes per second, or none. Clones share it.
 #[derive(Debug, Clone)]
-pub(in crate::agent) struct RateLimit(Option<(NonZeroU64, Arc<Mutex<Instant>>)>);
+pub(crate) struct RateLimit(Option<(NonZeroU64, Arc<Mutex<Instant>>)>);
 
 impl RateLimit {
-    pub(in crate::agent) fn new(rate: Option<NonZeroU64>) -> Self {
+    pub(crate) fn new(rate: Option<NonZeroU64>) -> Self {
         Self(rate.map(|rate| (rate, Arc::new(Mutex::new(Instant::now())))))
     }
 
     /// Applies the limit to a stream.
-    pub(in crate::agent) fn apply<T>(&self, stream: T) -> Throttled<T> {
+    pub(crate) fn apply<T>(&self, stream: T) -> Throttled<T> {
         Throttled { stream, limit: self.clone(), pause: None }
     }
 
@@ -41,7 +41,7 @@ impl RateLimit {
 }
 
 /// A stream with a [`RateLimit`].
-pub(in crate::agent) struct Throttled<T> {
+pub(crate) struct Throttled<T> {
     stream: T,
     limit: RateLimit,
     pause: Option<Pin<Box<Sleep>>>,

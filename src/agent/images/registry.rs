@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::docker::{Engine, EngineError, RegistryImage};
-use crate::model::{RegistryLogin, normal_reference};
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, RegistryImage};
+use muster_model::{RegistryLogin, normal_reference};
 
 /// How long a response is cached. Docker Hub's rate limit applies to six hours.
 const CACHE_TTL: Duration = Duration::from_secs(6 * 3600);
 
 /// Responses of registries by reference.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct RegistryCache(Mutex<BTreeMap<String, (Instant, RegistryImage)>>);
+pub(crate) struct RegistryCache(Mutex<BTreeMap<String, (Instant, RegistryImage)>>);
 
 impl RegistryCache {
     /// Returns an image from its registry, or a recent response from the cache.
-    pub(in crate::agent) async fn get_or_fetch<E: Engine>(
+    pub(crate) async fn get_or_fetch(
         &self,
-        engine: &E,
+        engine: &dyn Engine,
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<RegistryImage, EngineError> {
@@ -30,9 +31,9 @@ impl RegistryCache {
     }
 
     /// Queries the registry.
-    pub(in crate::agent) async fn fetch<E: Engine>(
+    pub(crate) async fn fetch(
         &self,
-        engine: &E,
+        engine: &dyn Engine,
         reference: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<RegistryImage, EngineError> {

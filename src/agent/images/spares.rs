@@ -1,19 +1,18 @@
 //! Has another host copy each image that apps need and that is only on this host and in no registry.
-//! [`crate::logic::spare_images`] decides which, when and where.
+//! [`muster_logic::spare_images`] decides which, when and where.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::logins::login;
-use crate::agent::rpc::{Request, Response};
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::spare_images::{Schedule, Single, unreplicated};
-use crate::model::PullPolicy;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::logins::login;
+use crate::rpc::{Request, Response};
+use muster_api::ApiError;
+use muster_logic::spare_images::{Schedule, Single, unreplicated};
+use muster_model::PullPolicy;
 
 /// How often this host looks for such images.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -21,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const COPY_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// Runs until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     cluster.await_members().await;
     let mut schedule = Schedule::default();
     let mut poll = tokio::time::interval(POLL_INTERVAL);
@@ -35,8 +34,8 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
     }
 }
 
-impl<E: Engine> Agent<E> {
-    async fn make_spare(&self, cluster: &Cluster<E>, single: Single) {
+impl Agent {
+    async fn make_spare(&self, cluster: &Cluster, single: Single) {
         let Single { image, may_be_pulled, hosts } = single;
         if may_be_pulled {
             let login = login(&cluster.core, &image).await;
@@ -55,9 +54,9 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Copies an image from another host. Cleanup keeps it for as long as a revision needs it.
-    pub(in crate::agent) async fn keep_image(&self, image: &str) -> Response {
+    pub(crate) async fn keep_image(&self, image: &str) -> Response {
         if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
             return Response::Refused(ApiError::cluster(reason));
         }

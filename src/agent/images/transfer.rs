@@ -12,11 +12,12 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::rate::RateLimit;
-use crate::agent::rpc::{Outcome, StreamHeader, decode, encode};
-use crate::docker::{BoxStream, Engine, EngineError, ImageExport, ImageOutline, stream_of};
-use crate::logic::operation::Failure;
-use crate::model::{HostId, platform_fits};
-use crate::swarm::Transport;
+use crate::rpc::{Outcome, StreamHeader, decode, encode};
+use muster_docker::dynamic::Engine;
+use muster_docker::{BoxStream, EngineError, ImageExport, ImageOutline, stream_of};
+use muster_logic::operation::Failure;
+use muster_model::{HostId, platform_fits};
+use muster_swarm::Transport;
 
 /// Size of a transfer chunk in bytes.
 const CHUNK_SIZE: usize = 256 * 1024;
@@ -102,8 +103,8 @@ impl Counter {
 }
 
 /// Receives an image.
-pub(super) struct Receiver<'r, E> {
-    pub(super) engine: &'r E,
+pub(super) struct Receiver<'r> {
+    pub(super) engine: &'r dyn Engine,
     /// The platform that the image must have.
     pub(super) platform: &'r str,
     pub(super) reference: &'r str,
@@ -111,7 +112,7 @@ pub(super) struct Receiver<'r, E> {
     pub(super) counter: &'r Counter,
 }
 
-impl<E: Engine> Receiver<'_, E> {
+impl Receiver<'_> {
     /// Fetches the image from another host. Retries if the connection breaks. Requests all layers if the first result
     /// is incomplete.
     pub(super) async fn fetch(&self, source: &Source<'_>) -> Result<(), Failure> {
@@ -217,8 +218,8 @@ async fn pump(
 }
 
 /// Sends an image to another host. The receiver chooses the layers if `by_layer` is set.
-pub(in crate::agent) async fn serve<E: Engine>(
-    engine: &E,
+pub(crate) async fn serve(
+    engine: &dyn Engine,
     (reference, by_layer): (&str, bool),
     mut to: impl AsyncWrite + Unpin,
     from: impl AsyncRead + Unpin,
@@ -239,8 +240,8 @@ pub(in crate::agent) async fn serve<E: Engine>(
 }
 
 /// Lists the layers and returns an archive of those that the receiver requests.
-async fn offer<E: Engine>(
-    engine: &E,
+async fn offer(
+    engine: &dyn Engine,
     reference: &str,
     to: &mut (impl AsyncWrite + Unpin),
     mut from: impl AsyncRead + Unpin,

@@ -14,11 +14,10 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::process::Command;
 
 use super::DesiredConfig;
-use crate::ingress::control::{Control, ControlCommand, ControlResponse};
-use crate::ingress::program;
-use crate::ingress::report::Report;
-use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
-use crate::network;
+use muster_ingress::control::{Control, ControlCommand, ControlResponse};
+use muster_ingress::program;
+use muster_ingress::report::Report;
+use muster_model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 
 /// The unprivileged user `nobody`.
 const NOBODY: u32 = 65_534;
@@ -128,7 +127,7 @@ impl Process {
         }
         let orders = UnixListener::bind(path)?;
         fs::set_permissions(path, Permissions::from_mode(0o600))?;
-        let [program, subcommand] = network::INGRESS_COMMAND;
+        let [program, subcommand] = muster_network::INGRESS_COMMAND;
         let mut command = Command::new("/proc/self/exe");
         command
             .arg0(program)
@@ -224,7 +223,7 @@ pub(super) fn control_socket(folder: &Path) -> PathBuf {
 /// Opens the sockets for HTTP and HTTPS.
 fn sockets() -> Result<Vec<OwnedFd>, String> {
     let open = |port: u16| {
-        socket(port).map_err(|error| match network::ports_taken(&[web_port(port)]).pop() {
+        socket(port).map_err(|error| match muster_network::ports_taken(&[web_port(port)]).pop() {
             Some((_, holder)) => format!("port {port} is in use by {holder}"),
             None => format!("port {port} cannot be opened: {error}"),
         })
@@ -233,13 +232,13 @@ fn sockets() -> Result<Vec<OwnedFd>, String> {
 }
 
 /// Returns a port of the ingress, on all addresses of this host.
-pub(in crate::agent) fn web_port(port: u16) -> PublishedPort {
+pub(crate) fn web_port(port: u16) -> PublishedPort {
     let (protocol, mode) = (Protocol::Tcp, PortMode::Host);
     PublishedPort { host_ip: None, published: port, target: port, protocol, mode }
 }
 
 /// Opens a port on all addresses of both families, or of one if the host lacks the other.
-pub(in crate::agent) fn socket(port: u16) -> io::Result<OwnedFd> {
+pub(crate) fn socket(port: u16) -> io::Result<OwnedFd> {
     let bind = |family, address: SocketAddr| {
         let flags = SocketFlags::CLOEXEC;
         let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;

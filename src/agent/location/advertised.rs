@@ -7,11 +7,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-use crate::agent::cluster::Cluster;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::model::NetworkIntent;
-use crate::swarm::Route;
+use crate::cluster::Cluster;
+use muster_api::ApiError;
+use muster_model::NetworkIntent;
+use muster_swarm::Route;
 
 /// Interval between lookups. Names of other hosts are only looked up while there is no direct path to them.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
@@ -24,11 +23,11 @@ const RESOLVED_MAX: usize = 4;
 
 /// The validated `--advertise` values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::agent) struct Advertised {
+pub(crate) struct Advertised {
     /// The current address of the first entry.
-    pub(in crate::agent) main: Option<SocketAddr>,
+    pub(crate) main: Option<SocketAddr>,
     /// All entries, each with a port.
-    pub(in crate::agent) all: Vec<String>,
+    pub(crate) all: Vec<String>,
 }
 
 /// Checks the entries of a request. Those without a port get `port`.
@@ -36,7 +35,7 @@ pub(in crate::agent) struct Advertised {
 /// # Errors
 ///
 /// If an entry is invalid, or a name cannot be resolved.
-pub(in crate::agent) async fn check(
+pub(crate) async fn check(
     first: Option<SocketAddr>,
     more: &[String],
     port: u16,
@@ -99,8 +98,8 @@ async fn resolve(entry: &str) -> Vec<SocketAddr> {
 }
 
 /// Follows the names of this host and of the others until the agent stops.
-pub(super) async fn follow<E: Engine>(
-    cluster: Arc<Cluster<E>>,
+pub(super) async fn follow(
+    cluster: Arc<Cluster>,
     mut intents: watch::Receiver<Option<NetworkIntent>>,
 ) {
     let entries = &cluster.settings.advertised;

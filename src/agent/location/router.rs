@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::address_towards;
-use crate::agent::cluster::Cluster;
-use crate::docker::Engine;
-use crate::network::{self, PortMapping};
-use crate::swarm::{Path, Route};
+use crate::cluster::Cluster;
+use muster_network::PortMapping;
+use muster_swarm::{Path, Route};
 
 /// Interval between checks. A path has to be relayed at two checks in a row, since hole punching usually succeeds.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -16,7 +15,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
 
 /// Runs until the agent stops.
-pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr) {
+pub(super) async fn run(cluster: Arc<Cluster>, listen: SocketAddr) {
     let (mut was_needed, mut backoff) = (false, BACKOFF_RANGE.0);
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -26,7 +25,7 @@ pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr)
         if !(std::mem::replace(&mut was_needed, is_needed) && is_needed) {
             continue;
         }
-        let Ok(Some(router)) = network::default_router().await else { continue };
+        let Ok(Some(router)) = muster_network::default_router().await else { continue };
         let Some(local) = address_towards(listen, router.into()) else { continue };
         match PortMapping::request(router, local).await {
             Ok(mapping) => {
@@ -46,7 +45,7 @@ pub(super) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, listen: SocketAddr)
 }
 
 /// Announces a mapping and renews it, until that fails or this host moves.
-async fn maintain_mapping<E: Engine>(cluster: &Cluster<E>, mut mapping: PortMapping) {
+async fn maintain_mapping(cluster: &Cluster, mut mapping: PortMapping) {
     let mut addresses = cluster.addresses.subscribe();
     let place = addresses.borrow().default;
     loop {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::json;
 
-use crate::api::LogLine;
-use crate::docker::leading_time;
+use muster_api::LogLine;
+use muster_docker::leading_time;
 
 /// Priorities of syslog: the facility `daemon`, with the severities `info` and `err`, as Docker's own driver sends them.
 const INFO: u8 = 3 * 8 + 6;
@@ -80,7 +80,7 @@ pub(super) fn loki(entries: &[Entry]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ReplicaId;
+    use muster_model::ReplicaId;
 
     fn entry(stderr: bool, text: &str) -> Entry {
         let line = LogLine {

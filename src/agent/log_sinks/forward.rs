@@ -15,13 +15,12 @@ use tokio_util::sync::CancellationToken;
 use super::cursors::Cursors;
 use super::formats::Entry;
 use super::sink::{Sink, Target};
-use crate::agent::cluster::Cluster;
-use crate::agent::logs;
-use crate::agent::outbound::SendError;
-use crate::agent::stored::managed::read_all;
-use crate::api::{LogLine, LogsQuery, Previous};
-use crate::docker::Engine;
-use crate::model::{LogSink, StoredKind, StoredName};
+use crate::cluster::Cluster;
+use crate::logs;
+use crate::outbound::SendError;
+use crate::stored::managed::read_all;
+use muster_api::{LogLine, LogsQuery, Previous};
+use muster_model::{LogSink, StoredKind, StoredName};
 
 /// Polling interval for changes to sinks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,7 +36,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs one forwarder for each sink, until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>, data_dir: PathBuf) {
+pub(crate) async fn run(cluster: Arc<Cluster>, data_dir: PathBuf) {
     let mut running: BTreeMap<String, ForwarderTask> = BTreeMap::new();
     while let Ok(sinks) =
         cluster.core.query(|core| read_all::<LogSink>(core.state(), StoredKind::Sink)).await
@@ -82,8 +81,8 @@ struct ForwarderTask {
 }
 
 /// Forwards to one sink.
-struct Forwarder<E> {
-    cluster: Arc<Cluster<E>>,
+struct Forwarder {
+    cluster: Arc<Cluster>,
     name: StoredName,
     file: PathBuf,
     cursors: Cursors,
@@ -91,7 +90,7 @@ struct Forwarder<E> {
     saved: Cursors,
 }
 
-impl<E: Engine> Forwarder<E> {
+impl Forwarder {
     async fn run(mut self, sink: LogSink, stop: CancellationToken) {
         self.cursors = Cursors::load(&self.file).await;
         self.saved = self.cursors.clone();

@@ -11,8 +11,8 @@ use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use url::Url;
 
 use super::formats::{self, Entry};
-use crate::agent::outbound::{self, Endpoint, SendError};
-use crate::api::client::Duplex;
+use crate::outbound::{self, Endpoint, SendError};
+use muster_api::client::Duplex;
 
 /// Supported URL schemes, besides `file`.
 const SCHEMES: &[&str] = &["syslog+tcp", "syslog+tls", "syslog+udp", "loki+http", "loki+https"];

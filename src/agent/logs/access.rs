@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::container::POLL_INTERVAL;
-use crate::api::{AccessForm, LogLine, LogsQuery};
-use crate::ingress::access::Access;
-use crate::model::ReplicaId;
+use muster_api::{AccessForm, LogLine, LogsQuery};
+use muster_ingress::access::Access;
+use muster_model::ReplicaId;
 
 /// Time in the common log format.
 const TIME_FORMAT: &str = "%d/%b/%Y:%H:%M:%S %z";

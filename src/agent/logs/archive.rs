@@ -16,11 +16,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::container::{QUEUE_SIZE, Reader, short_id};
-use crate::api::{LogLine, LogsQuery, LogsReader};
-use crate::config::KeepLogs;
-use crate::docker::Engine;
-use crate::model::{Container, ReplicaId};
-use crate::supervisor::Supervisor;
+use muster_api::{LogLine, LogsQuery, LogsReader};
+use muster_docker::dynamic::Engine;
+use muster_model::{Container, ReplicaId};
+use muster_runtime::config::KeepLogs;
+use muster_runtime::supervisor::Supervisor;
 
 /// Folder in the agent's data directory.
 const FOLDER: &str = "logs";
@@ -42,7 +42,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The saved output on this host. Clones share it.
 #[derive(Debug, Clone)]
-pub(in crate::agent) struct Archive {
+pub(crate) struct Archive {
     folder: Arc<Path>,
     limits: KeepLogs,
     supervisor: Supervisor,
@@ -50,11 +50,11 @@ pub(in crate::agent) struct Archive {
 
 /// A part of a container's output.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::agent) struct Part {
+pub(crate) struct Part {
     /// When it was saved.
     saved: SystemTime,
     /// Short id of the container.
-    pub(in crate::agent) container: String,
+    pub(crate) container: String,
     number: u32,
     pub(super) replica: ReplicaId,
     size: u64,
@@ -95,11 +95,7 @@ impl Part {
 
 impl Archive {
     /// Opens the archive, and deletes old files from now on.
-    pub(in crate::agent) fn start(
-        data_dir: &Path,
-        limits: KeepLogs,
-        supervisor: &Supervisor,
-    ) -> Self {
+    pub(crate) fn start(data_dir: &Path, limits: KeepLogs, supervisor: &Supervisor) -> Self {
         let folder = data_dir.join(FOLDER).into();
         let archive = Self { folder, limits, supervisor: supervisor.clone() };
         supervisor.keep_running_with("old logs", &archive, |archive| async move {
@@ -112,13 +108,13 @@ impl Archive {
     }
 
     /// Returns all parts, oldest first.
-    pub(in crate::agent) async fn parts(&self) -> Vec<Part> {
+    pub(crate) async fn parts(&self) -> Vec<Part> {
         self.blocking(Self::list).await.unwrap_or_default()
     }
 
     /// Saves the output of a stopped container. Returns when the container may be removed. Errors are only logged, so
     /// that a full disk does not prevent that.
-    pub(in crate::agent) async fn save<E: Engine>(&self, engine: Arc<E>, container: Container) {
+    pub(crate) async fn save(&self, engine: Arc<dyn Engine>, container: Container) {
         if self.limits.size == 0 || self.limits.age.is_zero() {
             return;
         }
@@ -229,7 +225,7 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::docker::fake::{Behaviour, FakeEngine, FakeImage, web};
+    use muster_docker::fake::{Behaviour, FakeEngine, FakeImage, web};
 
     #[test]
     fn each_service_keeps_its_newest_output_within_the_limits() {

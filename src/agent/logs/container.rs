@@ -7,12 +7,13 @@ use bytes::BytesMut;
 use futures_util::StreamExt;
 use tokio::sync::mpsc;
 
-use crate::api::{LogLine, LogsReader};
-use crate::docker::{Engine, EngineError, LogOptions};
-use crate::model::{Container, ContainerState};
+use muster_api::{LogLine, LogsReader};
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, LogOptions};
+use muster_model::{Container, ContainerState};
 
 /// Capacity of the channel to the reader. A slow reader slows down the containers' log streams.
-pub(in crate::agent) const QUEUE_SIZE: usize = 256;
+pub(crate) const QUEUE_SIZE: usize = 256;
 /// Polling interval for new and restarted containers while following.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum length of a line; longer ones are split.
@@ -21,8 +22,8 @@ const LINE_MAX: usize = 64 * 1024;
 const SHORT_ID_LENGTH: usize = 12;
 
 /// The log of one container.
-pub(super) struct Reader<E> {
-    pub(super) engine: Arc<E>,
+pub(super) struct Reader {
+    pub(super) engine: Arc<dyn Engine>,
     pub(super) container: Container,
     /// Name of the host.
     pub(super) host: String,
@@ -49,7 +50,7 @@ struct PartialLine {
     bytes: BytesMut,
 }
 
-impl<E: Engine> Reader<E> {
+impl Reader {
     /// Reads until the reader disconnects, or to the end of the log unless it is followed. `now` returns the last
     /// known state of the container, or `None` if it was removed.
     pub(super) async fn run(mut self, now: impl Fn(&str) -> Option<Container>) {
@@ -178,8 +179,8 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::api::LogsQuery;
-    use crate::docker::fake::{Behaviour, FakeEngine, FakeHost, FakeImage, web};
+    use muster_api::LogsQuery;
+    use muster_docker::fake::{Behaviour, FakeEngine, FakeHost, FakeImage, web};
 
     #[track_caller]
     fn check(pieces: &[&str], lines: &[&str], rest: &str) {
@@ -259,7 +260,7 @@ mod tests {
     async fn follow_continues_after_container_restart() {
         let mut log = Fixture::new(follow(), 0, &[(5, "one"), (5, "one"), (5, "two")]).await;
         assert_eq!([log.next().await, log.next().await, log.next().await], ["one", "one", "two"]);
-        log.engine.stop(&log.id).await.unwrap();
+        log.engine.stop_within(&log.id, None).await.unwrap();
         tokio::time::sleep(POLL_INTERVAL * 4).await;
         log.engine.start(&log.id).await.unwrap();
         for text in ["two", "three"] {

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use tokio::sync::mpsc;
 
 use super::archive::Part;
-use crate::api::{LogLine, LogsQuery};
-use crate::docker::leading_time;
+use muster_api::{LogLine, LogsQuery};
+use muster_docker::leading_time;
 
 /// Sends the requested lines of `parts`, one container after the other. Stops when the reader disconnects.
 pub(super) async fn read(

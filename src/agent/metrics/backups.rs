@@ -1,7 +1,7 @@
 //! Metrics of volume backups.
 
 use super::text::{Kind, TextEncoder};
-use crate::api::HostBackupsView;
+use muster_api::HostBackupsView;
 
 pub(super) fn write_backups(text: &mut TextEncoder, hosts: &[HostBackupsView]) {
     let all = || hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::text::{Kind, TextEncoder};
-use crate::overlay::PeerState;
+use muster_network::overlay::PeerState;
 
 pub(super) fn write_resolver(text: &mut TextEncoder, counts: &muster_dns::Counts) {
     let help = "Valid DNS queries received by this host's resolver.";

@@ -1,7 +1,7 @@
 //! Metrics of requests to web addresses on this host.
 
 use super::text::{Kind, TextEncoder};
-use crate::ingress::report::{BOUNDS_MS, Report, SiteReport};
+use muster_ingress::report::{BOUNDS_MS, Report, SiteReport};
 
 pub(super) fn write_requests(text: &mut TextEncoder, report: &Report) {
     let help = "Open connections of clients to web addresses on this host.";

@@ -1,8 +1,8 @@
 //! Metrics of autoscaled services.
 
 use super::text::{Kind, TextEncoder};
-use crate::api::{ScalingView, ServiceView};
-use crate::model::AppName;
+use muster_api::{ScalingView, ServiceView};
+use muster_model::AppName;
 
 /// Name, help and value.
 type Gauge = (&'static str, &'static str, fn(&ScalingView) -> u32);

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::*;
-use crate::api::fake::samples;
-use crate::api::{ServiceConnections, VolumeBackupView};
-use crate::model::{HostId, Usage};
-use crate::overlay;
+use muster_api::fake::samples;
+use muster_api::{ServiceConnections, VolumeBackupView};
+use muster_model::{HostId, Usage};
+use muster_network::overlay;
 
 /// Names that have to be escaped.
 const HOST: &str = "pi \"4\"";
@@ -133,9 +133,9 @@ fn strict_parser_accepts_all_metrics() {
 fn metrics_of_all_releases_keep_their_types_and_labels() {
     let mut facts = facts();
     let services = &mut facts.member.as_mut().unwrap().seen.services;
-    let scaling = crate::api::ScalingView { min: 1, max: 3, hold: None, last: None };
+    let scaling = muster_api::ScalingView { min: 1, max: 3, hold: None, last: None };
     services[0].1[0].scaling = Some(scaling);
-    let site = crate::ingress::report::SiteReport {
+    let site = muster_ingress::report::SiteReport {
         app: APP.into(),
         service: "web".into(),
         statuses: <_>::default(),

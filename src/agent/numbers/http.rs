@@ -9,8 +9,8 @@ use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-use crate::model::HttpUrl;
-use crate::telemetry::chain;
+use muster_model::HttpUrl;
+use muster_runtime::telemetry::chain;
 
 /// Maximum size of a page in bytes. Metrics of a busy server take several hundred kilobytes.
 const PAGE_MAX: usize = 4 << 20;

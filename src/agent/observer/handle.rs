@@ -29,33 +29,33 @@ pub(super) struct Request {
 
 /// Requests observations of the engine.
 #[derive(Debug, Clone)]
-pub(in crate::agent) struct ObserverHandle {
+pub(crate) struct ObserverHandle {
     requests: mpsc::Sender<Request>,
 }
 
 impl ObserverHandle {
     /// Returns once the core has received the engine's current state, including images.
-    pub(in crate::agent) async fn refresh(&self) {
+    pub(crate) async fn refresh(&self) {
         self.request(RefreshScope::Images).await;
     }
 
     /// Returns once the core has received the current containers, networks and volumes.
-    pub(in crate::agent) async fn observe(&self) {
+    pub(crate) async fn observe(&self) {
         self.request(RefreshScope::Usual).await;
     }
 
     /// Returns once the core has received the current facts about this host.
-    pub(in crate::agent) async fn observe_host(&self) {
+    pub(crate) async fn observe_host(&self) {
         self.request(RefreshScope::Host).await;
     }
 
     /// Like [`Self::refresh`], after the engine's disk ran out of space: the core learns that it is full.
-    pub(in crate::agent) async fn report_disk_full(&self) {
+    pub(crate) async fn report_disk_full(&self) {
         self.request(RefreshScope::Room).await;
     }
 
     /// Returns once the core knows that this machine is shutting down.
-    pub(in crate::agent) async fn announce_shutdown(&self) {
+    pub(crate) async fn announce_shutdown(&self) {
         self.request(RefreshScope::Shutdown).await;
     }
 
@@ -70,10 +70,10 @@ impl ObserverHandle {
 
 /// Receives requests of an [`ObserverHandle`] before the observer's task is started.
 #[derive(Debug)]
-pub(in crate::agent) struct Requests(pub(super) mpsc::Receiver<Request>);
+pub(crate) struct Requests(pub(super) mpsc::Receiver<Request>);
 
 /// Returns a handle and its receiver.
-pub(in crate::agent) fn channel() -> (ObserverHandle, Requests) {
+pub(crate) fn channel() -> (ObserverHandle, Requests) {
     let (requests, inbox) = mpsc::channel(QUEUE_SIZE);
     (ObserverHandle { requests }, Requests(inbox))
 }

@@ -2,24 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use crate::agent::adoption::Adoptions;
-use crate::agent::core_handle::CoreHandle;
-use crate::agent::ingress::web_port;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
-use crate::network;
+use crate::adoption::Adoptions;
+use crate::core_handle::CoreHandle;
+use crate::ingress::web_port;
+use muster_logic::core::Core;
+use muster_model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 
 /// Returns the ports for host mode and the ingress that other programs use. Ignores containers that muster replaces.
-pub(super) async fn in_use<E: Engine>(
-    core: &CoreHandle,
-    adoptions: &Adoptions<E>,
-) -> BTreeSet<(u16, Protocol)> {
+pub(super) async fn in_use(core: &CoreHandle, adoptions: &Adoptions) -> BTreeSet<(u16, Protocol)> {
     // The core only stops with the agent.
     let Ok(mut wanted) = core.query(host_ports).await else { return BTreeSet::new() };
     // Even without web addresses: the first plan of an app depends on whether there is a reverse proxy.
     wanted.extend(WEB_PORTS.map(web_port));
-    let looked = tokio::task::spawn_blocking(move || network::conflicting_ports(&wanted)).await;
+    let looked =
+        tokio::task::spawn_blocking(move || muster_network::conflicting_ports(&wanted)).await;
     let mut taken = looked.unwrap_or_default();
     taken.retain(|port| !adoptions.publishes(*port));
     taken

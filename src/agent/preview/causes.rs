@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::agent::history::differences;
-use crate::api::Difference;
-use crate::logic::state::State;
-use crate::model::{Assignment, RevisionId, SealedRevision};
+use crate::history::differences;
+use muster_api::Difference;
+use muster_logic::state::State;
+use muster_model::{Assignment, RevisionId, SealedRevision};
 
 /// Maximum number of settings that are named for each replica.
 const NAMED_MAX: usize = 3;

@@ -1,9 +1,9 @@
 //! Builds the revision for a submit. Pure.
 
-use crate::agent::views::too_old;
-use crate::api::{ApiError, ErrorKind, RolloutDecision};
-use crate::logic::state::State;
-use crate::model::{
+use crate::views::too_old;
+use muster_api::{ApiError, ErrorKind, RolloutDecision};
+use muster_logic::state::State;
+use muster_model::{
     AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
     ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
     SealedRevision, ServiceName, Stage, WallSeconds,

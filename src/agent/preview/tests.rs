@@ -1,9 +1,9 @@
 //! Previews of changes, and the effect of further changes on rollouts.
 
 use super::*;
-use crate::api::{ErrorKind, RolloutDecision};
-use crate::logic::testing::{Cluster, app, deployment, host, revision};
-use crate::model::{
+use muster_api::{ErrorKind, RolloutDecision};
+use muster_logic::testing::{Cluster, app, deployment, host, revision};
+use muster_model::{
     Condition, ContainerAction, ContainerRequest, Dependency, Deployment, FailureAction, FileSpec,
     Health, Held, Hold, HostId, ManualReplicas, Phase, RolloutOrder, Stage, UpdatePolicy,
 };
@@ -189,7 +189,7 @@ fn decision_requires_a_rollout_and_survives_unrelated_changes() {
 
 #[test]
 fn manual_scale_is_numbered_and_survives_an_update() {
-    use crate::model::{Autoscale, ScaleBehavior};
+    use muster_model::{Autoscale, ScaleBehavior};
     let (mut cluster, me) = (Cluster::new(1), host(1));
     let plain = plain(&me);
     let with = |image: &str, asked: Option<(u32, u32)>| {
@@ -304,7 +304,7 @@ fn replicas_that_only_get_new_secrets_are_reloaded() {
 
 #[test]
 fn finished_run_is_kept_while_its_job_exists() {
-    use crate::model::{Job, Life, RestartPolicy, RunAction, RunRequest, Variant};
+    use muster_model::{Job, Life, RestartPolicy, RunAction, RunRequest, Variant};
     let with = |image: &str, manual: bool| {
         let mut deployment = deployment(image, 1);
         (deployment.restart, deployment.life) = (RestartPolicy::Never, Life::OneShot);

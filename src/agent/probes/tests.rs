@@ -9,9 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::docker::Engine;
-use crate::docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
-use crate::logic::health::ProbeId;
+use muster_docker::Engine;
+use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage, web};
+use muster_logic::health::ProbeId;
 
 /// Sends these bytes on every connection, or nothing if there are none.
 async fn server(answer: &'static [u8]) -> u16 {

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use super::error_message;
 use super::http::{GetRequest, final_status};
-use crate::ingress::anybody;
+use muster_ingress::anybody;
 
 /// Read buffer size: enough for a certificate or the head of a response.
 const BUFFER_SIZE: usize = 4096;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::entries::entries;
 use super::loopback::{fixed_address, is_host_only};
-use crate::logic::state::State;
-use crate::model::{
+use muster_logic::state::State;
+use muster_model::{
     AppName, Deployment, HttpUrl, Intent, PathMatch, ProbeAction, ProjectEntry, PublishedPort,
     Revision, Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,
 };

@@ -8,16 +8,16 @@ use super::entries::roles_of;
 use super::escapes;
 use super::limits::current;
 use super::locks::{self, Locks};
-use crate::agent::cluster::Cluster;
-use crate::api::{ApiError, Principal, Refusal, forbidden};
-use crate::docker::{BuildImage, BuildKitOptions};
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{AppName, Intent, ProjectRole, Revision, RevisionId, ServiceName, Variant};
+use crate::cluster::Cluster;
+use muster_api::{ApiError, Principal, Refusal, forbidden};
+use muster_docker::{BuildImage, BuildKitOptions};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{AppName, Intent, ProjectRole, Revision, RevisionId, ServiceName, Variant};
 
-impl<E> Cluster<E> {
+impl Cluster {
     /// Calls `check` with the member's name. Does nothing for other clients.
-    pub(in crate::agent) async fn confine(
+    pub(crate) async fn confine(
         &self,
         asker: &Principal,
         check: impl FnOnce(&State, &str) -> Result<(), ApiError> + Send + 'static,
@@ -28,7 +28,7 @@ impl<E> Cluster<E> {
 }
 
 /// Returns why a member may not replace the revision `from` with `asked`.
-pub(in crate::agent) fn violations(
+pub(crate) fn violations(
     state: &State,
     asked: &Revision,
     from: Option<&RevisionId>,
@@ -96,7 +96,7 @@ fn locked(service: &ServiceName, what: &str) -> ApiError {
 /// # Errors
 ///
 /// If one of them may be locked, also in a revision that is still being replaced.
-pub(in crate::agent) fn check_console(
+pub(crate) fn check_console(
     state: &State,
     app: &AppName,
     name: &ServiceName,
@@ -119,7 +119,7 @@ pub(in crate::agent) fn check_console(
 /// # Errors
 ///
 /// If it changes a locked service or job, or its options reach outside of the project.
-pub(in crate::agent) fn check_run(
+pub(crate) fn check_run(
     state: &State,
     app: &AppName,
     of: &ServiceName,
@@ -156,11 +156,7 @@ fn new_registry(state: &State, app: &AppName, image: &str) -> Option<Claim> {
 /// # Errors
 ///
 /// If its name is outside of the project.
-pub(in crate::agent) fn check_volume(
-    state: &State,
-    app: &AppName,
-    name: &str,
-) -> Result<(), ApiError> {
+pub(crate) fn check_volume(state: &State, app: &AppName, name: &str) -> Result<(), ApiError> {
     if is_valid_name(name) && Neighbors::of(state, app).owns_volume(name) {
         return Ok(());
     }
@@ -189,11 +185,7 @@ fn may_replace(
 /// # Errors
 ///
 /// If that would change what another project or a locked service deploys next.
-pub(in crate::agent) fn check_pull(
-    state: &State,
-    member: &str,
-    reference: &str,
-) -> Result<(), ApiError> {
+pub(crate) fn check_pull(state: &State, member: &str, reference: &str) -> Result<(), ApiError> {
     let is_granted = |app: &AppName| new_registry(state, app, reference).is_none();
     if let Some(Claim { what, hint, .. }) = registry_claim(reference)
         && !roles_of(state, member).keys().any(is_granted)
@@ -215,11 +207,7 @@ pub(in crate::agent) fn check_pull(
 /// # Errors
 ///
 /// If it would replace an image of others, or has options that reach the host or use the cluster's logins to push.
-pub(in crate::agent) fn check_build(
-    state: &State,
-    member: &str,
-    build: &BuildImage,
-) -> Result<(), ApiError> {
+pub(crate) fn check_build(state: &State, member: &str, build: &BuildImage) -> Result<(), ApiError> {
     let BuildKitOptions {
         remote,
         contexts,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::agent::stored::managed::read_all;
-use crate::logic::state::State;
-use crate::model::{AppName, ProjectEntry, ProjectRole, StoredKind};
+use crate::stored::managed::read_all;
+use muster_logic::state::State;
+use muster_model::{AppName, ProjectEntry, ProjectRole, StoredKind};
 
 /// Start of the names of confined Git sources. The names of people have no colon.
 const SOURCE_PREFIX: &str = "git:";
@@ -15,7 +15,7 @@ pub(super) fn entries(state: &State) -> impl Iterator<Item = ProjectEntry> + use
 }
 
 /// Returns the name under which the confined Git source of an app deploys it.
-pub(in crate::agent) fn source_name(app: &AppName) -> String {
+pub(crate) fn source_name(app: &AppName) -> String {
     format!("{SOURCE_PREFIX}{app}")
 }
 

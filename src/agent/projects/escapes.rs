@@ -2,7 +2,7 @@
 //!
 //! The settings of a container are destructured, so that a new one has to be reviewed here before the code compiles.
 
-use crate::model::{
+use muster_model::{
     ContainerSpec, Deployment, Extras, FileSpec, Hook, Mount, MountSource, Revision, Tuning,
     clean_path, leaves_volume,
 };

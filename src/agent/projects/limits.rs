@@ -1,27 +1,26 @@
 //! Refuses revisions and runs that would exceed the limits of their project, and explains why. The rules are in
-//! [`crate::logic::quota`].
+//! [`muster_logic::quota`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{Advice, ApiError, ProjectView, Refusal};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::quota::{self, Cost, Excess, Quota};
-use crate::logic::state::State;
-use crate::logic::targets::run_ports;
-use crate::logic::view::ClusterView;
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{Advice, ApiError, ProjectView, Refusal};
+use muster_logic::core::Core;
+use muster_logic::quota::{self, Cost, Excess, Quota};
+use muster_logic::state::State;
+use muster_logic::targets::run_ports;
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Extras, Intent, ProjectAmounts, ProjectResource, PublishedPort, Revision, ServiceName,
     Size,
 };
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the limits that a revision would exceed.
-    pub(in crate::agent) async fn exceeded_limits(
+    pub(crate) async fn exceeded_limits(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let app = revision.app.clone();
@@ -101,7 +100,7 @@ fn violations(view: &ClusterView<'_>, asked: &Revision) -> Vec<Refusal> {
 /// # Errors
 ///
 /// If it would exceed the limit.
-pub(in crate::agent) fn check_run(
+pub(crate) fn check_run(
     state: &State,
     revision: &Revision,
     extras: &Extras,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::claims::{Claim, has_image, may_equal, requested_urls, route_share};
 use super::escapes;
-use crate::model::{
+use muster_model::{
     Deployment, Job, Mount, MountSource, Placement, Replicas, Revision, ScaleMetric, ServiceName,
     host_matches,
 };

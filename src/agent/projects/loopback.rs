@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use url::Host;
 
 /// Returns true for the loopback, and for link-local addresses such as that of a cloud's metadata service.
-pub(in crate::agent) fn is_host_only(address: IpAddr) -> bool {
+pub(crate) fn is_host_only(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(v4) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
         IpAddr::V6(v6) => v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local(),

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::entries::entries;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{ApiError, Volumes};
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::quota::Quota;
-use crate::logic::state::State;
-use crate::model::{AppName, ProjectEntry};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{ApiError, Volumes};
+use muster_logic::core::Core;
+use muster_logic::quota::Quota;
+use muster_logic::state::State;
+use muster_model::{AppName, ProjectEntry};
 
 /// Interval between measurements. Docker reads the size of every file in every volume.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Measures until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(MEASURE_INTERVAL).await;
         // One measurement covers all projects, so one host is enough.
@@ -43,11 +42,11 @@ fn limited(state: &State) -> BTreeSet<AppName> {
     limited.collect()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the size of each project's volumes in bytes, on the hosts that respond.
     pub(super) async fn measure_volumes(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
     ) -> Result<BTreeMap<AppName, u64>, ApiError> {
         let mut sizes: BTreeMap<AppName, u64> = BTreeMap::new();
         for view in self.volumes().await?.hosts.into_iter().flat_map(|host| host.volumes) {
@@ -70,7 +69,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Updates the stored sizes. If that fails, the last ones apply.
-    pub(super) async fn measure_volumes_or_warn(&self, cluster: &Cluster<E>) {
+    pub(super) async fn measure_volumes_or_warn(&self, cluster: &Cluster) {
         if let Err(error) = self.measure_volumes(cluster).await {
             tracing::warn!(%error, "cannot measure the volumes of projects");
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::agent::programs::ProgramOutput;
-use crate::logic::host_autoscaler::{ProviderRequest, Reply, Verb};
-use crate::model::{Capacity, PROVIDER_LABEL};
+use crate::programs::ProgramOutput;
+use muster_logic::host_autoscaler::{ProviderRequest, Reply, Verb};
+use muster_model::{Capacity, PROVIDER_LABEL};
 
 /// The protocol version.
 const VERSION: u32 = 1;
@@ -154,7 +154,7 @@ fn last_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{HostNeed, RevisionId, ServiceNeed};
+    use muster_model::{HostNeed, RevisionId, ServiceNeed};
 
     fn ask(verb: Verb) -> ProviderRequest {
         ProviderRequest {

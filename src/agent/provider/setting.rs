@@ -1,20 +1,19 @@
 //! Changes and shows the provider's settings.
 
-use crate::agent::audit::AuditChange;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::programs::check_executable;
-use crate::api::{
+use crate::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::programs::check_executable;
+use muster_api::{
     ApiError, Machines, Principal, ProviderChange, ProviderDecisionView, ProviderStepView,
     ProviderView,
 };
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::host_autoscaler::decider;
-use crate::model::{Fleet, FleetStep, Provider};
+use muster_logic::core::{Core, Event};
+use muster_logic::host_autoscaler::decider;
+use muster_model::{Fleet, FleetStep, Provider};
 
 #[async_trait::async_trait]
-impl<E: Engine> Machines for Agent<E> {
+impl Machines for Agent {
     async fn provider(&self) -> Result<ProviderView, ApiError> {
         self.cluster()?.core.query(view).await
     }
@@ -37,11 +36,11 @@ impl<E: Engine> Machines for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Writes the settings to the disk of this host and another one.
     async fn store_provider(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         change: ProviderChange,
     ) -> Result<ProviderView, ApiError> {
         let provider = cluster.core.query(move |core| next_provider(core, &change)).await??;

@@ -1,10 +1,10 @@
 //! What a host measures for autoscaling rules, and from where it gets metrics.
 
 use super::*;
-use crate::logic::core::{Effect, Now, Start};
-use crate::logic::operation::Observation;
-use crate::logic::testing::{app, deployment, facts, host, revision};
-use crate::model::{
+use muster_logic::core::{Effect, Now, Start};
+use muster_logic::operation::Observation;
+use muster_logic::testing::{app, deployment, facts, host, revision};
+use muster_model::{
     Aggregate, Autoscale, Container, Health, ScaleBehavior, ScaleRule, ScaleTarget, SealedRevision,
     WallSeconds,
 };
@@ -70,7 +70,7 @@ fn core(rules: &[(ScaleMetric, ScaleTarget)], running: bool) -> Core {
             devices: Default::default(),
             step: None,
             farewell: None,
-            limits: crate::model::Limits::default(),
+            limits: muster_model::Limits::default(),
             exposes: None,
             health: Health::None,
             addresses: [("shop_default".to_owned(), [10, 208, 0, n].into())].into(),
@@ -149,8 +149,8 @@ fn local_replicas_are_measured_for_targeted_resources() {
 
 #[tokio::test(start_paused = true)]
 async fn exec_metric_yields_a_number_or_an_error() {
-    use crate::docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage};
-    use crate::docker::{CreateContainer, Engine};
+    use muster_docker::fake::{Behaviour, FakeEngine, FakeExec, FakeImage};
+    use muster_docker::CreateContainer;
     let engine = FakeEngine::default();
     let words = |text: &str| vec![text.to_owned()];
     let exec = |takes, code, output: &str| FakeExec {
@@ -175,7 +175,7 @@ async fn exec_metric_yields_a_number_or_an_error() {
         revision: String::new(),
         spec_hash: String::new(),
         cluster: String::new(),
-        spec: crate::model::ContainerSpec { image: "queue:1".to_owned(), ..Default::default() },
+        spec: muster_model::ContainerSpec { image: "queue:1".to_owned(), ..Default::default() },
         volumes: BTreeMap::new(),
         networks: Vec::new(),
         joins: None,

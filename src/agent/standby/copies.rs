@@ -4,9 +4,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::standby::SUFFIX;
-use crate::model::{StandbyCopy, VolumeSpec};
+use muster_docker::CreateVolume;
+use muster_docker::dynamic::Engine;
+use muster_logic::standby::SUFFIX;
+use muster_model::{StandbyCopy, VolumeSpec};
 
 /// Key of these volumes. No Compose file can have it.
 pub(super) const KEY: &str = "muster:standby";
@@ -14,7 +15,7 @@ pub(super) const KEY: &str = "muster:standby";
 const JOURNAL: &str = "muster-journal";
 
 /// Returns the name of a copy by that of its volume.
-pub(in crate::agent) fn name_of(volume: &str) -> Option<&str> {
+pub(crate) fn name_of(volume: &str) -> Option<&str> {
     volume.strip_suffix(SUFFIX)
 }
 
@@ -34,7 +35,7 @@ pub(super) struct CopyLocation {
 
 impl CopyLocation {
     /// Returns the place of a copy on this host, if there is one. A volume of the user with its name does not count.
-    pub(super) async fn find<E: Engine>(engine: &E, name: &str) -> Result<Option<Self>, String> {
+    pub(super) async fn find(engine: &dyn Engine, name: &str) -> Result<Option<Self>, String> {
         let all = engine.volumes().await.map_err(|error| error.sentence())?;
         if !all.iter().any(|one| one.name == volume_of(name) && one.key == KEY) {
             return Ok(None);
@@ -45,11 +46,7 @@ impl CopyLocation {
     }
 
     /// Creates the volume for a copy if it does not exist.
-    pub(super) async fn create<E: Engine>(
-        engine: &E,
-        app: &str,
-        name: &str,
-    ) -> Result<Self, String> {
+    pub(super) async fn create(engine: &dyn Engine, app: &str, name: &str) -> Result<Self, String> {
         let spec = VolumeSpec { name: volume_of(name), ..VolumeSpec::default() };
         let volume = CreateVolume { app: app.to_owned(), key: KEY.to_owned(), spec };
         engine.ensure_volume(&volume).await.map_err(|error| error.sentence())?;
@@ -71,5 +68,5 @@ impl CopyLocation {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
-    crate::agent::volumes::blocking(work).await.map_err(|error| error.to_string())
+    crate::volumes::blocking(work).await.map_err(|error| error.to_string())
 }

@@ -8,24 +8,24 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::RwLock;
 
 use super::copies::blocking;
-use crate::model::{Container, ContainerState};
-use crate::swarm::write_private;
+use muster_model::{Container, ContainerState};
+use muster_swarm::write_private;
 
 /// File with the names.
 const FILE: &str = "paused.json";
 
 /// Containers that are paused briefly.
 #[derive(Debug)]
-pub(in crate::agent) struct PausedContainers {
+pub(crate) struct PausedContainers {
     file: PathBuf,
     names: Mutex<BTreeSet<String>>,
     /// Only one host at a time copies volumes while services are paused, and holds this exclusively.
-    pub(in crate::agent) turn: RwLock<()>,
+    pub(crate) turn: RwLock<()>,
 }
 
 impl PausedContainers {
     /// Loads the containers that an earlier agent has paused.
-    pub(in crate::agent) fn load(folder: &Path) -> Arc<Self> {
+    pub(crate) fn load(folder: &Path) -> Arc<Self> {
         let file = folder.join(FILE);
         let names = std::fs::read(&file).ok().and_then(|text| {
             let names = serde_json::from_slice(&text);
@@ -57,7 +57,7 @@ impl PausedContainers {
     }
 
     /// Shows briefly paused containers as running.
-    pub(in crate::agent) fn hide(&self, containers: &mut [Container]) {
+    pub(crate) fn hide(&self, containers: &mut [Container]) {
         let names = self.names();
         let is_paused =
             |one: &&mut Container| one.state == ContainerState::Paused && names.contains(&one.name);

@@ -5,18 +5,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::age::format_age;
-use crate::agent::ask::RPC_TIMEOUT;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::hosts::unknown_host_hint;
-use crate::agent::rpc::{Request, Response};
-use crate::api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
-use crate::logic::view::ClusterView;
-use crate::logic::volumes::uses::other_user;
-use crate::model::{
+use crate::ask::RPC_TIMEOUT;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::hosts::unknown_host_hint;
+use crate::rpc::{Request, Response};
+use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
+use muster_logic::core::{Core, Event};
+use muster_logic::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::uses::other_user;
+use muster_model::{
     AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
 };
 
@@ -25,11 +24,11 @@ const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Lets a volume continue from its copy, or only returns what would be lost.
-    pub(in crate::agent) async fn handle_promote(
+    pub(crate) async fn handle_promote(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: PromoteVolume,
     ) -> Result<VolumePromoted, ApiError> {
         let (now, dry_run) = (cluster.core.now().wall, request.dry_run);
@@ -56,9 +55,9 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
-    pub(in crate::agent) async fn plan_promotion(
+    pub(crate) async fn plan_promotion(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
         volume: String,
         host: HostId,
@@ -159,7 +158,7 @@ fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a P
 }
 
 /// Returns what users should know about the copies of a revision when they submit it.
-pub(in crate::agent) fn advice(
+pub(crate) fn advice(
     view: &ClusterView<'_>,
     revision: &SealedRevision,
     now: WallSeconds,

@@ -16,15 +16,14 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::copies::{CopyLocation, KEY, blocking, name_of};
 use super::takeover::{self, remove_copy};
-use crate::agent::cluster::Cluster;
-use crate::agent::rpc::{PauseStatus, StreamHeader, encode};
-use crate::agent::volumes::aside::{Reason, set_aside, set_folder_aside};
-use crate::docker::Engine;
-use crate::doctor::space_of;
-use crate::logic::core::{Core, Event, StandbyEvent};
-use crate::logic::standby::work::{Former, Order, Work, work};
-use crate::model::{PullPolicy, StandbyCopy, WallSeconds};
-use crate::swarm::RecvStream;
+use crate::cluster::Cluster;
+use crate::rpc::{PauseStatus, StreamHeader, encode};
+use crate::volumes::aside::{Reason, set_aside, set_folder_aside};
+use muster_doctor::space_of;
+use muster_logic::core::{Core, Event, StandbyEvent};
+use muster_logic::standby::work::{Former, Order, Work, work};
+use muster_model::{PullPolicy, StandbyCopy, WallSeconds};
+use muster_swarm::RecvStream;
 
 /// How often this host checks what it has to do.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -41,7 +40,7 @@ const ATTEMPTS: usize = 3;
 type SharedJournal = Arc<Mutex<Journal>>;
 
 /// Runs until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
     // An earlier agent may have died while services were paused.
     cluster.resume().await;
     let mut look = tokio::time::interval(POLL_INTERVAL);
@@ -107,7 +106,7 @@ fn log(reason: &str) {
 }
 
 /// Updates a copy. Returns its name and when it is due again.
-async fn round<E: Engine>(cluster: Arc<Cluster<E>>, order: Order) -> (String, Instant) {
+async fn round(cluster: Arc<Cluster>, order: Order) -> (String, Instant) {
     let begun = Instant::now();
     let (updated, ()) = tokio::join!(cluster.update_copy(&order), cluster.fetch_images(&order));
     let pause = match updated {
@@ -120,7 +119,7 @@ async fn round<E: Engine>(cluster: Arc<Cluster<E>>, order: Order) -> (String, In
     (order.name, begun + pause)
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Fetches the images that a takeover needs. One that was built from the project may only be on the other host.
     async fn fetch_images(&self, order: &Order) {
         for image in &order.images {

@@ -9,11 +9,11 @@ use futures_util::future::try_join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use crate::agent::cluster::Cluster;
-use crate::agent::rpc::{PauseStatus, write_line};
-use crate::docker::{Engine, EngineError};
-use crate::logic::core::Event;
-use crate::swarm::{RecvStream, SendStream};
+use crate::cluster::Cluster;
+use crate::rpc::{PauseStatus, write_line};
+use muster_docker::EngineError;
+use muster_logic::core::Event;
+use muster_swarm::{RecvStream, SendStream};
 
 /// Maximum time for which services are paused. Clients and other members of a database wait longer for a response.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,8 +21,8 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pauses services until the other host closes its half of the stream.
-pub(in crate::agent) async fn serve<E: Engine>(
-    cluster: Arc<Cluster<E>>,
+pub(crate) async fn serve(
+    cluster: Arc<Cluster>,
     volumes: BTreeSet<String>,
     (mut to, mut from): (SendStream, RecvStream),
 ) {
@@ -44,7 +44,7 @@ pub(in crate::agent) async fn serve<E: Engine>(
     let _ = to.shutdown().await;
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Returns when the services were paused.
     async fn hold(
         &self,

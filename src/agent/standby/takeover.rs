@@ -4,23 +4,24 @@
 use std::path::Path;
 
 use super::copies::{CopyLocation, volume_of};
-use crate::agent::core_handle::CoreHandle;
-use crate::agent::observer::ObserverHandle;
-use crate::agent::volumes::aside::{Reason, set_aside};
-use crate::agent::volumes::{LOCK_TIMEOUT, Mover, find, rename};
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::core::{Event, StandbyEvent};
-use crate::logic::operation::{Failure, StandbyPromotion};
-use crate::model::AppName;
+use crate::core_handle::CoreHandle;
+use crate::observer::ObserverHandle;
+use crate::volumes::aside::{Reason, set_aside};
+use crate::volumes::{LOCK_TIMEOUT, Mover, find, rename};
+use muster_docker::CreateVolume;
+use muster_docker::dynamic::Engine;
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::operation::{Failure, StandbyPromotion};
+use muster_model::AppName;
 
 /// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
 ///
 /// # Errors
 ///
 /// If the copy is missing or incomplete, a container uses a volume with the same name, or the store cannot be written.
-pub(in crate::agent) async fn complete<E: Engine>(
-    engine: &E,
-    (mover, core, observer): (&Mover<E>, &CoreHandle, &ObserverHandle),
+pub(crate) async fn complete(
+    engine: &dyn Engine,
+    (mover, core, observer): (&Mover, &CoreHandle, &ObserverHandle),
     app: &AppName,
     one: &StandbyPromotion,
 ) -> Result<(), Failure> {
@@ -36,7 +37,7 @@ pub(in crate::agent) async fn complete<E: Engine>(
     remove_copy(engine, &one.copy).await
 }
 
-async fn execute<E: Engine>(engine: &E, app: &str, one: &StandbyPromotion) -> Result<(), Failure> {
+async fn execute(engine: &dyn Engine, app: &str, one: &StandbyPromotion) -> Result<(), Failure> {
     let place = CopyLocation::find(engine, &one.copy).await?;
     let lost = || format!("this host has lost its copy `{}`", volume_of(&one.copy));
     let place = place.ok_or_else(lost)?;
@@ -61,7 +62,7 @@ async fn execute<E: Engine>(engine: &E, app: &str, one: &StandbyPromotion) -> Re
 /// # Errors
 ///
 /// If a container uses it, or Docker does not respond.
-pub(super) async fn remove_copy<E: Engine>(engine: &E, name: &str) -> Result<(), Failure> {
+pub(super) async fn remove_copy(engine: &dyn Engine, name: &str) -> Result<(), Failure> {
     if CopyLocation::find(engine, name).await?.is_some() {
         engine.remove_volume(&volume_of(name)).await?;
     }

@@ -6,22 +6,21 @@ use data_encoding::BASE64;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::api::{ApiError, StoredChanged};
-use crate::docker::Engine;
-use crate::logic::core::{Core, Event};
-use crate::logic::state::State;
-use crate::model::{StoredChange, StoredInfo, StoredKind, StoredName};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{ApiError, StoredChanged};
+use muster_logic::core::{Core, Event};
+use muster_logic::state::State;
+use muster_model::{StoredChange, StoredInfo, StoredKind, StoredName};
 
 /// Decodes the content of an object. Returns `None` if it is from a newer version.
-pub(in crate::agent) fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
+pub(crate) fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
     let decoded = serde_json::from_slice(&BASE64.decode(text.as_bytes()).ok()?);
     decoded.inspect_err(|error| tracing::warn!(%error, "cannot read a stored object")).ok()
 }
 
 /// Returns all objects of a kind by name.
-pub(in crate::agent) fn read_all<T: DeserializeOwned>(
+pub(crate) fn read_all<T: DeserializeOwned>(
     state: &State,
     kind: StoredKind,
 ) -> BTreeMap<String, T> {
@@ -29,16 +28,16 @@ pub(in crate::agent) fn read_all<T: DeserializeOwned>(
     names.filter_map(|name| Some((name.name.clone(), decode(&state.stored_text(name)?)?))).collect()
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Writes an object to the disk of this host and another one, or removes it. Does nothing if `is_wanted` returns
     /// false.
     ///
     /// # Errors
     ///
     /// If it cannot be stored here; then nothing has changed.
-    pub(in crate::agent) async fn write_stored<T: Serialize>(
+    pub(crate) async fn write_stored<T: Serialize>(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         name: StoredName,
         content: Option<&T>,
         is_wanted: impl FnOnce(&State) -> bool + Send + 'static,

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::logic::testing::{deployment, host, revision};
-use crate::model::{Job, ServiceName};
+use muster_logic::testing::{deployment, host, revision};
+use muster_model::{Job, ServiceName};
 
 fn name(kind: StoredKind, name: &str) -> StoredName {
     StoredName { kind, name: name.to_owned() }
@@ -145,7 +145,7 @@ fn object_in_use_fails_the_whole_removal() {
         let removals = removals(state, UnstoreRequest { kind: StoredKind::Secret, names });
         removals.map(|changes| changes.len()).map_err(|error| error.message)
     };
-    let app = crate::logic::testing::app();
+    let app = muster_logic::testing::app();
     assert_eq!(
         remove(&state, &["free", "key"]),
         Err(format!("secret `key` is used by app `{app}`"))

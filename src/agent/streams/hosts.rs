@@ -9,14 +9,14 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::mpsc;
 
-use crate::agent::core_handle::CoreHandle;
-use crate::agent::rpc::{StreamHeader, encode};
-use crate::api::{ApiError, HostNote};
-use crate::logic::core::Core;
-use crate::model::{HostId, Liveness, Moment};
-use crate::supervisor::Supervisor;
-use crate::swarm::Transport;
-use crate::telemetry::chain;
+use crate::core_handle::CoreHandle;
+use crate::rpc::{StreamHeader, encode};
+use muster_api::{ApiError, HostNote};
+use muster_logic::core::Core;
+use muster_model::{HostId, Liveness, Moment};
+use muster_runtime::supervisor::Supervisor;
+use muster_runtime::telemetry::chain;
+use muster_swarm::Transport;
 
 /// Interval between checks for new hosts, and between attempts to reconnect.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,25 +2,23 @@
 
 use super::asking::query_all;
 use super::ports;
-use crate::agent::ask::RPC_TIMEOUT;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::docker::Engine;
-use crate::model::{HostId, PublishedPort};
-use crate::network;
+use crate::ask::RPC_TIMEOUT;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_model::{HostId, PublishedPort};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns those of `ports` whose address no live host has. Hosts that do not respond or do not support the request
     /// may have it.
     pub(super) async fn unknown_addresses(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         peers: &[HostId],
         ports: &[PublishedPort],
     ) -> Vec<PublishedPort> {
         let mut left = ports::addresses(ports);
-        let held = network::addresses_held(&left);
+        let held = muster_network::addresses_held(&left);
         left.retain(|address| !held.contains(address));
         if left.is_empty() {
             return Vec::new();

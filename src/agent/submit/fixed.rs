@@ -2,9 +2,9 @@
 
 use std::net::Ipv4Addr;
 
-use crate::api::Refusal;
-use crate::logic::core::Core;
-use crate::model::{Intent, NetworkName, Revision, ServiceName};
+use muster_api::Refusal;
+use muster_logic::core::Core;
+use muster_model::{Intent, NetworkName, Revision, ServiceName};
 
 /// A static address of a service on a network.
 type StaticAddress<'r> = (&'r ServiceName, &'r NetworkName, Ipv4Addr);

@@ -1,9 +1,9 @@
 //! Checks and describes changes in who serves web addresses: the ingress, or a reverse proxy of the user. Pure.
 
-use crate::api::{Advice, ApiError, Principal, forbidden};
-use crate::logic::proxies::{has_label_routes, is_from_labels, is_web_port, proxy_app};
-use crate::logic::view::ClusterView;
-use crate::model::{HANDOVER_COMMAND, Revision};
+use muster_api::{Advice, ApiError, Principal, forbidden};
+use muster_logic::proxies::{has_label_routes, is_from_labels, is_web_port, proxy_app};
+use muster_logic::view::ClusterView;
+use muster_model::{HANDOVER_COMMAND, Revision};
 
 /// Checks that somebody may hand sites over to the ingress.
 ///

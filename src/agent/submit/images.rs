@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::agent::ask::{RPC_TIMEOUT, live_members};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::{Agent, with_short_timeout};
-use crate::agent::logins::login;
-use crate::agent::preview::unseal;
-use crate::agent::rpc::{Request, Response};
-use crate::api::{ApiError, Refusal};
-use crate::docker::{Engine, EngineError};
-use crate::model::{
+use crate::ask::{RPC_TIMEOUT, live_members};
+use crate::cluster::Cluster;
+use crate::handle::{Agent, with_short_timeout};
+use crate::logins::login;
+use crate::preview::unseal;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, Refusal};
+use muster_docker::EngineError;
+use muster_model::{
     HostId, Intent, Liveness, PullPolicy, Revision, SealedRevision, normal_reference,
 };
 
@@ -21,7 +21,7 @@ use crate::model::{
 const CONCURRENCY: usize = 8;
 
 /// Returns why an image is not available from its registry, and a hint.
-pub(in crate::agent) fn not_in_registry(error: &EngineError) -> (String, String) {
+pub(crate) fn not_in_registry(error: &EngineError) -> (String, String) {
     match error {
         EngineError::Denied { registry, .. } => {
             let hint =
@@ -36,10 +36,10 @@ pub(in crate::agent) fn not_in_registry(error: &EngineError) -> (String, String)
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     pub(super) async fn image_refusals(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let images: BTreeMap<String, PullPolicy> = revision
@@ -66,7 +66,7 @@ impl<E: Engine> Agent<E> {
     /// Returns why an image is unavailable, as far as this host knows.
     async fn image_refusal(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         image: &str,
         policy: PullPolicy,
     ) -> Result<Option<Refusal>, ApiError> {
@@ -90,9 +90,9 @@ impl<E: Engine> Agent<E> {
 
     /// Returns the revision with the platforms of each image. Returns `None` if all live hosts have the same platform,
     /// as nothing has to be determined.
-    pub(in crate::agent) async fn with_platforms(
+    pub(crate) async fn with_platforms(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &SealedRevision,
     ) -> Result<Option<Revision>, ApiError> {
         let differ = cluster.core.query(|core| {
@@ -123,7 +123,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns the platforms of an image from its registry, or else of the hosts that have it; empty if unknown.
-    async fn platforms_of(&self, cluster: &Cluster<E>, image: &str) -> BTreeSet<String> {
+    async fn platforms_of(&self, cluster: &Cluster, image: &str) -> BTreeSet<String> {
         let login = login(&cluster.core, image).await;
         let registry = self.lookups.get_or_fetch(&*self.engine, image, login.as_ref());
         let registry = tokio::time::timeout(RPC_TIMEOUT, registry).await;
@@ -156,7 +156,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns true if another live host has received the image so recently that this one does not know it yet.
-    async fn is_on_peer(&self, cluster: &Cluster<E>, image: &str) -> Result<bool, ApiError> {
+    async fn is_on_peer(&self, cluster: &Cluster, image: &str) -> Result<bool, ApiError> {
         let request = Request::CheckImage(image.to_owned());
         let peers = cluster.core.query(live_members).await?;
         let others = peers.iter().filter(|peer| **peer != cluster.host);
@@ -166,15 +166,15 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Returns true if this host's engine has the image now.
-    pub(in crate::agent) async fn has_image(&self, reference: &str) -> bool {
+    pub(crate) async fn has_image(&self, reference: &str) -> bool {
         let image = with_short_timeout(self.engine.image(reference)).await;
         image.is_some_and(|image| image.is_ok_and(|image| image.is_some()))
     }
 
     /// Returns the names of the live hosts that have an image.
-    pub(in crate::agent) async fn hosts_with(
+    pub(crate) async fn hosts_with(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         reference: &str,
     ) -> Result<Vec<String>, ApiError> {
         // This host may just have received it.

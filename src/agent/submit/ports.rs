@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::api::Refusal;
-use crate::logic::core::Core;
-use crate::logic::targets::run_ports;
-use crate::logic::view::{ClusterView, HostView};
-use crate::model::{AppName, Liveness, Plan, Protocol, PublishedPort};
+use muster_api::Refusal;
+use muster_logic::core::Core;
+use muster_logic::targets::run_ports;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{AppName, Liveness, Plan, Protocol, PublishedPort};
 
 /// Returns the ports that need SCTP, with the live hosts that lack it. Older agents that do not report it count as
 /// supporting it.
@@ -71,8 +71,8 @@ pub(super) fn port_conflicts(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::Cluster;
-    use crate::model::PortMode;
+    use muster_logic::testing::Cluster;
+    use muster_model::PortMode;
 
     #[test]
     fn only_host_specific_addresses_must_exist() {
@@ -110,7 +110,7 @@ mod tests {
         let lacking = |cluster: &Cluster| cluster.look(|view| without_sctp(view, &wanted));
         let expected = "`name2`, `name3`".to_owned();
         assert_eq!(lacking(&cluster), [(port(Protocol::Sctp), expected)]);
-        cluster.liveness.insert(crate::logic::testing::host(3), Liveness::Dead);
+        cluster.liveness.insert(muster_logic::testing::host(3), Liveness::Dead);
         assert_eq!(lacking(&cluster)[0].1, "`name2`");
         cluster.change(2, |facts| facts.sctp = true);
         assert_eq!(lacking(&cluster), []);

@@ -6,25 +6,24 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::asking::query_all;
-use crate::agent::ask::{RPC_TIMEOUT, live_members};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::proxies::has_label_routes;
-use crate::model::{HANDOVER_COMMAND, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
+use crate::ask::{RPC_TIMEOUT, live_members};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::proxies::has_label_routes;
+use muster_model::{HANDOVER_COMMAND, HostFacts, HostId, Intent, Protocol, Revision, WEB_PORTS};
 
 /// Polling interval while the facts of a host are on their way.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// If a revision brings an app's first labels or hands them over, waits until this host knows which proxies are
     /// running. Skips hosts that do not respond or are too old.
     pub(super) async fn detect_proxies(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<(), ApiError> {
         if !runs_labels(revision) {
@@ -54,9 +53,9 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E> Cluster<E> {
+impl Cluster {
     /// Updates the facts of this host, and returns true if another program listens on a port of the ingress.
-    pub(in crate::agent) async fn has_proxy(&self) -> bool {
+    pub(crate) async fn has_proxy(&self) -> bool {
         self.observer.observe_host().await;
         self.core.query(|core| reports_proxy(core.facts())).await.unwrap_or_default()
     }

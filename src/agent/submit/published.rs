@@ -4,19 +4,18 @@ use std::collections::BTreeSet;
 
 use super::asking::query_all;
 use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
-use crate::agent::ask::{RPC_TIMEOUT, live_members};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::api::{ApiError, Refusal};
-use crate::docker::Engine;
-use crate::model::{AppName, HostId, PortMode, PublishedPort, Revision};
+use crate::ask::{RPC_TIMEOUT, live_members};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, Refusal};
+use muster_model::{AppName, HostId, PortMode, PublishedPort, Revision};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns why ports of a revision are unavailable: first by cluster state, then by the answers of all live hosts.
     pub(super) async fn port_refusals(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         revision: &Revision,
     ) -> Result<Vec<Refusal>, ApiError> {
         let wanted: BTreeSet<PublishedPort> =
@@ -27,7 +26,7 @@ impl<E: Engine> Agent<E> {
     /// Returns why an app cannot publish these ports.
     pub(super) async fn unavailable_ports(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: AppName,
         wanted: BTreeSet<PublishedPort>,
     ) -> Result<Vec<Refusal>, ApiError> {
@@ -109,7 +108,7 @@ impl<E: Engine> Agent<E> {
     /// Returns the ports that are in use on a host, or nothing if it does not respond in time.
     async fn ports_in_use_on(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         host: &HostId,
         ports: &[PublishedPort],
     ) -> Vec<(PublishedPort, String)> {

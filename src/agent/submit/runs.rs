@@ -2,24 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::views::too_old;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::targets::run_ports;
-use crate::model::{AppName, Extras, PublishedPort, ServiceName};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::views::too_old;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::targets::run_ports;
+use muster_model::{AppName, Extras, PublishedPort, ServiceName};
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Checks that the ports of a new one-off container are available.
     ///
     /// # Errors
     ///
     /// If another container of the app, another app or another program uses one.
-    pub(in crate::agent) async fn check_run_ports(
+    pub(crate) async fn check_run_ports(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         app: &AppName,
         of: &ServiceName,
         extras: &Extras,
@@ -77,7 +76,7 @@ fn user_of(
 /// # Errors
 ///
 /// If a host runs an older version, which would ignore them, or another container has the name.
-pub(in crate::agent) fn check_extras(core: &Core, extras: &Extras) -> Result<(), ApiError> {
+pub(crate) fn check_extras(core: &Core, extras: &Extras) -> Result<(), ApiError> {
     if !extras.is_recent() {
         return Ok(());
     }

@@ -1,8 +1,8 @@
 //! Checks that all hosts can fill in templates such as `{{.Task.Slot}}`. Pure.
 
-use crate::api::Refusal;
-use crate::logic::view::{ClusterView, HostView};
-use crate::model::{Liveness, Revision};
+use muster_api::Refusal;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{Liveness, Revision};
 
 /// Rejects templates while a live host has an older version: as the coordinator, it would place all replicas with the
 /// data of the first one.
@@ -24,8 +24,8 @@ pub(super) fn check(view: &ClusterView<'_>, revision: &Revision) -> Option<Refus
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{Cluster, deployment, revision};
-    use crate::model::Templates;
+    use muster_logic::testing::{Cluster, deployment, revision};
+    use muster_model::Templates;
 
     #[test]
     fn templates_are_refused_until_all_live_hosts_are_upgraded() {

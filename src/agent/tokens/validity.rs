@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::agent::dashboard::stored::Session;
-use crate::api::{ApiError, Principal, forbidden};
-use crate::logic::core::Core;
-use crate::logic::state::State;
-use crate::model::{Fact, HostId, RecordKey, WallSeconds};
-use crate::swarm::{Dependencies, IssuedToken, Purpose};
+use crate::dashboard::stored::Session;
+use muster_api::{ApiError, Principal, forbidden};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{Fact, HostId, RecordKey, WallSeconds};
+use muster_swarm::{Dependencies, IssuedToken, Purpose};
 
 /// Returns what a token that `asker` creates now depends on.
 ///
@@ -56,7 +56,7 @@ pub(super) fn check(core: &Core, token: &IssuedToken, now: WallSeconds) -> Resul
 /// # Errors
 ///
 /// Why it has ended.
-pub(in crate::agent) fn check_removals(
+pub(crate) fn check_removals(
     state: &State,
     issuer: &HostId,
     token: &IssuedToken,

@@ -6,8 +6,8 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::ring::{Ring, rounded};
-use crate::api::{Series, TREND_SECONDS_MAX};
-use crate::model::{AppName, ServiceName, WallSeconds};
+use muster_api::{Series, TREND_SECONDS_MAX};
+use muster_model::{AppName, ServiceName, WallSeconds};
 
 /// Time between two samples in seconds. Slot `n` starts `n` such steps after 1970, so all hosts use the same slots.
 pub(super) const STEP_SECONDS: u32 = 15;
@@ -44,7 +44,7 @@ pub(super) struct Sample {
 
 /// The last hour or day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::agent) struct Window {
+pub(crate) struct Window {
     /// The last slot that it includes.
     pub(super) slot: u64,
     /// Whether it has the averages of a day instead of the samples of an hour.

@@ -10,14 +10,13 @@ use tokio::time::sleep;
 
 use super::connections::{Connections, ContainerStart};
 use super::history::{STEP_SECONDS, Sample, accumulate, last_slot};
-use crate::agent::clock::wall_millis;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::measures::ResourceUsage;
-use crate::docker::Engine;
-use crate::ingress::report::Report;
-use crate::logic::core::Core;
-use crate::model::{AppName, Container, ContainerState, Moment, ServiceName};
+use crate::clock::wall_millis;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::measures::ResourceUsage;
+use muster_ingress::report::Report;
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ContainerState, Moment, ServiceName};
 
 /// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
 const AGE_MAX_MS: u64 = 30_000;
@@ -29,7 +28,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30 * 60);
 type ServiceKey = (AppName, ServiceName);
 
 /// Samples until the agent stops, and then saves the history.
-pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster<E>>) {
+pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "trends", run);
     let (own, folder) = (Arc::clone(cluster), agent.config.data_dir.clone());
     cluster.supervisor.spawn("save trends", async move {
@@ -41,14 +40,14 @@ pub(in crate::agent) fn start<E: Engine>(agent: &Agent<E>, cluster: &Arc<Cluster
     });
 }
 
-async fn run<E: Engine>(_: Agent<E>, cluster: Arc<Cluster<E>>) {
+async fn run(_: Agent, cluster: Arc<Cluster>) {
     let mut sampler = Sampler::default();
     while let Some((slot, sample)) = sampler.next(&cluster).await {
         cluster.trends.add(slot, &sample);
     }
 }
 
-async fn save<E: Engine>(cluster: &Arc<Cluster<E>>, folder: &Path) {
+async fn save(cluster: &Arc<Cluster>, folder: &Path) {
     let (cluster, folder) = (Arc::clone(cluster), folder.to_owned());
     let write = move || cluster.trends.save(&folder, &cluster.host);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
@@ -64,7 +63,7 @@ struct Sampler {
 
 impl Sampler {
     /// Waits for the end of the current slot and returns it with its sample, or `None` if the agent is stopping.
-    async fn next<E: Engine>(&mut self, cluster: &Cluster<E>) -> Option<(u64, Sample)> {
+    async fn next(&mut self, cluster: &Cluster) -> Option<(u64, Sample)> {
         let step_ms = u64::from(STEP_SECONDS) * 1000;
         sleep(Duration::from_millis(step_ms - wall_millis() % step_ms + DELAY_MS)).await;
         let now = cluster.core.now();

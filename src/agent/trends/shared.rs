@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::OnceCell;
 
 use super::history::{History, Sample, Window};
-use crate::api::{Series, TrendsView};
-use crate::model::{AppName, HostId};
-use crate::swarm::write_private;
+use muster_api::{Series, TrendsView};
+use muster_model::{AppName, HostId};
+use muster_swarm::write_private;
 
 const FILE: &str = "trends.json";
 /// Maximum number of cached answers: enough for ten pages that each show an app and the hosts.
@@ -22,7 +22,7 @@ type CacheEntry = Arc<OnceCell<TrendsView>>;
 
 /// The trends of this host.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct SharedTrends {
+pub(crate) struct SharedTrends {
     history: Mutex<History>,
     /// Whether this process has added a sample.
     has_changed: AtomicBool,
@@ -33,7 +33,7 @@ pub(in crate::agent) struct SharedTrends {
 impl SharedTrends {
     /// Reads the history from the agent's folder. It starts empty if the file is damaged, or was written under a
     /// previous host id.
-    pub(in crate::agent) fn load(folder: &Path, host: &HostId) -> Self {
+    pub(crate) fn load(folder: &Path, host: &HostId) -> Self {
         let Ok(text) = std::fs::read(folder.join(FILE)) else { return Self::default() };
         match serde_json::from_slice::<(HostId, History)>(&text) {
             Ok((owner, history)) if owner == *host => {
@@ -65,12 +65,7 @@ impl SharedTrends {
     }
 
     /// Returns this host's share of an app's services, or the usage of the whole host under the name `host`.
-    pub(in crate::agent) fn read(
-        &self,
-        app: Option<&AppName>,
-        window: Window,
-        host: &str,
-    ) -> Vec<Series> {
+    pub(crate) fn read(&self, app: Option<&AppName>, window: Window, host: &str) -> Vec<Series> {
         let history = lock(&self.history);
         app.map_or_else(
             || vec![history.host_series(host, window)],

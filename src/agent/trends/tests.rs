@@ -6,9 +6,9 @@ use super::history::{History, SERVICES_MAX, Sample};
 use super::sampler::{RequestCounters, sample};
 use super::shared::SharedTrends;
 use super::*;
-use crate::agent::measures::ResourceUsage;
-use crate::ingress::report::{Report, SiteReport};
-use crate::model::{Moment, ServiceName, WallSeconds};
+use crate::measures::ResourceUsage;
+use muster_ingress::report::{Report, SiteReport};
+use muster_model::{Moment, ServiceName, WallSeconds};
 
 /// A slot with which an average starts.
 const FIRST_SLOT: u64 = 120_000_000;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::has_completed;
 use super::replicas::parse_replica;
 use super::rollouts::current_targets;
-use crate::logic::core::Core;
-use crate::logic::restart::stable_period;
-use crate::logic::targets::{Target, Targets};
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_logic::core::Core;
+use muster_logic::restart::stable_period;
+use muster_logic::targets::{Target, Targets};
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Assignment, Fact, FailureAction, Health, Held, Intent, Life, Liveness, NetworkName,
     Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, SealedRevision, ServiceName, Stage,
 };

@@ -1,9 +1,9 @@
 //! GPUs and generic resources of a host, with their reservations. Pure.
 
-use crate::api::{NodeDevice, NodeInventory, Reserved};
-use crate::logic::schedule::Load;
-use crate::logic::view::{ClusterView, HostView};
-use crate::model::{HostDevice, HostId};
+use muster_api::{NodeDevice, NodeInventory, Reserved};
+use muster_logic::schedule::Load;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{HostDevice, HostId};
 
 /// Returns the devices and resources of a host, and the replicas that reserve them.
 pub(super) fn inventory(

@@ -1,9 +1,9 @@
 //! Hosts as users see them.
 
 use super::inventory::inventory;
-use crate::api::Node;
-use crate::logic::core::Core;
-use crate::logic::plan::load_of_others;
+use muster_api::Node;
+use muster_logic::core::Core;
+use muster_logic::plan::load_of_others;
 
 /// Returns every host that has reported its properties.
 pub fn nodes(core: &Core) -> Vec<Node> {

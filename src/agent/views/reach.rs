@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::logic::proxies::{explanation, proxy_app};
-use crate::logic::targets::deployment_of;
-use crate::logic::view::ClusterView;
-use crate::model::{HostId, Liveness, NetworkName, Plan, Revision, ServiceName};
+use muster_logic::proxies::{explanation, proxy_app};
+use muster_logic::targets::deployment_of;
+use muster_logic::view::ClusterView;
+use muster_model::{HostId, Liveness, NetworkName, Plan, Revision, ServiceName};
 
 /// Returns the warnings for an app.
 pub(super) fn warnings(view: &ClusterView<'_>, revision: &Revision, plan: &Plan) -> Vec<String> {

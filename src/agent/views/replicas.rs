@@ -1,7 +1,7 @@
 //! Details of a replica besides its status. Pure.
 
-use crate::logic::view::ClusterView;
-use crate::model::{AppName, ReplicaId, SealedRevision, ServiceName};
+use muster_logic::view::ClusterView;
+use muster_model::{AppName, ReplicaId, SealedRevision, ServiceName};
 
 /// Returns the image of a replica: that of its own revision, or else of the current one.
 pub(super) fn image(

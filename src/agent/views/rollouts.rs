@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::RolloutView;
-use crate::logic::targets::{Targets, targets};
-use crate::logic::view::ClusterView;
-use crate::model::{Assignment, Plan, SealedRevision, ServiceName};
+use muster_api::RolloutView;
+use muster_logic::targets::{Targets, targets};
+use muster_logic::view::ClusterView;
+use muster_model::{Assignment, Plan, SealedRevision, ServiceName};
 
 /// Returns the desired state of each deployment, according to the coordinator's last decision.
 pub(super) fn current_targets<'v>(

@@ -1,18 +1,18 @@
 //! Autoscaling state of services for users. Pure.
 
 use super::of_service;
-use crate::api::{
+use muster_api::{
     ApiError, AutoscaleView, RecommendedView, ScaleDecisionView, ScaleRuleView, ScalingView,
     SizeDecisionView, SizeProblem, SizeView, VerticalView,
 };
-use crate::logic::autoscale::{
+use muster_logic::autoscale::{
     Basis, Reading, advise, aim, amount, describe_target, peaks, readings, with_rules,
 };
-use crate::logic::core::Core;
-use crate::logic::recommender::recommended;
-use crate::logic::vertical::with_sizes;
-use crate::logic::view::ClusterView;
-use crate::model::{
+use muster_logic::core::Core;
+use muster_logic::recommender::recommended;
+use muster_logic::vertical::with_sizes;
+use muster_logic::view::ClusterView;
+use muster_model::{
     AppName, Autoscale, Bounds, Peak, Plan, Revision, ScaleDecision, ScaleRule, Scaling,
     ServiceName, Size, SizeDecision, Vertical,
 };

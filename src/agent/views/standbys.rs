@@ -1,11 +1,11 @@
 //! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
 //! another one continued. Pure.
 
-use crate::agent::standby::format_age;
-use crate::api::ReplicaView;
-use crate::logic::standby::{groups, successor};
-use crate::logic::view::ClusterView;
-use crate::model::{Plan, SealedRevision, Waiting, WallSeconds};
+use crate::standby::format_age;
+use muster_api::ReplicaView;
+use muster_logic::standby::{groups, successor};
+use muster_logic::view::ClusterView;
+use muster_model::{Plan, SealedRevision, Waiting, WallSeconds};
 
 /// Seconds for which a takeover is mentioned.
 const RECENT_SECONDS: u64 = 24 * 3600;

@@ -16,16 +16,16 @@ use muster_sync::{Pass, Progress};
 use rustix::fs::syncfs;
 
 use super::temporary::TempVolume;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::volumes::size::disk_usage;
-use crate::agent::volumes::{STOP_TIMEOUT, await_others, blocking};
-use crate::docker::Engine;
-use crate::doctor::space_of;
-use crate::logic::core::{Event, Freeze};
-use crate::logic::volume_backup::Source;
-use crate::logic::volume_backup::together::Step;
-use crate::model::{ReplicaId, WallSeconds};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::volumes::size::disk_usage;
+use crate::volumes::{STOP_TIMEOUT, await_others, blocking};
+use muster_docker::dynamic::Engine;
+use muster_doctor::space_of;
+use muster_logic::core::{Event, Freeze};
+use muster_logic::volume_backup::Source;
+use muster_logic::volume_backup::together::Step;
+use muster_model::{ReplicaId, WallSeconds};
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
 const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
@@ -33,7 +33,7 @@ const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
 const PASSES_MAX: usize = 4;
 
 /// Returns the folder of a volume whose files are always there.
-pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf, String> {
+pub(super) async fn folder(engine: &dyn Engine, name: &str) -> Result<PathBuf, String> {
     let found = engine.volume(name).await.map_err(|error| error.sentence())?;
     let found = found.ok_or_else(|| "it does not exist on this host".to_owned())?;
     // With options, it is only mounted while a container uses it.
@@ -44,9 +44,9 @@ pub(super) async fn folder<E: Engine>(engine: &E, name: &str) -> Result<PathBuf,
     }
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Does something while services stay away from volumes.
-    pub(in crate::agent) async fn while_frozen<T>(
+    pub(crate) async fn while_frozen<T>(
         &self,
         volumes: BTreeMap<String, Freeze>,
         work: impl Future<Output = Result<T, String>>,
@@ -61,7 +61,7 @@ impl<E: Engine> Cluster<E> {
     /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each source.
     pub(super) async fn copy_volumes(
         &self,
-        agent: &Agent<E>,
+        agent: &Agent,
         sources: &[&Source],
         members: &BTreeSet<ReplicaId>,
     ) -> Result<(WallSeconds, Vec<TempVolume>), String> {

@@ -11,10 +11,9 @@ use tokio_util::io::ReaderStream;
 
 use super::restic::{Restic, SavedSnapshot};
 use super::temporary::TempVolume;
-use crate::agent::cluster::Cluster;
-use crate::docker::Engine;
-use crate::logic::volume_backup::images::Images;
-use crate::model::{PullPolicy, Snapshot, WallSeconds};
+use crate::cluster::Cluster;
+use muster_logic::volume_backup::images::Images;
+use muster_model::{PullPolicy, Snapshot, WallSeconds};
 
 /// Name of the temporary volume with the archives, without its suffix.
 const ARCHIVE_VOLUME: &str = "muster-images";
@@ -23,11 +22,11 @@ const NOT_IN_BACKUP: &str =
 /// Bytes to read from an archive at a time.
 const CHUNK_SIZE: usize = 256 << 10;
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Backs up the images of an app. The caller holds [`Cluster::backing_up`].
     pub(super) async fn back_up_images(
         &self,
-        restic: &Restic<'_, E>,
+        restic: &Restic<'_>,
         images: &Images,
     ) -> Result<(WallSeconds, SavedSnapshot), String> {
         let _turn = self.mover.try_lock(ARCHIVE_VOLUME).map_err(|failure| failure.reason)?;
@@ -61,7 +60,7 @@ impl<E: Engine> Cluster<E> {
     /// Loads the given images from a snapshot. Other hosts then fetch them from this host.
     pub(super) async fn restore_images(
         &self,
-        restic: &Restic<'_, E>,
+        restic: &Restic<'_>,
         snapshot: &Snapshot,
         references: &BTreeSet<String>,
     ) -> Result<(), String> {

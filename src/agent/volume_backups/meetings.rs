@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::agent::ask::{RPC_TIMEOUT, RpcError};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::agent::volumes::STOP_TIMEOUT;
-use crate::api::ApiError;
-use crate::docker::Engine;
-use crate::logic::core::Core;
-use crate::logic::volume_backup::together::Step;
-use crate::model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
+use crate::ask::{RPC_TIMEOUT, RpcError};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use crate::volumes::STOP_TIMEOUT;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::volume_backup::together::Step;
+use muster_model::{AppName, HostId, Liveness, ReplicaId, ServiceName};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,11 +22,11 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long the host that has started a restore may be silent.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Waits until all hosts have completed a step in the backup of the services of these replicas.
     pub(super) async fn await_barrier(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         members: &BTreeSet<ReplicaId>,
         step: Step,
     ) -> Result<(), String> {
@@ -52,7 +51,7 @@ impl<E: Engine> Agent<E> {
     /// Tells other hosts that this one has copied its volumes, or has failed.
     pub(super) async fn leave_barrier(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         members: &BTreeSet<ReplicaId>,
         is_copied: bool,
     ) {
@@ -67,7 +66,7 @@ impl<E: Engine> Agent<E> {
     /// Returns true if all hosts with replicas of a service have completed the step.
     async fn report_step(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         (app, service): (&AppName, &ServiceName),
         step: Option<Step>,
     ) -> Result<bool, ApiError> {
@@ -101,7 +100,7 @@ impl<E: Engine> Agent<E> {
     /// If another host has failed.
     pub(super) async fn complete(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         together: Option<&(HostId, u64)>,
         step: Step,
     ) -> Result<(), String> {

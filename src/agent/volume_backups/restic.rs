@@ -22,13 +22,13 @@ use self::locks::Locks;
 pub(super) use self::output::SavedSnapshot;
 use self::output::{Output, RunResult, Summary};
 use super::settings::{not_configured, read};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::volumes::size::DiskUsage;
-use crate::api::ApiError;
-use crate::docker::{Console, CreateContainer, Engine, ExecOutput};
-use crate::logic::volume_backup::Source;
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::volumes::size::DiskUsage;
+use muster_api::ApiError;
+use muster_docker::{Console, CreateContainer, ExecOutput};
+use muster_logic::volume_backup::Source;
+use muster_model::{
     BackupSettings, ContainerSpec, Generation, HealthSpec, Mount, MountSource, PullPolicy,
     ReplicaId, Retention, Snapshot, WallSeconds,
 };
@@ -55,9 +55,9 @@ const EXIT_ABORTED: i64 = -1;
 static RUN_COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// The repository.
-pub(super) struct Restic<'r, E> {
-    agent: &'r Agent<E>,
-    cluster: &'r Cluster<E>,
+pub(super) struct Restic<'r> {
+    agent: &'r Agent,
+    cluster: &'r Cluster,
     settings: BackupSettings,
 }
 
@@ -87,24 +87,21 @@ impl Invocation {
     }
 }
 
-impl<'r, E: Engine> Restic<'r, E> {
+impl<'r> Restic<'r> {
     /// Returns the cluster's repository.
     ///
     /// # Errors
     ///
     /// If none is set.
-    pub(super) async fn new(
-        agent: &'r Agent<E>,
-        cluster: &'r Cluster<E>,
-    ) -> Result<Self, ApiError> {
+    pub(super) async fn new(agent: &'r Agent, cluster: &'r Cluster) -> Result<Self, ApiError> {
         let settings = cluster.core.query(|core| read(core.state())).await?;
         Ok(Self::with_settings(agent, cluster, settings.ok_or_else(not_configured)?))
     }
 
     /// Returns the repository of these settings.
     pub(super) fn with_settings(
-        agent: &'r Agent<E>,
-        cluster: &'r Cluster<E>,
+        agent: &'r Agent,
+        cluster: &'r Cluster,
         settings: BackupSettings,
     ) -> Self {
         Self { agent, cluster, settings }

@@ -6,24 +6,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::copies::{flush, folder};
 use super::restic::Restic;
 use super::temporary::TempVolume;
-use crate::agent::ask::RPC_TIMEOUT;
-use crate::agent::clock::wall_millis;
-use crate::agent::cluster::Cluster;
-use crate::agent::core_handle::stopping;
-use crate::agent::handle::Agent;
-use crate::agent::jobs::running;
-use crate::agent::rpc::{HostRestore, Request, Response};
-use crate::agent::volumes::STOP_TIMEOUT;
-use crate::agent::volumes::starts::await_all;
-use crate::api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::Delta;
-use crate::logic::core::{Core, Freeze};
-use crate::logic::volume_backup::restore::{
+use crate::ask::RPC_TIMEOUT;
+use crate::clock::wall_millis;
+use crate::cluster::Cluster;
+use crate::core_handle::stopping;
+use crate::handle::Agent;
+use crate::jobs::running;
+use crate::rpc::{HostRestore, Request, Response};
+use crate::volumes::STOP_TIMEOUT;
+use crate::volumes::starts::await_all;
+use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
+use muster_docker::CreateVolume;
+use muster_logic::Delta;
+use muster_logic::core::{Core, Freeze};
+use muster_logic::volume_backup::restore::{
     SnapshotSelector, choose, is_moving, sample, spec_here,
 };
-use crate::logic::volume_backup::together::Step;
-use crate::model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
+use muster_logic::volume_backup::together::Step;
+use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
 
 /// Name of the temporary volume for test restores, without its suffix.
 const TEST_VOLUME: &str = "muster-check";
@@ -39,11 +39,11 @@ struct PreparedRestore {
     images: Option<(BTreeSet<String>, Snapshot)>,
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Restores volumes of an app, or only returns what would be restored.
     pub(super) async fn restore_all(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: RestoreVolumes,
     ) -> Result<VolumesRestored, ApiError> {
         let restic = Restic::new(self, cluster).await?;
@@ -95,9 +95,9 @@ impl<E: Engine> Agent<E> {
 
     /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could
     /// still see them running as before the restore, and its client would not wait for them.
-    pub(in crate::agent) async fn restore_for_peer(
+    pub(crate) async fn restore_for_peer(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         peer: &HostId,
         order: &HostRestore,
     ) -> Result<(), ApiError> {
@@ -117,11 +117,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Restores volumes on this host: all of them, or none.
-    async fn restore_local(
-        &self,
-        cluster: &Cluster<E>,
-        order: &HostRestore,
-    ) -> Result<(), ApiError> {
+    async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
         let _turn = cluster.backing_up.try_acquire().map_err(|_| {
             ApiError::user("the host is already backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")
@@ -143,7 +139,7 @@ impl<E: Engine> Agent<E> {
     /// Checks the repository, and restores one of the last snapshots into a temporary volume.
     pub(super) async fn verify_backups(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
     ) -> Result<BackupsChecked, ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
         let result = self.check_repository(cluster).await;
@@ -151,7 +147,7 @@ impl<E: Engine> Agent<E> {
         result
     }
 
-    async fn check_repository(&self, cluster: &Cluster<E>) -> Result<BackupsChecked, ApiError> {
+    async fn check_repository(&self, cluster: &Cluster) -> Result<BackupsChecked, ApiError> {
         let restic = Restic::new(self, cluster).await?;
         // Fails soon if the server does not respond.
         restic.open().await?;
@@ -172,8 +168,8 @@ impl<E: Engine> Agent<E> {
 
     async fn replace_volumes(
         &self,
-        cluster: &Cluster<E>,
-        restic: &Restic<'_, E>,
+        cluster: &Cluster,
+        restic: &Restic<'_>,
         volumes: &[(CreateVolume, Snapshot)],
         order: &HostRestore,
     ) -> Result<(), String> {
@@ -219,7 +215,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     async fn volumes_of(
         &self,
         order: &HostRestore,

@@ -1,4 +1,4 @@
-//! Follows the schedule of backups. [`crate::logic::volume_backup::rounds`] decides when.
+//! Follows the schedule of backups. [`muster_logic::volume_backup::rounds`] decides when.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,20 +8,20 @@ use tokio::time::MissedTickBehavior;
 use super::local_report;
 use super::restic::{APP, Restic};
 use super::settings::read;
-use crate::agent::cluster::Cluster;
-use crate::agent::core_handle::stopping;
-use crate::agent::handle::Agent;
-use crate::api::{ApiError, BackUp};
-use crate::docker::{Engine, EngineError};
-use crate::logic::core::Core;
-use crate::logic::volume_backup::rounds::{cleanup_due, due};
-use crate::model::{Container, HostBackups, WallSeconds};
+use crate::cluster::Cluster;
+use crate::core_handle::stopping;
+use crate::handle::Agent;
+use muster_api::{ApiError, BackUp};
+use muster_docker::EngineError;
+use muster_logic::core::Core;
+use muster_logic::volume_backup::rounds::{cleanup_due, due};
+use muster_model::{Container, HostBackups, WallSeconds};
 
 /// How often the schedule is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Makes all scheduled backups of this host until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
     let started = cluster.core.now().wall;
     let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -39,11 +39,11 @@ pub(in crate::agent) async fn run<E: Engine>(agent: Agent<E>, cluster: Arc<Clust
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Cleans up after an agent that died during a backup or restore. `started` is the start of this agent.
     async fn clean_up_after_crash(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         started: WallSeconds,
     ) -> Result<(), ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
@@ -60,7 +60,7 @@ impl<E: Engine> Agent<E> {
         Ok(())
     }
 
-    async fn follow_schedule(&self, cluster: &Cluster<E>) -> Result<(), ApiError> {
+    async fn follow_schedule(&self, cluster: &Cluster) -> Result<(), ApiError> {
         let now = cluster.core.now().wall;
         let look = move |core: &Core| {
             let schedule = read(core.state())?.schedule?;
@@ -91,7 +91,7 @@ impl<E: Engine> Agent<E> {
     /// Removes snapshots that are no longer kept. A failure is reported by this host.
     pub(super) async fn remove_old_backups(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         round: WallSeconds,
     ) -> Result<(), ApiError> {
         let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;

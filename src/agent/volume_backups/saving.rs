@@ -7,15 +7,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::restic::{Restic, SavedSnapshot};
-use crate::agent::cluster::Cluster;
-use crate::agent::core_handle::stopping;
-use crate::agent::executor::failure_reason;
-use crate::agent::handle::Agent;
-use crate::api::{ApiError, BackUp, HostBackedUp, SavedVolume};
-use crate::docker::{Engine, Exec};
-use crate::logic::core::Core;
-use crate::logic::volume_backup::{Caller, Group, Source, images, work};
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::core_handle::stopping;
+use crate::executor::failure_reason;
+use crate::handle::Agent;
+use muster_api::{ApiError, BackUp, HostBackedUp, SavedVolume};
+use muster_docker::Exec;
+use muster_docker::dynamic::Engine;
+use muster_logic::core::Core;
+use muster_logic::volume_backup::{Caller, Group, Source, images, work};
+use muster_model::{
     ContainerState, Generation, Hook, HostBackups, ReplicaId, VolumeBackup, WallSeconds,
 };
 
@@ -31,12 +32,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The result for a volume: the time of its data, and the snapshot.
 type Outcome = Result<(WallSeconds, SavedSnapshot), String>;
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Backs up the volumes of this host, or only those of some apps. Failures are part of the result. If the repository
     /// does not respond, a scheduled backup waits for it longer.
-    pub(in crate::agent) async fn back_up_local(
+    pub(crate) async fn back_up_local(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &BackUp,
         is_scheduled: bool,
     ) -> Result<HostBackedUp, ApiError> {
@@ -100,7 +101,7 @@ impl<E: Engine> Agent<E> {
 }
 
 /// Leaves out volumes that Docker has not created yet, because no container has used them.
-async fn drop_missing<E: Engine>(engine: &E, group: &mut Group) {
+async fn drop_missing(engine: &dyn Engine, group: &mut Group) {
     let mut kept = Vec::new();
     for source in std::mem::take(&mut group.volumes) {
         // After an error, the backup fails with its reason.
@@ -150,12 +151,12 @@ fn record_results(report: &mut HostBackups, results: &[(Source, Outcome)], now: 
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Backs up volumes that belong together. Returns a result for each.
     async fn back_up_group(
         &self,
-        cluster: &Cluster<E>,
-        restic: &Restic<'_, E>,
+        cluster: &Cluster,
+        restic: &Restic<'_>,
         group: &Group,
     ) -> BTreeMap<String, Outcome> {
         if let Some(Source { name, .. }) = group.volumes.iter().find(|source| source.in_transit) {
@@ -217,7 +218,7 @@ impl<E: Engine> Agent<E> {
     }
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Waits for a program that writes to the volumes, and runs the commands before the backup.
     async fn begin(&self, group: &Group) -> Result<(), String> {
         if let Some(program) = &group.busy {
@@ -229,7 +230,7 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Backs up a volume while it is in use.
-    async fn upload_live(&self, restic: &Restic<'_, E>, source: &Source) -> Outcome {
+    async fn upload_live(&self, restic: &Restic<'_>, source: &Source) -> Outcome {
         let at = self.core.now().wall;
         let saved = restic.back_up(source, &source.name, None).await;
         let saved = saved.map_err(|error| error.to_string())?;

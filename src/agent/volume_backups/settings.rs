@@ -5,14 +5,13 @@ use std::time::Duration;
 use data_encoding::BASE64;
 
 use super::restic::Restic;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::api::{ApiError, BackupSettingsView, SetBackups, StoredChanged};
-use crate::docker::Engine;
-use crate::logic::cron::Times;
-use crate::logic::state::State;
-use crate::model::{
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, BackupSettingsView, SetBackups, StoredChanged};
+use muster_logic::state::State;
+use muster_model::cron::Times;
+use muster_model::{
     BackupSettings, RESTIC_IMAGE, Schedule, StoredChange, StoredInfo, StoredKind, StoredName,
     shown_repository,
 };
@@ -49,11 +48,11 @@ pub(super) fn view(settings: &BackupSettings) -> BackupSettingsView {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Stores new settings after trying them.
     pub(super) async fn store_backup_settings(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: SetBackups,
     ) -> Result<BackupSettingsView, ApiError> {
         let before = cluster.core.query(|core| read(core.state())).await?;
@@ -79,17 +78,14 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Checks that this host can use the repository.
-    pub(in crate::agent) async fn try_repository(
-        &self,
-        cluster: &Cluster<E>,
-    ) -> Result<(), ApiError> {
+    pub(crate) async fn try_repository(&self, cluster: &Cluster) -> Result<(), ApiError> {
         Restic::new(self, cluster).await?.open().await.map_err(ApiError::from)
     }
 
     /// Removes the settings. The repository is kept.
     pub(super) async fn remove_backup_settings(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
     ) -> Result<StoredChanged, ApiError> {
         if cluster.core.query(|core| core.state().stored_info(&name()).is_none()).await? {
             return Err(not_configured());

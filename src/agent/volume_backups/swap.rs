@@ -12,14 +12,13 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
 use super::temporary::{self, TempVolume};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::volumes::aside::{Reason, set_folder_aside};
-use crate::agent::volumes::blocking;
-use crate::docker::Engine;
-use crate::logic::core::{Event, Freeze};
-use crate::model::WallSeconds;
-use crate::swarm::write_private;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::volumes::aside::{Reason, set_folder_aside};
+use crate::volumes::blocking;
+use muster_logic::core::{Event, Freeze};
+use muster_model::WallSeconds;
+use muster_swarm::write_private;
 
 /// File in the agent's folder that exists during a swap.
 const FILE: &str = "restore.json";
@@ -61,7 +60,7 @@ enum Outcome {
 
 /// Returns the event that keeps services away from the volumes of an interrupted restore, if there is one. The core
 /// needs it before it starts any container.
-pub(in crate::agent) fn interrupted(data_dir: &Path) -> Option<Event> {
+pub(crate) fn interrupted(data_dir: &Path) -> Option<Event> {
     let swap = read(data_dir).inspect_err(|error| tracing::error!(%error, "cannot read {FILE}"));
     let volumes = swap.ok()??.volumes.into_iter();
     Some(Event::Frozen(volumes.map(|one| (one.volume, Freeze::Everyone)).collect()))
@@ -76,7 +75,7 @@ fn read(data_dir: &Path) -> io::Result<Option<Swap>> {
 }
 
 /// Callers hold [`Cluster::backing_up`].
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Replaces the content of frozen volumes with that of their temporary ones.
     ///
     /// # Errors
@@ -84,7 +83,7 @@ impl<E: Engine> Agent<E> {
     /// If nothing was replaced.
     pub(super) async fn swap(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         restored: &[(&String, TempVolume)],
     ) -> Result<(), String> {
         if self.current_swap().await?.is_some() {
@@ -114,7 +113,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Completes a restore that was interrupted, and cleans up. Must succeed before anything else is frozen.
-    pub(super) async fn recover(&self, cluster: &Cluster<E>) -> Result<(), String> {
+    pub(super) async fn recover(&self, cluster: &Cluster) -> Result<(), String> {
         if let Some(swap) = self.current_swap().await? {
             let mut turns = Vec::new();
             for Entry { volume, .. } in &swap.volumes {
@@ -160,7 +159,7 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Completes or undoes a swap. Does not give up, because services must not start with a mix of old and new data.
-    async fn settle(&self, cluster: &Cluster<E>, swap: &Swap) -> Outcome {
+    async fn settle(&self, cluster: &Cluster, swap: &Swap) -> Outcome {
         loop {
             match self.try_settle(swap).await {
                 Ok(outcome) => return outcome,

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 
 use super::copies::folder;
 use super::restic::APP;
-use crate::agent::volumes::blocking;
-use crate::docker::{CreateVolume, Engine};
-use crate::model::VolumeSpec;
+use crate::volumes::blocking;
+use muster_docker::CreateVolume;
+use muster_docker::dynamic::Engine;
+use muster_model::VolumeSpec;
 
 /// Key in the labels of temporary volumes, including those of older versions. No Compose file can have it.
 const KEY: &str = "muster:temporary";
@@ -26,7 +27,7 @@ pub(super) struct TempVolume {
 
 impl TempVolume {
     /// Creates an empty temporary volume for the volume `original`.
-    pub(super) async fn create<E: Engine>(engine: &E, original: &str) -> Result<Self, String> {
+    pub(super) async fn create(engine: &dyn Engine, original: &str) -> Result<Self, String> {
         let name = format!("{original}{INFIX}{:016x}", rand::random::<u64>());
         let spec = VolumeSpec { name: name.clone(), ..VolumeSpec::default() };
         let volume = CreateVolume { app: APP.to_owned(), key: KEY.to_owned(), spec };
@@ -35,18 +36,18 @@ impl TempVolume {
     }
 
     /// Removes it.
-    pub(super) async fn remove<E: Engine>(self, engine: &E) {
+    pub(super) async fn remove(self, engine: &dyn Engine) {
         remove(engine, &self.name).await;
     }
 }
 
 /// Returns the volume that a temporary one belongs to, judging by its name. Never a reason to remove a volume.
-pub(in crate::agent) fn original_of(name: &str) -> Option<&str> {
+pub(crate) fn original_of(name: &str) -> Option<&str> {
     name.rsplit_once(INFIX).map(|(original, _)| original)
 }
 
 /// Removes all temporary volumes except those in `kept`. No backup or restore may be running.
-pub(super) async fn remove_all<E: Engine>(engine: &E, kept: &BTreeSet<&str>) -> Result<(), String> {
+pub(super) async fn remove_all(engine: &dyn Engine, kept: &BTreeSet<&str>) -> Result<(), String> {
     let volumes = engine.volumes().await.map_err(|error| error.sentence())?;
     for volume in volumes.iter().filter(|one| one.key == KEY && !kept.contains(&*one.name)) {
         remove(engine, &volume.name).await;
@@ -55,7 +56,7 @@ pub(super) async fn remove_all<E: Engine>(engine: &E, kept: &BTreeSet<&str>) -> 
 }
 
 /// If this fails, the next backup tries again.
-async fn remove<E: Engine>(engine: &E, name: &str) {
+async fn remove(engine: &dyn Engine, name: &str) {
     if let Err(reason) = delete_contents(engine, name).await {
         tracing::debug!(volume = name, reason, "cannot empty a temporary volume");
     }
@@ -66,7 +67,7 @@ async fn remove<E: Engine>(engine: &E, name: &str) {
 
 /// Deletes the files of an unused volume. Docker would lock all other volumes while it deletes them, which takes minutes
 /// for millions of files.
-async fn delete_contents<E: Engine>(engine: &E, name: &str) -> Result<(), String> {
+async fn delete_contents(engine: &dyn Engine, name: &str) -> Result<(), String> {
     let users = engine.volume_users(name).await.map_err(|error| error.sentence())?;
     if let Some(user) = users.first() {
         return Err(format!("container `{user}` uses it"));
@@ -78,7 +79,7 @@ async fn delete_contents<E: Engine>(engine: &E, name: &str) -> Result<(), String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::docker::fake::FakeEngine;
+    use muster_docker::fake::FakeEngine;
 
     #[tokio::test]
     async fn only_the_label_makes_a_volume_temporary() {

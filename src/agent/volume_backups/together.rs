@@ -1,23 +1,23 @@
 //! What this host remembers about backups and restores that involve several hosts.
-//! [`crate::logic::volume_backup::together`] decides. Only in memory.
+//! [`muster_logic::volume_backup::together`] decides. Only in memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::api::ApiError;
-use crate::logic::volume_backup::together::{Barriers, Progress, Step};
-use crate::model::HostId;
+use muster_api::ApiError;
+use muster_logic::volume_backup::together::{Barriers, Progress, Step};
+use muster_model::HostId;
 
 /// Tracks backups across hosts that this host coordinates, and restores that it started.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct BackupCoordinator {
+pub(crate) struct BackupCoordinator {
     meetings: Mutex<Barriers>,
     restores: Mutex<BTreeMap<u64, Progress>>,
 }
 
 impl BackupCoordinator {
     /// Returns the progress of backups.
-    pub(in crate::agent) fn barriers(&self) -> MutexGuard<'_, Barriers> {
+    pub(crate) fn barriers(&self) -> MutexGuard<'_, Barriers> {
         self.meetings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -35,7 +35,7 @@ impl BackupCoordinator {
     /// # Errors
     ///
     /// If another host has failed, or the restore is over.
-    pub(in crate::agent) fn complete(
+    pub(crate) fn complete(
         &self,
         restore: u64,
         host: &HostId,

@@ -7,30 +7,30 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{COPY_TIMEOUT, aside};
-use crate::agent::audit::AuditChange;
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::agent::standby;
-use crate::agent::volume_backups::original_of;
-use crate::api::{
+use crate::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use crate::standby;
+use crate::volume_backups::original_of;
+use muster_api::{
     ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::core::Core;
-use crate::logic::plan::load_of_others;
-use crate::logic::schedule;
-use crate::logic::volumes::aside::SetAsideVolume;
-use crate::logic::volumes::moves;
-use crate::logic::volumes::uses::{VolumeUsers, local_uses};
-use crate::model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
+use muster_docker::CreateVolume;
+use muster_logic::core::Core;
+use muster_logic::plan::load_of_others;
+use muster_logic::schedule;
+use muster_logic::volumes::aside::SetAsideVolume;
+use muster_logic::volumes::moves;
+use muster_logic::volumes::uses::{VolumeUsers, local_uses};
+use muster_model::{AppName, HostId, Liveness, LocalVolume, ReplicaId, VolumeSpec, WallSeconds};
 
 /// Timeout for requests to other hosts. Docker reads all files to determine the size of a volume.
 const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[async_trait]
-impl<E: Engine> Volumes for Agent<E> {
+impl Volumes for Agent {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
         let read = |answer| match answer {
@@ -128,11 +128,11 @@ impl<E: Engine> Volumes for Agent<E> {
     }
 }
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Returns the volumes on this host.
-    pub(in crate::agent) async fn local_volumes(
+    pub(crate) async fn local_volumes(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
     ) -> Result<Vec<VolumeView>, ApiError> {
         let volumes = self.engine.local_volumes(true).await;
         let volumes = volumes.map_err(|error| ApiError::cluster(error.sentence()))?;
@@ -157,9 +157,9 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Removes volumes from this host.
-    pub(in crate::agent) async fn remove_local_volumes(
+    pub(crate) async fn remove_local_volumes(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &RemoveVolumes,
     ) -> Result<Vec<RemovedVolume>, ApiError> {
         let host = cluster.settings.name.clone();
@@ -200,9 +200,9 @@ impl<E: Engine> Agent<E> {
     }
 
     /// Copies a volume to this host.
-    pub(in crate::agent) async fn fetch_volume(
+    pub(crate) async fn fetch_volume(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &CopyVolume,
     ) -> Result<VolumeCopied, ApiError> {
         let CopyVolume { app, key, name, from, replace, .. } = request.clone();

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::aside::{Reason, is_empty, set_folder_aside};
 use super::find;
-use crate::agent::cluster::Cluster;
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::core::Core;
-use crate::logic::operation::Failure;
-use crate::logic::volumes::handover;
-use crate::logic::volumes::moves::{self, Move};
+use crate::cluster::Cluster;
+use muster_docker::CreateVolume;
+use muster_logic::core::Core;
+use muster_logic::operation::Failure;
+use muster_logic::volumes::handover;
+use muster_logic::volumes::moves::{self, Move};
 
 /// How often this host looks for moves that it can complete.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Ok((ready, cancelled)) = cluster.core.query(pending_moves).await else { return };
@@ -50,7 +50,7 @@ fn pending_moves(core: &Core) -> (Vec<(Move, Option<SocketAddr>)>, Vec<String>) 
     (moves::arrivals(&view), handover::cancelled(&view))
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Removes an incomplete copy, which tells its source that it still has the current one.
     async fn cancel_move(&self, name: &str) -> Result<(), Failure> {
         let (engine, _turn) = (&*self.engine, self.mover.try_lock(name)?);

@@ -1,4 +1,4 @@
-//! Sets data aside instead of deleting it. See [`crate::logic::volumes::aside`].
+//! Sets data aside instead of deleting it. See [`muster_logic::volumes::aside`].
 //!
 //! Data only moves by renames on one file system, so it is complete under one name at every moment.
 
@@ -6,19 +6,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{find, rename};
-use crate::docker::{CreateVolume, Engine};
-use crate::logic::operation::Failure;
-pub(in crate::agent) use crate::logic::volumes::aside::Reason;
-use crate::logic::volumes::aside::{APP, SetAsideVolume};
-use crate::model::{VolumeSpec, WallSeconds};
+use muster_docker::CreateVolume;
+use muster_docker::dynamic::Engine;
+use muster_logic::operation::Failure;
+pub(crate) use muster_logic::volumes::aside::Reason;
+use muster_logic::volumes::aside::{APP, SetAsideVolume};
+use muster_model::{VolumeSpec, WallSeconds};
 
 /// Creates an empty volume for data of the volume `original`. Returns its name and folder.
 ///
 /// # Errors
 ///
 /// If Docker does not respond.
-pub(in crate::agent) async fn create<E: Engine>(
-    engine: &E,
+pub(crate) async fn create(
+    engine: &dyn Engine,
     original: &str,
     reason: Reason,
     at: WallSeconds,
@@ -40,8 +41,8 @@ pub(in crate::agent) async fn create<E: Engine>(
 /// # Errors
 ///
 /// If Docker does not respond, or the folder is on another file system. It then stays where it is.
-pub(in crate::agent) async fn set_folder_aside<E: Engine>(
-    engine: &E,
+pub(crate) async fn set_folder_aside(
+    engine: &dyn Engine,
     (original, content): (&str, PathBuf),
     reason: Reason,
     at: WallSeconds,
@@ -66,8 +67,8 @@ pub(in crate::agent) async fn set_folder_aside<E: Engine>(
 /// # Errors
 ///
 /// If a container uses the volume, or only its driver can access the data.
-pub(in crate::agent) async fn set_aside<E: Engine>(
-    engine: &E,
+pub(crate) async fn set_aside(
+    engine: &dyn Engine,
     name: &str,
     reason: Reason,
     at: WallSeconds,
@@ -107,7 +108,7 @@ pub(super) async fn is_empty(folder: &Path) -> Result<bool, Failure> {
 /// # Errors
 ///
 /// If Docker does not respond.
-pub(super) async fn list<E: Engine>(engine: &E) -> Result<Vec<SetAsideVolume>, Failure> {
+pub(super) async fn list(engine: &dyn Engine) -> Result<Vec<SetAsideVolume>, Failure> {
     let all = engine.volumes().await?;
     Ok(all.iter().filter_map(|one| SetAsideVolume::of(&one.name, &one.app, &one.key)).collect())
 }

@@ -1,4 +1,4 @@
-//! Deletes data that was set aside when it is due. [`crate::logic::volumes::aside`] decides.
+//! Deletes data that was set aside when it is due. [`muster_logic::volumes::aside`] decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::aside::list;
-use crate::agent::cluster::Cluster;
-use crate::api::{ClusterEvent, ClusterEventKind};
-use crate::docker::Engine;
-use crate::doctor::space_of;
-use crate::logic::core::Core;
-use crate::logic::operation::Failure;
-use crate::logic::room::{DiskPressure, Space};
-use crate::logic::volumes::aside::{APP, due};
+use crate::cluster::Cluster;
+use muster_api::{ClusterEvent, ClusterEventKind};
+use muster_docker::dynamic::Engine;
+use muster_doctor::space_of;
+use muster_logic::core::Core;
+use muster_logic::operation::Failure;
+use muster_logic::room::{DiskPressure, Space};
+use muster_logic::volumes::aside::{APP, due};
 
 /// How often this host looks for data that is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const DISK_FULL_DELAY: Duration = Duration::from_secs(120);
 
 /// Deletes data when it is due, until the agent stops.
-pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
+pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Ignore the host's `disk_full`: one oversized image sets it, even on another disk.
     let mut room = DiskPressure::default();
     let mut full_since: Option<Instant> = None;
@@ -45,7 +45,7 @@ pub(in crate::agent) async fn run<E: Engine>(cluster: Arc<Cluster<E>>) {
     }
 }
 
-async fn volume_space(engine: &impl Engine) -> Option<Space> {
+async fn volume_space(engine: &dyn Engine) -> Option<Space> {
     // This folder may be a separate mount.
     let folder = engine.info().await.ok()?.folder.join("volumes");
     if folder.is_relative() {
@@ -54,7 +54,7 @@ async fn volume_space(engine: &impl Engine) -> Option<Space> {
     tokio::task::spawn_blocking(move || space_of(&folder)).await.ok()?
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     async fn delete_due(&self, is_disk_full: bool) -> Result<(), Failure> {
         let (now, mut all) = (self.core.now().wall, list(&*self.engine).await?);
         // A user may have mounted it to look at the data.

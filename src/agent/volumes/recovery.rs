@@ -12,24 +12,23 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::aside::{self, Reason};
 use super::{COPY_TIMEOUT, await_release, blocking, find, rename, sync_parents};
-use crate::agent::cluster::Cluster;
-use crate::agent::handle::Agent;
-use crate::agent::rpc::{Request, Response};
-use crate::api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
-use crate::docker::Engine;
-use crate::logic::core::{Core, Freeze};
-use crate::logic::operation::Failure;
-use crate::logic::volumes::aside::{APP, split};
-use crate::model::{HostId, WallSeconds};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
+use muster_logic::core::{Core, Freeze};
+use muster_logic::operation::Failure;
+use muster_logic::volumes::aside::{APP, split};
+use muster_model::{HostId, WallSeconds};
 
 /// Maximum wait for the services to start again.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl<E: Engine> Agent<E> {
+impl Agent {
     /// Recovers data that was set aside, or only returns what would happen. Returns `None` for any other volume.
     pub(super) async fn handle_recover(
         &self,
-        cluster: &Cluster<E>,
+        cluster: &Cluster,
         request: &PromoteVolume,
     ) -> Result<Option<VolumePromoted>, ApiError> {
         if split(&request.volume).is_none() {
@@ -116,9 +115,9 @@ fn prepare(
     }))
 }
 
-impl<E: Engine> Cluster<E> {
+impl Cluster {
     /// Puts the data in the volume `name` of host `from` back into its original on this host.
-    pub(in crate::agent) async fn recover(&self, name: &str, from: HostId) -> Result<(), ApiError> {
+    pub(crate) async fn recover(&self, name: &str, from: HostId) -> Result<(), ApiError> {
         let (original, _) =
             split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
         let _permit = self.backing_up.try_acquire().map_err(|_| {

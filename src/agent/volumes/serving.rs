@@ -9,16 +9,15 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::SyncIoBridge;
 
 use super::{POLL_INTERVAL, STOP_TIMEOUT, aside, await_release, blocking, commit};
-use crate::agent::cluster::Cluster;
-use crate::docker::Engine;
-use crate::logic::core::{Core, StandbyEvent};
-use crate::logic::volumes::handover::other_recipient;
-use crate::model::HostId;
-use crate::swarm::{RecvStream, SendStream};
+use crate::cluster::Cluster;
+use muster_logic::core::{Core, StandbyEvent};
+use muster_logic::volumes::handover::other_recipient;
+use muster_model::HostId;
+use muster_swarm::{RecvStream, SendStream};
 
 /// Sends a volume to another host. If `last` is set, first hands it over.
-pub(in crate::agent) async fn serve<E: Engine>(
-    cluster: &Cluster<E>,
+pub(crate) async fn serve(
+    cluster: &Cluster,
     peer: HostId,
     (name, last): (&str, bool),
     mut to: SendStream,
@@ -56,11 +55,7 @@ fn send(
 }
 
 /// Returns the folder of a volume, after handing it over if it moves to a host.
-async fn folder<E: Engine>(
-    cluster: &Cluster<E>,
-    name: &str,
-    to: Option<HostId>,
-) -> Result<PathBuf, String> {
+async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<PathBuf, String> {
     let engine = &*cluster.engine;
     let volume = engine.volume(name).await.map_err(|error| error.sentence())?;
     let folder = volume.map(|volume| volume.folder).filter(|folder| folder.is_absolute());

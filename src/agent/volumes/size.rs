@@ -12,15 +12,15 @@ const BLOCK_SIZE: u64 = 512;
 
 /// The space and inodes that the contents of a folder occupy.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::agent) struct DiskUsage {
+pub(crate) struct DiskUsage {
     /// Allocated bytes, without holes.
-    pub(in crate::agent) bytes: u64,
+    pub(crate) bytes: u64,
     /// Number of files, links and folders.
-    pub(in crate::agent) n_entries: u64,
+    pub(crate) n_entries: u64,
 }
 
 /// Measures a folder. Docker's sizes would include holes. Skips what it cannot read, which the copy reports.
-pub(in crate::agent) fn disk_usage(root: &Path) -> DiskUsage {
+pub(crate) fn disk_usage(root: &Path) -> DiskUsage {
     // Through open folders, because a path may be too long, and a container may replace a part of it with a link.
     let list = |folder: io::Result<File>| {
         let folder = folder.ok()?;

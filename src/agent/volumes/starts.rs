@@ -3,23 +3,23 @@
 
 use std::time::Duration;
 
+use muster_docker::dynamic::Engine;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::{STOP_TIMEOUT, await_release};
-use crate::docker::Engine;
 
 /// The containers that Docker is starting on this host.
 #[derive(Debug, Default)]
-pub(in crate::agent) struct StartGate(RwLock<()>);
+pub(crate) struct StartGate(RwLock<()>);
 
 impl StartGate {
     /// Registers a start until the guard is dropped. Callers take no other lock before it.
-    pub(in crate::agent) async fn begin(&self) -> RwLockReadGuard<'_, ()> {
+    pub(crate) async fn begin(&self) -> RwLockReadGuard<'_, ()> {
         self.0.read().await
     }
 
     /// Waits for the starts in progress. No other begins until the guard is dropped.
-    pub(in crate::agent) async fn block(&self) -> RwLockWriteGuard<'_, ()> {
+    pub(crate) async fn block(&self) -> RwLockWriteGuard<'_, ()> {
         self.0.write().await
     }
 
@@ -28,9 +28,9 @@ impl StartGate {
     /// # Errors
     ///
     /// If a container does not stop.
-    pub(in crate::agent) async fn block_when_released<E: Engine>(
+    pub(crate) async fn block_when_released(
         &self,
-        engine: &E,
+        engine: &dyn Engine,
         volumes: &[&str],
     ) -> Result<RwLockWriteGuard<'_, ()>, String> {
         loop {
@@ -48,8 +48,8 @@ impl StartGate {
 /// # Errors
 ///
 /// If one is still in use after `limit`.
-pub(in crate::agent) async fn await_all<E: Engine>(
-    engine: &E,
+pub(crate) async fn await_all(
+    engine: &dyn Engine,
     volumes: &[&str],
     limit: Duration,
 ) -> Result<(), String> {
@@ -68,9 +68,9 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::docker::CreateVolume;
-    use crate::docker::fake::{Behaviour, FakeEngine, FakeImage, web};
-    use crate::model::VolumeSpec;
+    use muster_docker::CreateVolume;
+    use muster_docker::fake::{Behaviour, FakeEngine, FakeImage, web};
+    use muster_model::VolumeSpec;
 
     #[tokio::test(start_paused = true)]
     async fn volume_is_not_released_while_a_container_is_starting() {
@@ -86,7 +86,7 @@ mod tests {
         let id = engine.run(&container).await.unwrap();
         drop(starting);
         assert!(timeout(STOP_TIMEOUT / 4, &mut released).await.is_err(), "it is running");
-        engine.stop(&id).await.unwrap();
+        engine.stop_within(&id, None).await.unwrap();
         let blocked = released.await.unwrap();
 
         assert!(starts.begin().now_or_never().is_none());

@@ -11,11 +11,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 use tokio::net::UnixStream;
 
 use super::*;
-use crate::api::fake::FakeBackend;
-use crate::api::router::routes;
-use crate::api::server::{Listener, OperatorServer};
-use crate::model::{FileSpec, Intent, Origin, Revision, WallSeconds};
-use crate::supervisor::Supervisor;
+use crate::fake::FakeBackend;
+use crate::router::routes;
+use crate::server::{Listener, OperatorServer};
+use muster_model::{FileSpec, Intent, Origin, Revision, WallSeconds};
+use muster_runtime::supervisor::Supervisor;
 
 const VIEWERS: u8 = 1;
 const OPERATORS: u8 = 2;
@@ -234,7 +234,7 @@ fn revision(secret: &str) -> Revision {
         mount: None,
     };
     let files = vec![file("/run/secrets/key", secret, true), file("/etc/motd", "aGVsbG8=", false)];
-    let mut deployment = crate::logic::testing::deployment("nginx:1.27", 1);
+    let mut deployment = muster_model::testing::deployment("nginx:1.27", 1);
     deployment.container.files = files;
     Revision {
         app: "shop".into(),
@@ -315,8 +315,7 @@ async fn actions_are_attributed_to_the_principal() {
 async fn unauthenticated_request_is_rejected() {
     use tower::Service;
     let backend = Arc::new(FakeBackend::new());
-    let mut router =
-        crate::api::router::router(backend, tokio_util::sync::CancellationToken::new());
+    let mut router = crate::router::router(backend, tokio_util::sync::CancellationToken::new());
     let request = Request::builder().uri("/v1/status").body(axum::body::Body::empty()).unwrap();
     let answer = router.call(request).await.unwrap();
     assert_eq!(answer.status(), 503);

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use tokio::sync::Semaphore;
 
 use super::{FileProblem, ProblemSeverity};
-use crate::api::ApiError;
-use crate::compose::{self, Diagnostic, LoadOptions, Loaded, Location, Severity};
-use crate::model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
-use crate::translate::{self, LocationIndex, Note, Translation, Verdict};
+use crate::ApiError;
+use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Severity};
+use muster_model::{AppName, HostId, MountSource, Revision, WallSeconds, is_within};
+use muster_translate::{LocationIndex, Note, Translation, Verdict};
 
 /// Maximum size of the file and its variables together, in bytes.
 const TEXT_MAX: usize = 1 << 20;
@@ -42,7 +42,7 @@ pub(super) async fn translate(
 }
 
 fn check(app: &AppName, text: String, env: &str) -> CheckResult {
-    let environment = match compose::read_variables(env, &|_| None) {
+    let environment = match muster_compose::read_variables(env, &|_| None) {
         Ok(variables) => variables,
         Err(reason) => {
             let message = format!("invalid variables: {reason}");
@@ -57,7 +57,7 @@ fn check(app: &AppName, text: String, env: &str) -> CheckResult {
         stdin: Some(text.into_bytes()),
         ..LoadOptions::default()
     };
-    let (mut problems, revision) = match compose::load_sealed(&options) {
+    let (mut problems, revision) = match muster_compose::load_sealed(&options) {
         Ok(loaded) => translate_loaded(&loaded),
         Err(failed) => (failed.diagnostics.iter().map(from_diagnostic).collect(), None),
     };
@@ -68,13 +68,13 @@ fn check(app: &AppName, text: String, env: &str) -> CheckResult {
 
 fn translate_loaded(loaded: &Loaded) -> CheckResult {
     // The origin is filled in on submit.
-    let context = translate::Context {
+    let context = muster_translate::Context {
         host: HostId::new(""),
         remote: false,
         command: String::new(),
         at: WallSeconds(0),
     };
-    let translation = translate::translate(&loaded.project, &context);
+    let translation = muster_translate::translate(&loaded.project, &context);
     let places = LocationIndex::of(loaded);
     let missing = missing_files(loaded, &translation);
     let notes = translation.refusals.iter().chain(&missing).chain(&translation.notes);
@@ -89,7 +89,7 @@ fn missing_files(loaded: &Loaded, translation: &Translation) -> Vec<Note> {
     let note = |path, verdict, reason: &str, remedy: &str| Note {
         path,
         verdict,
-        reason: format!("{reason}: {}", compose::SEALED),
+        reason: format!("{reason}: {}", muster_compose::SEALED),
         remedy: Some(format!("{remedy}, or deploy the project with `muster up`")),
     };
     let mut notes = Vec::new();
@@ -189,7 +189,7 @@ mod tests {
             let (problems, revision) = check_text(&more, "");
             std::fs::remove_file(&file).unwrap();
             assert_eq!((&problems, revision), (&without, None), "{more}");
-            assert!(problems[0].message.contains(compose::SEALED), "{problems:?}");
+            assert!(problems[0].message.contains(muster_compose::SEALED), "{problems:?}");
             assert!(problems[0].line.is_some(), "{problems:?}");
         }
     }
@@ -200,7 +200,7 @@ mod tests {
         let file = folder.path().join("private");
         std::fs::write(&file, "KEY=secret").unwrap();
         let (problems, revision) = check_text("", &format!("COMPOSE_ENV_FILES={}", file.display()));
-        assert!(revision.is_none() && problems[0].message.contains(compose::SEALED));
+        assert!(revision.is_none() && problems[0].message.contains(muster_compose::SEALED));
     }
 
     #[test]

@@ -8,8 +8,8 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
 use super::{BuildLine, encode_answer};
-use crate::api::ApiError;
-use crate::docker::{Answer, BoxStream, BuildEvent, BuildInputRequest, generate, stream_of};
+use crate::ApiError;
+use muster_docker::{Answer, BoxStream, BuildEvent, BuildInputRequest, generate, stream_of};
 
 /// Number of buffered messages in each direction.
 const QUEUE_CAPACITY: usize = 2;

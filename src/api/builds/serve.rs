@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::{BuildLine, CONTEXT_CHANNEL};
-use crate::api::ApiError;
-use crate::docker::{
+use crate::ApiError;
+use muster_docker::{
     Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, generate, stream_of,
 };
 

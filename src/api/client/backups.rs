@@ -1,11 +1,11 @@
 //! Backup and restore.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{RestoreRequest, Status};
-use crate::model::Backup;
+use crate::{RestoreRequest, Status};
+use muster_model::Backup;
 
 impl Client {
-    /// [`crate::api::Backups::backup`].
+    /// [`crate::Backups::backup`].
     ///
     /// # Errors
     ///
@@ -14,7 +14,7 @@ impl Client {
         self.get("/v1/backup", WORK).await
     }
 
-    /// [`crate::api::Backups::restore`].
+    /// [`crate::Backups::restore`].
     ///
     /// # Errors
     ///

@@ -10,11 +10,11 @@ use hyper::{Method, Request};
 use tokio::sync::mpsc;
 
 use super::{Client, ClientError, WORK, pieces};
-use crate::api::ApiError;
-use crate::api::builds::{BUILD_HEADER, BuildOptions, follow};
-use crate::api::wire::{decode_items, lines};
-use crate::docker::{BoxStream, BuildEvent, BuildImage, stream_of};
-use crate::model::HostId;
+use crate::ApiError;
+use crate::builds::{BUILD_HEADER, BuildOptions, follow};
+use crate::wire::{decode_items, lines};
+use muster_docker::{BoxStream, BuildEvent, BuildImage, stream_of};
+use muster_model::HostId;
 
 /// Number of buffered frames.
 const WAITING_MAX: usize = 2;
@@ -39,7 +39,7 @@ impl Client {
         Ok(lines(decode_items(pieces(response))))
     }
 
-    /// [`crate::api::Backend::build`], on `host` or the agent's own host. The build also requests its context. If it
+    /// [`crate::Backend::build`], on `host` or the agent's own host. The build also requests its context. If it
     /// fails, the last item is the error.
     ///
     /// # Errors

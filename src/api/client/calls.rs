@@ -1,7 +1,7 @@
 //! One method per API request.
 
 use super::{ASK, Client, ClientError, WORK, escape};
-use crate::api::{
+use crate::{
     AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Difference, ForgetRun,
     HostChange, HostChanged, HostDetail, HostPlan, ImageKnown, InitRequest, JobView, JoinRequest,
     LeaveRequest, LeaveResponse, NetworkReport, NetworkView, Node, OperatorRemoved,
@@ -10,10 +10,10 @@ use crate::api::{
     RenewRequest, Renewal, ResolverReport, RevisionView, RunName, StartRun, Status, SubmitRequest,
     Submitted, Token, TokenRequest,
 };
-use crate::model::{AppName, SealedRevision};
+use muster_model::{AppName, SealedRevision};
 
 impl Client {
-    /// [`crate::api::Backend::status`].
+    /// [`crate::Backend::status`].
     ///
     /// # Errors
     ///
@@ -22,7 +22,7 @@ impl Client {
         self.get("/v1/status", ASK).await
     }
 
-    /// [`crate::api::Backend::init`].
+    /// [`crate::Backend::init`].
     ///
     /// # Errors
     ///
@@ -31,7 +31,7 @@ impl Client {
         self.post("/v1/init", request, WORK).await
     }
 
-    /// [`crate::api::Backend::join`].
+    /// [`crate::Backend::join`].
     ///
     /// # Errors
     ///
@@ -40,7 +40,7 @@ impl Client {
         self.post("/v1/join", request, WORK).await
     }
 
-    /// [`crate::api::Backend::leave`].
+    /// [`crate::Backend::leave`].
     ///
     /// # Errors
     ///
@@ -49,7 +49,7 @@ impl Client {
         self.post("/v1/leave", request, WORK).await
     }
 
-    /// [`crate::api::Backend::create_token`].
+    /// [`crate::Backend::create_token`].
     ///
     /// # Errors
     ///
@@ -58,7 +58,7 @@ impl Client {
         self.post("/v1/tokens", request, ASK).await
     }
 
-    /// [`crate::api::Backend::operators`].
+    /// [`crate::Backend::operators`].
     ///
     /// # Errors
     ///
@@ -67,7 +67,7 @@ impl Client {
         self.get("/v1/operators?all=true", ASK).await
     }
 
-    /// [`crate::api::Backend::create_operator`].
+    /// [`crate::Backend::create_operator`].
     ///
     /// # Errors
     ///
@@ -79,7 +79,7 @@ impl Client {
         self.post("/v1/operators/create", request, ASK).await
     }
 
-    /// [`crate::api::Backend::remove_operator`].
+    /// [`crate::Backend::remove_operator`].
     ///
     /// # Errors
     ///
@@ -91,7 +91,7 @@ impl Client {
         self.post("/v1/operators/remove", request, WORK).await
     }
 
-    /// [`crate::api::Backend::renew`].
+    /// [`crate::Backend::renew`].
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl Client {
         self.post("/v1/operators/renew", request, ASK).await
     }
 
-    /// [`crate::api::Backend::authority`].
+    /// [`crate::Backend::authority`].
     ///
     /// # Errors
     ///
@@ -109,7 +109,7 @@ impl Client {
         self.get("/v1/ca", ASK).await
     }
 
-    /// [`crate::api::Backend::rotate_authority`].
+    /// [`crate::Backend::rotate_authority`].
     ///
     /// # Errors
     ///
@@ -118,7 +118,7 @@ impl Client {
         self.post("/v1/ca/rotate", &(), WORK).await
     }
 
-    /// [`crate::api::Backend::nodes`].
+    /// [`crate::Backend::nodes`].
     ///
     /// # Errors
     ///
@@ -127,7 +127,7 @@ impl Client {
         self.get("/v1/nodes", ASK).await
     }
 
-    /// [`crate::api::Backend::peers`].
+    /// [`crate::Backend::peers`].
     ///
     /// # Errors
     ///
@@ -136,7 +136,7 @@ impl Client {
         self.get("/v1/peers", WORK).await
     }
 
-    /// [`crate::api::Backend::network_report`].
+    /// [`crate::Backend::network_report`].
     ///
     /// # Errors
     ///
@@ -145,7 +145,7 @@ impl Client {
         self.get("/v1/paths", WORK).await
     }
 
-    /// [`crate::api::Backend::resolver`].
+    /// [`crate::Backend::resolver`].
     ///
     /// # Errors
     ///
@@ -154,7 +154,7 @@ impl Client {
         self.get("/v1/resolver", ASK).await
     }
 
-    /// [`crate::api::Backend::stats`].
+    /// [`crate::Backend::stats`].
     ///
     /// # Errors
     ///
@@ -163,7 +163,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}/stats", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Backend::autoscale`].
+    /// [`crate::Backend::autoscale`].
     ///
     /// # Errors
     ///
@@ -172,7 +172,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}/autoscale", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Backend::networks`].
+    /// [`crate::Backend::networks`].
     ///
     /// # Errors
     ///
@@ -181,7 +181,7 @@ impl Client {
         self.get("/v1/networks", ASK).await
     }
 
-    /// [`crate::api::Backend::host`].
+    /// [`crate::Backend::host`].
     ///
     /// # Errors
     ///
@@ -190,7 +190,7 @@ impl Client {
         self.get(&format!("/v1/nodes/{}", escape(host)), ASK).await
     }
 
-    /// [`crate::api::Backend::plan_host`].
+    /// [`crate::Backend::plan_host`].
     ///
     /// # Errors
     ///
@@ -199,7 +199,7 @@ impl Client {
         self.post("/v1/nodes/plan", change, ASK).await
     }
 
-    /// [`crate::api::Backend::reboot_host`].
+    /// [`crate::Backend::reboot_host`].
     ///
     /// # Errors
     ///
@@ -208,7 +208,7 @@ impl Client {
         self.post("/v1/reboot", request, WORK).await
     }
 
-    /// [`crate::api::Backend::change_host`].
+    /// [`crate::Backend::change_host`].
     ///
     /// # Errors
     ///
@@ -217,7 +217,7 @@ impl Client {
         self.post("/v1/nodes/change", change, WORK).await
     }
 
-    /// [`crate::api::Backend::remove_node`].
+    /// [`crate::Backend::remove_node`].
     ///
     /// # Errors
     ///
@@ -227,7 +227,7 @@ impl Client {
         self.post(path, request, WORK).await
     }
 
-    /// [`crate::api::Backend::audit`].
+    /// [`crate::Backend::audit`].
     ///
     /// # Errors
     ///
@@ -236,7 +236,7 @@ impl Client {
         self.get(&format!("/v1/audit?limit={limit}"), ASK).await
     }
 
-    /// [`crate::api::Backend::apps`].
+    /// [`crate::Backend::apps`].
     ///
     /// # Errors
     ///
@@ -245,7 +245,7 @@ impl Client {
         self.get("/v1/apps", ASK).await
     }
 
-    /// [`crate::api::Backend::app`].
+    /// [`crate::Backend::app`].
     ///
     /// # Errors
     ///
@@ -254,7 +254,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Backend::revision`].
+    /// [`crate::Backend::revision`].
     ///
     /// # Errors
     ///
@@ -263,7 +263,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}/revision", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Backend::history`].
+    /// [`crate::Backend::history`].
     ///
     /// # Errors
     ///
@@ -272,7 +272,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}/history", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Backend::revision_at`].
+    /// [`crate::Backend::revision_at`].
     ///
     /// # Errors
     ///
@@ -286,7 +286,7 @@ impl Client {
         self.get(&format!("/v1/apps/{app}/revisions/{which}"), ASK).await
     }
 
-    /// [`crate::api::Backend::diff`].
+    /// [`crate::Backend::diff`].
     ///
     /// # Errors
     ///
@@ -301,7 +301,7 @@ impl Client {
         self.get(&format!("/v1/apps/{app}/diff/{from}/{to}"), ASK).await
     }
 
-    /// [`crate::api::Backend::plan`].
+    /// [`crate::Backend::plan`].
     ///
     /// # Errors
     ///
@@ -329,7 +329,7 @@ impl Client {
         self.post(&path, revision, WORK).await
     }
 
-    /// [`crate::api::Jobs::jobs`].
+    /// [`crate::Jobs::jobs`].
     ///
     /// # Errors
     ///
@@ -338,7 +338,7 @@ impl Client {
         self.get(&format!("/v1/apps/{}/jobs", escape(app.as_str())), ASK).await
     }
 
-    /// [`crate::api::Machines::provider`].
+    /// [`crate::Machines::provider`].
     ///
     /// # Errors
     ///
@@ -347,7 +347,7 @@ impl Client {
         self.get("/v1/provider", ASK).await
     }
 
-    /// [`crate::api::Machines::set_provider`].
+    /// [`crate::Machines::set_provider`].
     ///
     /// # Errors
     ///
@@ -356,7 +356,7 @@ impl Client {
         self.post("/v1/provider/set", change, WORK).await
     }
 
-    /// [`crate::api::Jobs::start_run`].
+    /// [`crate::Jobs::start_run`].
     ///
     /// # Errors
     ///
@@ -365,7 +365,7 @@ impl Client {
         self.post("/v1/runs/start", request, WORK).await
     }
 
-    /// [`crate::api::Jobs::forget_run`].
+    /// [`crate::Jobs::forget_run`].
     ///
     /// # Errors
     ///
@@ -374,7 +374,7 @@ impl Client {
         self.post("/v1/runs/forget", request, WORK).await
     }
 
-    /// [`crate::api::Backend::submit`].
+    /// [`crate::Backend::submit`].
     ///
     /// # Errors
     ///
@@ -383,7 +383,7 @@ impl Client {
         self.post("/v1/submit", request, WORK).await
     }
 
-    /// [`crate::api::Backend::image_known`].
+    /// [`crate::Backend::image_known`].
     ///
     /// # Errors
     ///

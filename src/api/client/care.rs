@@ -1,13 +1,13 @@
 //! Alerts, forwarded logs, and checks of all hosts.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{
+use crate::{
     AddChannel, AddLogSink, AlertsView, ChannelTested, Finding, LogSinkView, NameRequest,
     StoredChanged,
 };
 
 impl Client {
-    /// [`crate::api::Alerts::alerts`].
+    /// [`crate::Alerts::alerts`].
     ///
     /// # Errors
     ///
@@ -16,7 +16,7 @@ impl Client {
         self.get("/v1/alerts", WORK).await
     }
 
-    /// [`crate::api::Alerts::add_channel`].
+    /// [`crate::Alerts::add_channel`].
     ///
     /// # Errors
     ///
@@ -25,7 +25,7 @@ impl Client {
         self.post("/v1/alerts/channels/add", request, WORK).await
     }
 
-    /// [`crate::api::Alerts::remove_channel`].
+    /// [`crate::Alerts::remove_channel`].
     ///
     /// # Errors
     ///
@@ -37,7 +37,7 @@ impl Client {
         self.post("/v1/alerts/channels/remove", request, WORK).await
     }
 
-    /// [`crate::api::Alerts::test_channel`].
+    /// [`crate::Alerts::test_channel`].
     ///
     /// # Errors
     ///
@@ -46,7 +46,7 @@ impl Client {
         self.post("/v1/alerts/channels/test", request, WORK).await
     }
 
-    /// [`crate::api::LogSinks::log_sinks`].
+    /// [`crate::LogSinks::log_sinks`].
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl Client {
         self.get("/v1/logs/sinks", WORK).await
     }
 
-    /// [`crate::api::LogSinks::add_log_sink`].
+    /// [`crate::LogSinks::add_log_sink`].
     ///
     /// # Errors
     ///
@@ -64,7 +64,7 @@ impl Client {
         self.post("/v1/logs/sinks/add", request, WORK).await
     }
 
-    /// [`crate::api::LogSinks::remove_log_sink`].
+    /// [`crate::LogSinks::remove_log_sink`].
     ///
     /// # Errors
     ///
@@ -76,7 +76,7 @@ impl Client {
         self.post("/v1/logs/sinks/remove", request, WORK).await
     }
 
-    /// [`crate::api::Checks::check_hosts`].
+    /// [`crate::Checks::check_hosts`].
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl Client {
         self.get("/v1/doctor", WORK).await
     }
 
-    /// [`crate::api::Checks::fix_hosts`].
+    /// [`crate::Checks::fix_hosts`].
     ///
     /// # Errors
     ///

@@ -1,11 +1,11 @@
 //! Projects of Docker Compose on the agent's host.
 
 use super::{ASK, Client, ClientError, WORK, escape};
-use crate::api::{AdoptProject, AdoptedImages};
-use crate::model::{AdoptionStage, AppName, ComposeContainer};
+use crate::{AdoptProject, AdoptedImages};
+use muster_model::{AdoptionStage, AppName, ComposeContainer};
 
 impl Client {
-    /// [`crate::api::ComposeProjects::compose_containers`].
+    /// [`crate::ComposeProjects::compose_containers`].
     ///
     /// # Errors
     ///
@@ -14,7 +14,7 @@ impl Client {
         self.get("/v1/compose", WORK).await
     }
 
-    /// [`crate::api::ComposeProjects::adopt`].
+    /// [`crate::ComposeProjects::adopt`].
     ///
     /// # Errors
     ///
@@ -23,7 +23,7 @@ impl Client {
         self.post("/v1/compose/adopt", request, WORK).await
     }
 
-    /// [`crate::api::ComposeProjects::remove_adopted`].
+    /// [`crate::ComposeProjects::remove_adopted`].
     ///
     /// # Errors
     ///
@@ -32,7 +32,7 @@ impl Client {
         self.post("/v1/compose/clean", app, WORK).await
     }
 
-    /// [`crate::api::ComposeProjects::adoption`].
+    /// [`crate::ComposeProjects::adoption`].
     ///
     /// # Errors
     ///

@@ -9,14 +9,12 @@ use hyper::{Method, Request};
 use serde::Serialize;
 
 use super::{Client, ClientError, WORK, pieces};
-use crate::api::console::{CONSOLE_HEADER, decode_frames, to_header};
-use crate::api::{
-    AttachRequest, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame, Frames,
-};
-use crate::docker::BoxStream;
+use crate::console::{CONSOLE_HEADER, decode_frames, to_header};
+use crate::{AttachRequest, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame, Frames};
+use muster_docker::BoxStream;
 
 impl Client {
-    /// [`crate::api::Consoles::exec`]. An error is the last item.
+    /// [`crate::Consoles::exec`]. An error is the last item.
     ///
     /// # Errors
     ///
@@ -29,7 +27,7 @@ impl Client {
         self.open("/v1/exec", request, input).await
     }
 
-    /// [`crate::api::Consoles::attach`]. An error is the last item.
+    /// [`crate::Consoles::attach`]. An error is the last item.
     ///
     /// # Errors
     ///
@@ -42,7 +40,7 @@ impl Client {
         self.open("/v1/attach", request, input).await
     }
 
-    /// [`crate::api::Consoles::copy`]. An error is the last item.
+    /// [`crate::Consoles::copy`]. An error is the last item.
     ///
     /// # Errors
     ///
@@ -55,7 +53,7 @@ impl Client {
         self.open("/v1/copy", request, input).await
     }
 
-    /// [`crate::api::Consoles::forward`]. An error is the last item.
+    /// [`crate::Consoles::forward`]. An error is the last item.
     ///
     /// # Errors
     ///
@@ -68,7 +66,7 @@ impl Client {
         self.open("/v1/forward", request, input).await
     }
 
-    /// [`crate::api::Consoles::fill`]. An error is the last item.
+    /// [`crate::Consoles::fill`]. An error is the last item.
     ///
     /// # Errors
     ///

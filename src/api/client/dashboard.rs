@@ -7,10 +7,10 @@ use http_body_util::BodyExt;
 use hyper::{Request, Response};
 
 use super::{ASK, Client, ClientError, WORK};
-use crate::api::{DashboardSettings, DashboardView, Link, LinkRequest, NameRequest, StoredChanged};
+use crate::{DashboardSettings, DashboardView, Link, LinkRequest, NameRequest, StoredChanged};
 
 impl Client {
-    /// [`crate::api::Dashboard::dashboard`].
+    /// [`crate::Dashboard::dashboard`].
     ///
     /// # Errors
     ///
@@ -19,7 +19,7 @@ impl Client {
         self.get("/v1/dashboard", ASK).await
     }
 
-    /// [`crate::api::Dashboard::set_dashboard`].
+    /// [`crate::Dashboard::set_dashboard`].
     ///
     /// # Errors
     ///
@@ -34,7 +34,7 @@ impl Client {
         }
     }
 
-    /// [`crate::api::Dashboard::create_link`].
+    /// [`crate::Dashboard::create_link`].
     ///
     /// # Errors
     ///
@@ -43,7 +43,7 @@ impl Client {
         self.post("/v1/dashboard/link", request, WORK).await
     }
 
-    /// [`crate::api::Dashboard::revoke_sessions`].
+    /// [`crate::Dashboard::revoke_sessions`].
     ///
     /// # Errors
     ///

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::{ASK, Client, ClientError, WORK, escape};
-use crate::api::{
+use crate::{
     ApproveCommit, GitAccepted, GitPreview, GitRequest, GitView, NameRequest, StoredChanged,
 };
-use crate::model::AppName;
+use muster_model::AppName;
 
 /// Timeout for fetching and planning a commit. The agent's own limits are shorter.
 const FETCH: Duration = Duration::from_secs(30 * 60);
 
 impl Client {
-    /// [`crate::api::GitDeploys::git_sources`].
+    /// [`crate::GitDeploys::git_sources`].
     ///
     /// # Errors
     ///
@@ -21,7 +21,7 @@ impl Client {
         self.get("/v1/git", ASK).await
     }
 
-    /// [`crate::api::GitDeploys::git_source`].
+    /// [`crate::GitDeploys::git_source`].
     ///
     /// # Errors
     ///
@@ -30,7 +30,7 @@ impl Client {
         self.get(&path(app, ""), ASK).await
     }
 
-    /// [`crate::api::GitDeploys::plan_git`].
+    /// [`crate::GitDeploys::plan_git`].
     ///
     /// # Errors
     ///
@@ -39,7 +39,7 @@ impl Client {
         self.post(&source_path(request, "plan"), request, FETCH).await
     }
 
-    /// [`crate::api::GitDeploys::set_git`].
+    /// [`crate::GitDeploys::set_git`].
     ///
     /// # Errors
     ///
@@ -48,7 +48,7 @@ impl Client {
         self.post(&source_path(request, "set"), request, WORK).await
     }
 
-    /// [`crate::api::GitDeploys::remove_git`].
+    /// [`crate::GitDeploys::remove_git`].
     ///
     /// # Errors
     ///
@@ -57,7 +57,7 @@ impl Client {
         self.post("/v1/git/remove", &NameRequest { name: app.to_string() }, WORK).await
     }
 
-    /// [`crate::api::GitDeploys::approve_git`].
+    /// [`crate::GitDeploys::approve_git`].
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl Client {
         self.post(&path(app, "/approve"), request, WORK).await
     }
 
-    /// [`crate::api::GitDeploys::sync_git`].
+    /// [`crate::GitDeploys::sync_git`].
     ///
     /// # Errors
     ///

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::{Client, ClientError, WORK};
-use crate::api::{ClusterImages, ImagesRemoved, PullImage, PulledImage, PushImage, RemoveImages};
+use crate::{ClusterImages, ImagesRemoved, PullImage, PulledImage, PushImage, RemoveImages};
 
 /// Timeout for transferring an image.
 const TRANSFER: Duration = Duration::from_secs(4 * 3600);
 
 impl Client {
-    /// [`crate::api::Images::images`].
+    /// [`crate::Images::images`].
     ///
     /// # Errors
     ///
@@ -18,7 +18,7 @@ impl Client {
         self.get("/v1/images/all", WORK).await
     }
 
-    /// [`crate::api::Images::remove_images`].
+    /// [`crate::Images::remove_images`].
     ///
     /// # Errors
     ///
@@ -30,7 +30,7 @@ impl Client {
         self.post("/v1/images/remove", request, WORK).await
     }
 
-    /// [`crate::api::Images::pull_image`].
+    /// [`crate::Images::pull_image`].
     ///
     /// # Errors
     ///
@@ -39,7 +39,7 @@ impl Client {
         self.post("/v1/images/pull", request, TRANSFER).await
     }
 
-    /// [`crate::api::Images::push_image`].
+    /// [`crate::Images::push_image`].
     ///
     /// # Errors
     ///

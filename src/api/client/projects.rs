@@ -1,8 +1,8 @@
 //! Roles and limits of projects.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{GrantRole, NameRequest, Node, ProjectChanged, ProjectView, SetLimits};
-use crate::model::AppName;
+use crate::{GrantRole, NameRequest, Node, ProjectChanged, ProjectView, SetLimits};
+use muster_model::AppName;
 
 impl Client {
     /// Like [`Client::nodes`], but returns none for a member, who may not see them.
@@ -17,7 +17,7 @@ impl Client {
         })
     }
 
-    /// [`crate::api::Projects::projects`].
+    /// [`crate::Projects::projects`].
     ///
     /// # Errors
     ///
@@ -26,7 +26,7 @@ impl Client {
         self.get("/v1/projects", WORK).await
     }
 
-    /// [`crate::api::Projects::project`].
+    /// [`crate::Projects::project`].
     ///
     /// # Errors
     ///
@@ -35,7 +35,7 @@ impl Client {
         self.get(&format!("/v1/projects/{app}"), WORK).await
     }
 
-    /// Grants a role with [`crate::api::Projects::set_role`].
+    /// Grants a role with [`crate::Projects::set_role`].
     ///
     /// # Errors
     ///
@@ -48,7 +48,7 @@ impl Client {
         self.post(&format!("/v1/projects/{app}/grant"), request, WORK).await
     }
 
-    /// Revokes a role with [`crate::api::Projects::set_role`].
+    /// Revokes a role with [`crate::Projects::set_role`].
     ///
     /// # Errors
     ///
@@ -61,7 +61,7 @@ impl Client {
         self.post(&format!("/v1/projects/{app}/revoke"), request, WORK).await
     }
 
-    /// [`crate::api::Projects::set_limits`].
+    /// [`crate::Projects::set_limits`].
     ///
     /// # Errors
     ///

@@ -1,10 +1,10 @@
 //! Stored configs and secrets.
 
 use super::{ASK, Client, ClientError, WORK, escape};
-use crate::api::{ConfigContent, StoreRequest, StoredChanged, StoredView, UnstoreRequest};
+use crate::{ConfigContent, StoreRequest, StoredChanged, StoredView, UnstoreRequest};
 
 impl Client {
-    /// [`crate::api::StoredFiles::stored`].
+    /// [`crate::StoredFiles::stored`].
     ///
     /// # Errors
     ///
@@ -13,7 +13,7 @@ impl Client {
         self.get("/v1/stored?all=true", ASK).await
     }
 
-    /// [`crate::api::StoredFiles::config_content`].
+    /// [`crate::StoredFiles::config_content`].
     ///
     /// # Errors
     ///
@@ -22,7 +22,7 @@ impl Client {
         self.get(&format!("/v1/stored/configs/{}", escape(name)), ASK).await
     }
 
-    /// [`crate::api::StoredFiles::store`].
+    /// [`crate::StoredFiles::store`].
     ///
     /// # Errors
     ///
@@ -31,7 +31,7 @@ impl Client {
         self.post("/v1/stored/store", request, WORK).await
     }
 
-    /// [`crate::api::StoredFiles::unstore`].
+    /// [`crate::StoredFiles::unstore`].
     ///
     /// # Errors
     ///

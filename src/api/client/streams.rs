@@ -1,12 +1,12 @@
 //! Streaming calls: logs and events.
 
 use super::{Client, ClientError, WORK, pieces, post_json};
-use crate::api::wire::{decode_items, lines};
-use crate::api::{ApiError, ClusterEvent, EventsQuery, FollowItem, LogLine, LogsQuery};
-use crate::docker::BoxStream;
+use crate::wire::{decode_items, lines};
+use crate::{ApiError, ClusterEvent, EventsQuery, FollowItem, LogLine, LogsQuery};
+use muster_docker::BoxStream;
 
 impl Client {
-    /// [`crate::api::Backend::logs`]. An error is the last item.
+    /// [`crate::Backend::logs`]. An error is the last item.
     ///
     /// # Errors
     ///
@@ -31,7 +31,7 @@ impl Client {
         Ok(decode_items(pieces(response)))
     }
 
-    /// [`crate::api::Backend::events`]. An error is the last item.
+    /// [`crate::Backend::events`]. An error is the last item.
     ///
     /// # Errors
     ///

@@ -1,10 +1,10 @@
 //! Join tokens and invitations that have been handed out.
 
 use super::{Client, ClientError, WORK};
-use crate::api::{ClusterTokens, RemoveToken, TokenView};
+use crate::{ClusterTokens, RemoveToken, TokenView};
 
 impl Client {
-    /// [`crate::api::IssuedTokens::tokens`].
+    /// [`crate::IssuedTokens::tokens`].
     ///
     /// # Errors
     ///
@@ -13,7 +13,7 @@ impl Client {
         self.get("/v1/tokens/all", WORK).await
     }
 
-    /// [`crate::api::IssuedTokens::remove_token`].
+    /// [`crate::IssuedTokens::remove_token`].
     ///
     /// # Errors
     ///

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use super::{ASK, Client, ClientError, WORK};
-use crate::api::{
+use crate::{
     BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, RestoreVolumes,
     SetBackups, StoredChanged, VolumesRestored,
 };
-use crate::model::Snapshot;
+use muster_model::Snapshot;
 
 /// Timeout for copying volumes.
 const COPY: Duration = Duration::from_secs(24 * 3600);
 
 impl Client {
-    /// [`crate::api::VolumeBackups::volume_backups`].
+    /// [`crate::VolumeBackups::volume_backups`].
     ///
     /// # Errors
     ///
@@ -22,7 +22,7 @@ impl Client {
         self.get("/v1/volumes/backups", ASK).await
     }
 
-    /// [`crate::api::VolumeBackups::snapshots`].
+    /// [`crate::VolumeBackups::snapshots`].
     ///
     /// # Errors
     ///
@@ -31,7 +31,7 @@ impl Client {
         self.get("/v1/volumes/backups/snapshots", WORK).await
     }
 
-    /// [`crate::api::VolumeBackups::set_backups`].
+    /// [`crate::VolumeBackups::set_backups`].
     ///
     /// # Errors
     ///
@@ -43,7 +43,7 @@ impl Client {
         self.post("/v1/volumes/backups/set", request, WORK).await
     }
 
-    /// [`crate::api::VolumeBackups::unset_backups`].
+    /// [`crate::VolumeBackups::unset_backups`].
     ///
     /// # Errors
     ///
@@ -52,7 +52,7 @@ impl Client {
         self.post("/v1/volumes/backups/unset", &(), WORK).await
     }
 
-    /// [`crate::api::VolumeBackups::back_up`].
+    /// [`crate::VolumeBackups::back_up`].
     ///
     /// # Errors
     ///
@@ -61,7 +61,7 @@ impl Client {
         self.post("/v1/volumes/backups/run", request, COPY).await
     }
 
-    /// [`crate::api::VolumeBackups::check_backups`].
+    /// [`crate::VolumeBackups::check_backups`].
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl Client {
         self.post("/v1/volumes/backups/check", &(), COPY).await
     }
 
-    /// [`crate::api::VolumeBackups::restore_volumes`].
+    /// [`crate::VolumeBackups::restore_volumes`].
     ///
     /// # Errors
     ///

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Client, ClientError, WORK};
-use crate::api::{
+use crate::{
     ClusterVolumes, CopyVolume, PromoteVolume, RemoveVolumes, VolumeCopied, VolumePromoted,
     VolumesRemoved,
 };
@@ -12,7 +12,7 @@ use crate::api::{
 const COPY: Duration = Duration::from_secs(24 * 3600);
 
 impl Client {
-    /// [`crate::api::Volumes::volumes`].
+    /// [`crate::Volumes::volumes`].
     ///
     /// # Errors
     ///
@@ -21,7 +21,7 @@ impl Client {
         self.get("/v1/volumes", WORK).await
     }
 
-    /// [`crate::api::Volumes::remove_volumes`].
+    /// [`crate::Volumes::remove_volumes`].
     ///
     /// # Errors
     ///
@@ -33,7 +33,7 @@ impl Client {
         self.post("/v1/volumes/remove", request, WORK).await
     }
 
-    /// [`crate::api::Volumes::promote_volume`].
+    /// [`crate::Volumes::promote_volume`].
     ///
     /// # Errors
     ///
@@ -45,7 +45,7 @@ impl Client {
         self.post("/v1/volumes/promote", request, COPY).await
     }
 
-    /// [`crate::api::Volumes::copy_volume`].
+    /// [`crate::Volumes::copy_volume`].
     ///
     /// # Errors
     ///

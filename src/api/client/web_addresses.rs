@@ -1,13 +1,13 @@
 //! Web addresses and their certificates.
 
 use super::{ASK, Client, ClientError, WORK};
-use crate::api::{
+use crate::{
     AcmeView, AddCertificate, CertificateAdded, LocalAuthorityRotated, LocalAuthorityView,
     RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged, WebAddressesView,
 };
 
 impl Client {
-    /// [`crate::api::WebAddresses::web_addresses`].
+    /// [`crate::WebAddresses::web_addresses`].
     ///
     /// # Errors
     ///
@@ -16,7 +16,7 @@ impl Client {
         self.get("/v1/ingress", ASK).await
     }
 
-    /// [`crate::api::WebAddresses::local_authority`].
+    /// [`crate::WebAddresses::local_authority`].
     ///
     /// # Errors
     ///
@@ -25,7 +25,7 @@ impl Client {
         self.get("/v1/ingress/ca", ASK).await
     }
 
-    /// [`crate::api::WebAddresses::rotate_local_authority`].
+    /// [`crate::WebAddresses::rotate_local_authority`].
     ///
     /// # Errors
     ///
@@ -37,7 +37,7 @@ impl Client {
         self.post("/v1/ingress/ca/rotate", request, WORK).await
     }
 
-    /// [`crate::api::WebAddresses::set_acme`].
+    /// [`crate::WebAddresses::set_acme`].
     ///
     /// # Errors
     ///
@@ -46,7 +46,7 @@ impl Client {
         self.post("/v1/ingress/set", request, WORK).await
     }
 
-    /// [`crate::api::WebAddresses::add_certificate`].
+    /// [`crate::WebAddresses::add_certificate`].
     ///
     /// # Errors
     ///
@@ -58,7 +58,7 @@ impl Client {
         self.post("/v1/ingress/certificates/add", request, WORK).await
     }
 
-    /// [`crate::api::WebAddresses::remove_certificate`].
+    /// [`crate::WebAddresses::remove_certificate`].
     ///
     /// # Errors
     ///

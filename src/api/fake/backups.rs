@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{ApiError, Backups, RestoreRequest, Status};
-use crate::model::{BACKUP_FORMAT, Backup, Overlay, RecordBody, WallSeconds};
+use crate::{ApiError, Backups, RestoreRequest, Status};
+use muster_model::{BACKUP_FORMAT, Backup, Overlay, RecordBody, WallSeconds};
 
 #[async_trait]
 impl Backups for FakeBackend {
@@ -16,7 +16,7 @@ impl Backups for FakeBackend {
             muster: env!("CARGO_PKG_VERSION").to_owned(),
             host: HOSTS[0].to_owned(),
             cluster: "fake".to_owned(),
-            pool: crate::config::default_pool(),
+            pool: muster_runtime::config::default_pool(),
             overlay: Overlay::Quic,
             authority: RecordBody::null(),
             records: Vec::new(),

@@ -8,8 +8,8 @@ use tokio::sync::mpsc;
 
 use super::BROKEN;
 use super::state::FakeState;
-use crate::api::{ApiError, Principal};
-use crate::docker::{
+use crate::{ApiError, Principal};
+use muster_docker::{
     Answer, BoxStream, BuildEvent, BuildImage, BuildInput, BuildInputRequest, generate, stream_of,
 };
 

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{
+use crate::{
     AddChannel, AddLogSink, Alerts, AlertsView, ApiError, ChannelTested, Checks, Finding,
     LogSinkView, LogSinks, Principal, StoredChanged, Verdict,
 };

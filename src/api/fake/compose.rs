@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 
 use super::{BROKEN, FakeBackend};
-use crate::api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
-use crate::model::{AdoptionStage, AppName, ComposeContainer, ServiceName};
+use crate::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
+use muster_model::{AdoptionStage, AppName, ComposeContainer, ServiceName};
 
 #[async_trait]
 impl ComposeProjects for FakeBackend {

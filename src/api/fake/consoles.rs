@@ -9,13 +9,13 @@ use tokio::sync::mpsc;
 
 use super::shown::unknown;
 use super::{BROKEN, FakeBackend, FakeState};
-use crate::api::tunnel::{bytes_over, serve};
-use crate::api::{
+use crate::tunnel::{bytes_over, serve};
+use crate::{
     ApiError, AttachRequest, Consoles, CopyRequest, ErrorKind, ExecRequest, FillVolume,
     ForwardRequest, Frame, Frames, Principal,
 };
-use crate::docker::stream_of;
-use crate::model::{AppName, ServiceName};
+use muster_docker::stream_of;
+use muster_model::{AppName, ServiceName};
 
 #[async_trait]
 impl Consoles for FakeBackend {

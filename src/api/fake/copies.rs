@@ -8,8 +8,8 @@ use futures_util::{StreamExt, stream};
 
 use super::consoles::{exit_with, with_start_frame};
 use super::{FakeBackend, HOSTS};
-use crate::api::{ApiError, CopyRequest, CopyStep, Frame, Frames, Principal, StatResponse};
-use crate::docker::fake::FakeTree;
+use crate::{ApiError, CopyRequest, CopyStep, Frame, Frames, Principal, StatResponse};
+use muster_docker::fake::FakeTree;
 
 /// Copies of this path always fail.
 const FAILING_PATH: &str = "/tmp/cut";

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{
+use crate::{
     ApiError, Dashboard, DashboardSettings, DashboardView, Link, LinkRequest, Principal,
     StoredChanged,
 };

@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{
+use crate::{
     ApiError, ApproveCommit, GitAccepted, GitDeploys, GitPreview, GitRequest, GitView, Principal,
     StoredChanged,
 };
-use crate::model::AppName;
+use muster_model::AppName;
 
 fn unsupported<T>() -> Result<T, ApiError> {
     Err(ApiError::user("the fake agent follows no branches"))

@@ -2,8 +2,8 @@
 
 use super::shown::unknown;
 use super::{FakeBackend, HOSTS};
-use crate::api::{ApiError, Difference, RevisionView};
-use crate::model::{AppName, Revision, SealedRevision, ServiceName};
+use crate::{ApiError, Difference, RevisionView};
+use muster_model::{AppName, Revision, SealedRevision, ServiceName};
 
 impl FakeBackend {
     pub(super) fn history_views(&self, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {

@@ -2,11 +2,11 @@
 
 use super::shown::node;
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     Action, ApiError, AuditEntry, AuditLog, Authority, AuthorityHost, Change, ErrorKind,
     OperatorRemoved, Removal, RemoveRequest,
 };
-use crate::model::Liveness;
+use muster_model::Liveness;
 
 impl FakeBackend {
     pub(super) fn remove(&self, request: &RemoveRequest) -> Result<Removal, ApiError> {
@@ -48,7 +48,7 @@ impl FakeBackend {
     /// All hosts except for the last one use the rotated authority.
     pub(super) fn authority_view(&self) -> Result<Authority, ApiError> {
         let rotations = self.require_cluster()?.rotations;
-        let host = |node: crate::api::Node| AuthorityHost {
+        let host = |node: crate::Node| AuthorityHost {
             has_it: rotations == 0 || node.liveness == Liveness::Alive,
             id: node.id,
             name: node.name,

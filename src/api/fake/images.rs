@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
 };
-use crate::model::{LocalImage, WallSeconds};
+use muster_model::{LocalImage, WallSeconds};
 
 const USED: &str = "nginx:1.27";
 const OLD: &str = "nginx:1.26";

@@ -4,12 +4,12 @@ use async_trait::async_trait;
 
 use super::shown::unknown;
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
     StartRun,
 };
-use crate::logic::plan::runs::run_name;
-use crate::model::{AppName, RunState, ServiceName};
+use muster_model::run_name;
+use muster_model::{AppName, RunState, ServiceName};
 
 /// Creation time of all runs.
 const CREATED_AT: u64 = 1_800_000_000;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, Principal, ProjectChanged, ProjectView, Projects, SetLimits};
-use crate::model::{AppName, ProjectRole};
+use crate::{ApiError, Principal, ProjectChanged, ProjectView, Projects, SetLimits};
+use muster_model::{AppName, ProjectRole};
 
 fn unsupported<T>() -> Result<T, ApiError> {
     Err(ApiError::user("the fake agent stores no projects"))

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, Machines, Principal, ProviderChange, ProviderView};
+use crate::{ApiError, Machines, Principal, ProviderChange, ProviderView};
 
 #[async_trait]
 impl Machines for FakeBackend {

@@ -1,7 +1,7 @@
 //! Parts of an app's state, for tests that need no agent.
 
-use crate::api::{AppDetail, AppSummary, ReplicaView, ServiceView};
-use crate::model::{Health, Intent, Past, Phase, ReplicaId};
+use crate::{AppDetail, AppSummary, ReplicaView, ServiceView};
+use muster_model::{Health, Intent, Past, Phase, ReplicaId};
 
 /// Returns a ready replica of app `shop`.
 pub fn replica(service: &str, index: u32) -> ReplicaView {

@@ -4,15 +4,15 @@ use futures_util::{StreamExt, stream};
 
 use super::shown::node;
 use super::{FakeState, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, AppDetail, AppStats, AutoscaleView, ClusterEvent, EventsQuery, FollowItem, HostPaths,
     LogLine, LogsQuery, NameReport, NetworkReport, Node, PathReport, PathResults, PeerReport,
     RecommendedView, ReplicaStats, ReplicaView, ResolverReport, RoundTrips, ScaleDecisionView,
     ScaleRuleView, ServiceStats, SilentHost, SizeDecisionView, SizeProblem, SizeView, TunnelReport,
     VerticalView,
 };
-use crate::docker::BoxStream;
-use crate::model::{
+use muster_docker::BoxStream;
+use muster_model::{
     Bounds, Liveness, Overlay, ReplicaId, Revision, ScaleRule, ServiceName, Usage, Vertical,
 };
 

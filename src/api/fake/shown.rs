@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use super::{BROKEN, EXITS, FakeState, HOSTS, PINNED, SERVER, SILENT, STUCK};
-use crate::api::{
+use crate::{
     Action, ApiError, AppDetail, AppSummary, Change, ErrorKind, NetworkReplica, NetworkService,
     NetworkView, Node, PinnedReplica, ReplicaView, ServiceView, did_you_mean,
 };
-use crate::model::{
+use muster_model::{
     AppName, Availability, Capacity, Deployment, Health, HostId, Intent, Liveness, NetworkName,
     NetworkSpec, Past, Phase, ReplicaId, Replicas, Revision, Route, SealedRevision, ServiceName,
 };

@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use crate::api::{
+use crate::{
     AdoptProject, Advice, ApiError, AttachRequest, ClusterEvent, CopyRequest, ExecRequest,
     FillVolume, Finding, ForwardRequest, HostChange, HostNote, LogLine, LogsQuery, OperatorView,
     OwnCertificateView, Principal, ProviderView, Refusal, RestoreRequest, RestoreVolumes,
     RolloutView, RunView, SetAcme, SetBackups, StartRun, StoreRequest, SubmitRequest,
 };
-use crate::docker::fake::FakeTree;
-use crate::docker::{Answer, BuildImage};
-use crate::model::{
+use muster_docker::fake::FakeTree;
+use muster_docker::{Answer, BuildImage};
+use muster_model::{
     AppName, ComposeContainer, ProjectRole, SealedRevision, ServiceName, StoredName,
 };
-use crate::version::Version;
+use muster_runtime::version::Version;
 
 /// State of the fake backend, which tests can read and change.
 #[derive(Debug, Default)]

@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, ConfigContent, ErrorKind, Principal, StoreRequest, StoredChanged, StoredFiles,
     StoredView, UnstoreRequest,
 };
-use crate::model::{StoredKind, StoredName};
+use muster_model::{StoredKind, StoredName};
 
 const CHANGED: StoredChanged =
     StoredChanged { changed: true, stored: 2, alive: HOSTS.len() as u32 };

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::FakeBackend;
-use crate::api::{ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenView};
+use crate::{ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenView};
 
 #[async_trait]
 impl IssuedTokens for FakeBackend {

@@ -4,8 +4,8 @@ use async_trait::async_trait;
 
 use super::shown::unknown;
 use super::{FakeBackend, FakeState, HOSTS, seeing};
-use crate::api::{ApiError, Series, Trends, TrendsView};
-use crate::model::AppName;
+use crate::{ApiError, Series, Trends, TrendsView};
+use muster_model::AppName;
 
 const END: u64 = 1_800_000_000;
 

@@ -4,12 +4,12 @@
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
     HostBackupsView, Principal, RestoreVolumes, RestoredVolume, SavedVolume, SetBackups,
     SilentHost, StoredChanged, VolumeBackupView, VolumeBackups, VolumesRestored,
 };
-use crate::model::{NotBackedUp, RESTIC_IMAGE, Snapshot, WallSeconds};
+use muster_model::{NotBackedUp, RESTIC_IMAGE, Snapshot, WallSeconds};
 
 const VOLUME: &str = "shop_data";
 const FAILURE: &str = "the disk is full";

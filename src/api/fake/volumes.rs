@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
-use crate::model::{Intent, LocalVolume};
+use muster_model::{Intent, LocalVolume};
 
 fn volume(name: &str, container: Option<&str>) -> VolumeView {
     let volume = LocalVolume {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 
 use super::{FakeBackend, HOSTS};
-use crate::api::{
+use crate::{
     AcmeView, AddCertificate, ApiError, CertificateAdded, CertificateOrigin, ErrorKind,
     LocalAuthorityRotated, LocalAuthorityView, OwnCertificateView, PermittedNames, Principal,
     RemoveCertificate, RotateLocalAuthority, SetAcme, SiteView, StoredChanged, WebAddresses,

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::*;
-use crate::api::ClusterEventKind;
+use crate::ClusterEventKind;
 
 /// Output of a container: time in milliseconds, whether to stderr, text.
 type Log<'a> = &'a [(i64, bool, &'a str)];

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::SharedState;
 use super::bodies::{json, read_up_to};
-use crate::api::BACKUP_MAX;
+use crate::BACKUP_MAX;
 
 pub(super) async fn backup(State(shared): SharedState) -> Response {
     json(shared.backend.backup().await)

@@ -13,11 +13,11 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::wire::{STOPPING, encode_item};
-use crate::api::{ApiError, ErrorKind, FollowItem};
-use crate::docker::BoxStream;
-use crate::model::Revision;
-use crate::model::limits::{self, BYTES_MAX, Footprint, Limit};
+use crate::wire::{STOPPING, encode_item};
+use crate::{ApiError, ErrorKind, FollowItem};
+use muster_docker::BoxStream;
+use muster_model::Revision;
+use muster_model::limits::{self, BYTES_MAX, Footprint, Limit};
 
 /// Maximum size of a JSON body without a revision, in bytes. The largest ones have a config or a Compose file of 1 MiB,
 /// which JSON may escape.

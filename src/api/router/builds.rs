@@ -11,10 +11,10 @@ use futures_util::{StreamExt, stream};
 
 use super::bodies::stream as respond;
 use super::{PermissionsExt, PrincipalExt, SharedState};
-use crate::api::builds::{BUILD_HEADER, BuildOptions, decode_answers, serve};
-use crate::api::{ApiError, FollowItem};
-use crate::docker::steps::Steps;
-use crate::docker::{Answer, BoxStream, BuildEvent, BuildInput, BuildInputRequest};
+use crate::builds::{BUILD_HEADER, BuildOptions, decode_answers, serve};
+use crate::{ApiError, FollowItem};
+use muster_docker::steps::Steps;
+use muster_docker::{Answer, BoxStream, BuildEvent, BuildInput, BuildInputRequest};
 
 fn options(headers: &HeaderMap) -> Result<BuildOptions, ApiError> {
     match headers.get(BUILD_HEADER) {

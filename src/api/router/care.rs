@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::{PrincipalExt, SharedState, json, with_body};
-use crate::api::NameRequest;
+use crate::NameRequest;
 
 pub(super) async fn add_channel(
     State(s): SharedState,

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 
 use super::{PrincipalExt, SharedState, json, with_body};
-use crate::model::AppName;
+use muster_model::AppName;
 
 pub(super) async fn all(State(shared): SharedState) -> Response {
     json(shared.backend.compose_containers().await)

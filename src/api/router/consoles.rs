@@ -20,13 +20,13 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::members::{Needed, while_allowed};
-use crate::api::console::{CONSOLE_HEADER, Frame, Frames, decode_frames, from_header};
-use crate::api::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
-use crate::api::{
+use crate::console::{CONSOLE_HEADER, Frame, Frames, decode_frames, from_header};
+use crate::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
+use crate::{
     ApiError, AttachRequest, Backend, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
     Principal,
 };
-use crate::model::{AppName, ProjectRole};
+use muster_model::{AppName, ProjectRole};
 
 /// Maximum time to read the rest of the input after a program has ended.
 const LINGER: Duration = Duration::from_secs(5);

@@ -7,12 +7,12 @@ use axum::response::Response;
 use axum::routing::{get, post};
 
 use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
-use crate::api::actions::Draft;
-use crate::api::{
+use crate::actions::Draft;
+use crate::{
     ActionPreview, ApiError, AppAction, ApplyAction, ErrorKind, NameRequest, PlanQuery,
     SubmitRequest,
 };
-use crate::model::{AppName, Intent};
+use muster_model::{AppName, Intent};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

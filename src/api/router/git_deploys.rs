@@ -7,8 +7,8 @@ use axum::response::Response;
 use axum::routing::{get, post};
 
 use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
-use crate::api::{GitRequest, NameRequest, secrets};
-use crate::model::AppName;
+use crate::{GitRequest, NameRequest, secrets};
+use muster_model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

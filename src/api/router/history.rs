@@ -5,8 +5,8 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 
 use super::{PermissionsExt, SharedState, json};
-use crate::api::secrets;
-use crate::model::AppName;
+use crate::secrets;
+use muster_model::AppName;
 
 pub(super) async fn app(
     State(s): SharedState,

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
 use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
-use crate::api::{ApiError, PullImage};
+use crate::{ApiError, PullImage};
 
 #[derive(Deserialize)]
 pub(super) struct Which {

@@ -15,13 +15,13 @@ use serde::Deserialize;
 
 use super::bodies::{json, parse, read_up_to, read_with_revision, stream_with_body, with_body};
 use super::{ApiState, PermissionsExt, PrincipalExt, SharedState};
-use crate::api::access::with_similar_app;
-use crate::api::{
+use crate::access::with_similar_app;
+use crate::{
     ApiError, Backend, EventsQuery, FollowItem, ForgetRun, LogsQuery, PlanQuery, Principal,
     StartRun, SubmitRequest, secrets,
 };
-use crate::docker::BoxStream;
-use crate::model::{AppName, ProjectRole, Revision, SealedRevision};
+use muster_docker::BoxStream;
+use muster_model::{AppName, ProjectRole, Revision, SealedRevision};
 
 /// Interval at which the roles of a member with an open stream are checked.
 const RECHECK: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use axum::http::header;
 use axum::routing::get;
 
 use super::Route;
-use crate::api::Access;
+use crate::Access;
 
 const DESCRIPTION: &str = include_str!("../../../docs/reference/openapi.json");
 
@@ -25,8 +25,8 @@ mod tests {
     use tower::Service;
 
     use super::*;
-    use crate::api::fake::FakeBackend;
-    use crate::api::shared::ApiState;
+    use crate::fake::FakeBackend;
+    use crate::shared::ApiState;
 
     /// Returns the name of an access in docs/reference/api.md.
     fn name(access: Access) -> &'static str {
@@ -47,7 +47,7 @@ mod tests {
         let shared =
             ApiState { backend: Arc::new(FakeBackend::new()), stop: CancellationToken::new() };
         let mut served = BTreeSet::new();
-        for Route { path, access, handler } in crate::api::router::routes() {
+        for Route { path, access, handler } in crate::router::routes() {
             // No route has this method, and the refusal lists those that it has.
             let request = Request::trace("/").body(Body::empty()).unwrap();
             let refusal = handler.with_state::<()>(shared.clone()).call(request).await.unwrap();

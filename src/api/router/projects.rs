@@ -7,8 +7,8 @@ use axum::response::Response;
 use axum::routing::{get, post};
 
 use super::{Access, PermissionsExt, PrincipalExt, Route, SharedState, json, with_body};
-use crate::api::{GrantRole, NameRequest};
-use crate::model::AppName;
+use crate::{GrantRole, NameRequest};
+use muster_model::AppName;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -7,8 +7,8 @@ use axum::response::Response;
 use serde::Deserialize;
 
 use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
-use crate::api::secrets;
-use crate::model::StoredKind;
+use crate::secrets;
+use muster_model::StoredKind;
 
 #[derive(Deserialize)]
 pub(super) struct Which {

@@ -6,8 +6,8 @@ use axum::response::Response;
 use axum::routing::get;
 
 use super::{Route, SharedState, json};
-use crate::api::{Access, ApiError, TREND_SECONDS_MAX, TrendsQuery};
-use crate::model::AppName;
+use crate::{Access, ApiError, TREND_SECONDS_MAX, TrendsQuery};
+use muster_model::AppName;
 
 type Period = Result<Query<TrendsQuery>, QueryRejection>;
 

@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
-use crate::api::{ApiError, Backend, Permissions, RemoveVolumes, VolumeView, forbidden};
-use crate::model::ProjectRole;
+use crate::{ApiError, Backend, Permissions, RemoveVolumes, VolumeView, forbidden};
+use muster_model::ProjectRole;
 
 pub(super) async fn all(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.volumes().await.map(|mut all| {

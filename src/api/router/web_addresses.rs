@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::{PermissionsExt, PrincipalExt, SharedState, json, with_body};
-use crate::api::{LocalAuthorityView, WebAddressesView};
+use crate::{LocalAuthorityView, WebAddressesView};
 
 pub(super) async fn all(State(shared): SharedState, Extension(me): PermissionsExt) -> Response {
     json(shared.backend.web_addresses().await.map(|all| {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::REDACTED;
-use crate::model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
+use muster_model::{Filters, ForwardAuth, Matcher, ProxyRule, Route};
 
 /// Fields of a route that viewers see, besides `filters`.
 const PUBLIC_FIELDS: [&str; 7] =
@@ -89,7 +89,7 @@ fn is_in_label(key: &str, value: &str) -> bool {
     }
 }
 
-/// Returns true if the value of a [`Difference`](crate::api::Difference) may contain a credential.
+/// Returns true if the value of a [`Difference`](crate::Difference) may contain a credential.
 pub(super) fn is_in_setting(key: &str, value: &str) -> bool {
     match key.split('.').collect::<Vec<_>>()[..] {
         ["routes", _, "filters", filter, ..] => !PUBLIC_FILTERS.contains(&filter),

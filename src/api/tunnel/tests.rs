@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::api::ErrorKind;
-use crate::docker::stream_of;
-use crate::supervisor::Supervisor;
+use crate::ErrorKind;
+use muster_docker::stream_of;
+use muster_runtime::supervisor::Supervisor;
 
 /// Size of a large transfer in bytes, which exceeds all buffers.
 const LARGE_TRANSFER_SIZE: usize = 20 * 1024 * 1024;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{HostId, Liveness};
+use muster_model::{HostId, Liveness};
 
 /// Response to `muster ca` and `muster ca rotate`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Backup;
+use muster_model::Backup;
 
 /// Maximum size of a backup in bytes. Agents keep the whole state in memory, and small hosts have less than this.
 pub const BACKUP_MAX: usize = 1024 * 1024 * 1024;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::RolloutDecision;
-use crate::model::{AppName, HostId, RevisionId, SealedRevision};
+use muster_model::{AppName, HostId, RevisionId, SealedRevision};
 
 /// `muster up`, `down`, `scale`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

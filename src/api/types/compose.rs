@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AppName, ServiceName};
+use muster_model::{AppName, ServiceName};
 
 /// A request to replace the containers of a project by those of an app with the same name, which is submitted
 /// afterwards.

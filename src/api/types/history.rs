@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Intent, RevisionId, RolloutOrder, ServiceName, Stage};
+use muster_model::{Intent, RevisionId, RolloutOrder, ServiceName, Stage};
 
 /// Progress of a service's update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

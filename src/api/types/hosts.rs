@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Change;
-use crate::model::{HostId, Liveness};
+use muster_model::{HostId, Liveness};
 
 /// `muster token create`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AppName, Attended, Extras, RunState, ServiceName};
+use muster_model::{AppName, Attended, Extras, RunState, ServiceName};
 
 /// A job in `muster job ls`, or the one-off runs of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +101,7 @@ pub struct StartRun {
     /// Overrides its working directory.
     #[serde(default)]
     pub working_dir: Option<String>,
-    /// A user will attach to it; see [`crate::api::Consoles::attach`].
+    /// A user will attach to it; see [`crate::Consoles::attach`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attended: Option<Attended>,
     /// Further changes to the container.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 
-use crate::docker::leading_time;
-use crate::model::{AppName, ReplicaId, ServiceName};
+use muster_docker::leading_time;
+use muster_model::{AppName, ReplicaId, ServiceName};
 
 /// Selects a part of an app's logs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{HostId, Role};
-use crate::swarm::Grant;
+use muster_model::{HostId, Role};
+use muster_swarm::Grant;
 
 /// `muster operator create`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

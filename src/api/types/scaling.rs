@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{ReplicaId, ServiceName};
+use muster_model::{ReplicaId, ServiceName};
 
 /// A service in `muster autoscale`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AppName, StoredKind, StoredName};
+use muster_model::{AppName, StoredKind, StoredName};
 
 /// A stored config or secret, without its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

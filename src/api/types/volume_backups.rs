@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::SilentHost;
-use crate::model::{AppName, NotBackedUp, Retention, Schedule, Snapshot};
+use crate::SilentHost;
+use muster_model::{AppName, NotBackedUp, Retention, Schedule, Snapshot};
 
 /// `muster backup set`. Fields that are `None` keep their values, unless the repository changes.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::SilentHost;
-use crate::model::{AppName, HostId, LocalVolume, ServiceName};
+use crate::SilentHost;
+use muster_model::{AppName, HostId, LocalVolume, ServiceName};
 
 /// Volumes on all hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

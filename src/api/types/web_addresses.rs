@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::StoredChanged;
-use crate::model::{AppName, ServiceName};
+use muster_model::{AppName, ServiceName};
 
 /// Response to `muster ingress ls`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

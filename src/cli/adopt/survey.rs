@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::cli::args::{CommonProjectArgs, ProjectArgs};
-use crate::cli::show::or_dash;
-use crate::model::{ComposeContainer, Replicas, Revision, ServiceName};
-use crate::translate::Translation;
+use crate::args::{CommonProjectArgs, ProjectArgs};
+use crate::show::or_dash;
+use muster_model::{ComposeContainer, Replicas, Revision, ServiceName};
+use muster_translate::Translation;
 
 /// A project of Docker Compose on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -169,8 +169,8 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::logic::testing::{deployment, revision};
-    use crate::model::{ComposeVolume, Protocol};
+    use muster_model::testing::{deployment, revision};
+    use muster_model::{ComposeVolume, Protocol};
 
     fn container(service: &str, number: u32) -> ComposeContainer {
         ComposeContainer {

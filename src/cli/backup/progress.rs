@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 
-use crate::api::HostBackupsView;
-use crate::api::client::ClientError;
-use crate::cli::Context;
-use crate::cli::errors::CliError;
-use crate::cli::printer::Printer;
+use crate::Context;
+use crate::errors::CliError;
+use crate::printer::Printer;
+use muster_api::HostBackupsView;
+use muster_api::client::ClientError;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits for the response to a request, and shows the progress of all hosts until then.
-pub(in crate::cli) async fn with_progress<T>(
+pub(crate) async fn with_progress<T>(
     context: &Context,
     request: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, CliError> {

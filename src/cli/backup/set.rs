@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use crate::api::{SetBackups, SilentHost};
-use crate::cli::cluster::passphrase::{first_line, prompt};
-use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::run::read_variables;
-use crate::cli::text_file::read;
-use crate::cli::{Context, terminal};
-use crate::model::{Retention, Schedule, shown_repository};
+use crate::cluster::passphrase::{first_line, prompt};
+use crate::errors::{CliError, Kind, Outcome};
+use crate::run::read_variables;
+use crate::text_file::read;
+use crate::{Context, terminal};
+use muster_api::{SetBackups, SilentHost};
+use muster_model::{Retention, Schedule, shown_repository};
 
 /// What is asked for.
 const PASSWORD_PROMPT: &str = "password";

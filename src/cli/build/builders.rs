@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::client::Client;
-use crate::api::{Liveness, Node};
-use crate::cli::errors::CliError;
-use crate::model::{HostId, platform_fits};
-use crate::translate::Translation;
+use crate::errors::CliError;
+use muster_api::client::Client;
+use muster_api::{Liveness, Node};
+use muster_model::{HostId, platform_fits};
+use muster_translate::Translation;
 
 /// A host that builds an image, and the hosts that copy it from there.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -82,8 +82,8 @@ impl Builders {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Backend;
-    use crate::api::fake::FakeBackend;
+    use muster_api::Backend;
+    use muster_api::fake::FakeBackend;
 
     /// Returns the nodes of a fake cluster with these platforms. The first one is the agent's host.
     async fn builders(platforms: [&str; 3]) -> Builders {

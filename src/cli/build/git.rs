@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
-use crate::cli::errors::CliError;
+use crate::errors::CliError;
 
 /// Returns the address with a commit id instead of the branch or tag.
 ///

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::cli::errors::CliError;
+use crate::errors::CliError;
 
 /// An SSH agent with one key. Dropping it stops the agent.
 pub(super) struct SshAgent {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::cli::printer::{self, Level, Paint, Printer};
-use crate::cli::show;
-use crate::docker::steps::{Change, State, Step, Steps};
+use crate::printer::{self, Level, Paint, Printer};
+use crate::show;
+use muster_docker::steps::{Change, State, Step, Steps};
 
 /// Number of output lines to show if the classic builder fails with `--quiet`.
 const TAIL_LINES: usize = 20;

@@ -14,10 +14,10 @@ use tokio_util::io::ReaderStream;
 
 use super::keys::SshAgent;
 use super::scratch_error;
-use crate::cli::errors::CliError;
-use crate::docker::{Answer, BoxStream, BuildImage, BuildInput, BuildInputRequest, logins};
-use crate::model::DOCKER_HUB;
-use crate::translate::{Build, BuildContext, SecretSource};
+use crate::errors::CliError;
+use muster_docker::{Answer, BoxStream, BuildImage, BuildInput, BuildInputRequest, logins};
+use muster_model::DOCKER_HUB;
+use muster_translate::{Build, BuildContext, SecretSource};
 
 /// Size of the chunks in which a build context is sent, in bytes.
 const CHUNK_SIZE: usize = 64 * 1024;

@@ -6,9 +6,9 @@ use super::super::apply::{self, Wait, apply};
 use super::super::errors::CliError;
 use super::super::errors::Outcome;
 use super::super::{Context, project, terminal};
-use crate::api::SubmitRequest;
-use crate::logic::backup::Contents;
-use crate::model::{AppName, Backup, HostId, Origin, Revision, SealedRevision};
+use muster_api::SubmitRequest;
+use muster_logic::backup::Contents;
+use muster_model::{AppName, Backup, HostId, Origin, Revision, SealedRevision};
 
 /// Timeout for an app to be up, the same as for `up`.
 const READY_TIMEOUT: Duration = Duration::from_secs(600);

@@ -8,8 +8,8 @@ use super::super::errors::{CliError, Outcome};
 use super::super::{Context, show};
 use super::file::{Target, seal};
 use super::passphrase::PassphraseArgs;
-use crate::logic::backup::{Contents, ExcludedData};
-use crate::model::AppName;
+use muster_logic::backup::{Contents, ExcludedData};
+use muster_model::AppName;
 
 /// Save the cluster's state and keys to a file, encrypted with a passphrase
 ///

@@ -11,10 +11,10 @@ use age::{DecryptError, EncryptError};
 
 use super::super::Context;
 use super::super::errors::CliError;
-use crate::api::BACKUP_MAX;
-use crate::model::{Backup, BackupError};
-use crate::swarm::write_private;
-use crate::telemetry::chain;
+use muster_api::BACKUP_MAX;
+use muster_model::{Backup, BackupError};
+use muster_runtime::telemetry::chain;
+use muster_swarm::write_private;
 
 /// Work factor of scrypt, a power of two: an attempt to decrypt takes about a second and 256 MiB.
 const WORK_FACTOR: u8 = 18;

@@ -55,7 +55,7 @@ impl PassphraseArgs {
 }
 
 /// Prompts for a passphrase or password, and twice for a new one.
-pub(in crate::cli) async fn prompt(
+pub(crate) async fn prompt(
     what: &str,
     is_new: bool,
     context: &Context,
@@ -69,7 +69,7 @@ pub(in crate::cli) async fn prompt(
 }
 
 /// Reads a passphrase or password from a file.
-pub(in crate::cli) fn first_line(what: &str, path: &Path) -> Result<String, CliError> {
+pub(crate) fn first_line(what: &str, path: &Path) -> Result<String, CliError> {
     let mut line = String::new();
     File::open(path)
         .and_then(|file| BufReader::new(file.take(LENGTH_MAX)).read_line(&mut line))

@@ -8,9 +8,9 @@ use super::super::{Context, args, init, show, terminal};
 use super::file::{open, read};
 use super::passphrase::PassphraseArgs;
 use super::{app, report_excluded};
-use crate::api::{RestoreRequest, Status};
-use crate::logic::backup::{Contents, ExcludedData};
-use crate::model::{AppName, Backup};
+use muster_api::{RestoreRequest, Status};
+use muster_logic::backup::{Contents, ExcludedData};
+use muster_model::{AppName, Backup};
 
 /// Restore a cluster from a backup, with this host as its first member
 ///

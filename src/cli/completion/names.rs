@@ -9,12 +9,12 @@ use clap::{ArgMatches, CommandFactory};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
-use crate::api::client::{Client, ClientError};
-use crate::cli::args::{CommonProjectArgs, ProjectArgs};
-use crate::cli::contexts::ContextStore;
-use crate::cli::elsewhere::{self, ConnectionOptions};
-use crate::cli::{Cli, project};
-use crate::model::{SealedRevision, StoredKind};
+use crate::args::{CommonProjectArgs, ProjectArgs};
+use crate::contexts::ContextStore;
+use crate::elsewhere::{self, ConnectionOptions};
+use crate::{Cli, project};
+use muster_api::client::{Client, ClientError};
+use muster_model::{SealedRevision, StoredKind};
 
 /// Maximum time to wait for the cluster after the user has pressed Tab.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -7,9 +7,9 @@ use indicatif::ProgressBar;
 use super::into::from_disk;
 use super::pack::pack_each;
 use super::wire::Replicas;
-use crate::api::client::Client;
-use crate::cli::errors::CliError;
-use crate::model::{AppName, ServiceName};
+use crate::errors::CliError;
+use muster_api::client::Client;
+use muster_model::{AppName, ServiceName};
 
 /// Writes files, links and folders into a replica. Each item has the path on this machine and the absolute path in the
 /// container. Missing folders are created. Skips files that cannot be read, and returns the reasons.
@@ -17,7 +17,7 @@ use crate::model::{AppName, ServiceName};
 /// # Errors
 ///
 /// If the archive cannot be sent or extracted. Some files may have been written.
-pub(in crate::cli) async fn write_each(
+pub(crate) async fn write_each(
     client: &Client,
     (app, service, index): (&AppName, &ServiceName, u32),
     items: Vec<(PathBuf, String)>,

@@ -8,15 +8,15 @@ use tokio::fs::File;
 use super::bar;
 use super::out::{check_stream, to_output};
 use super::wire::Replicas;
-use crate::cli::args::ProjectArgs;
-use crate::cli::converse::dup_stdio;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, project};
-use crate::model::ServiceName;
+use crate::args::ProjectArgs;
+use crate::converse::dup_stdio;
+use crate::errors::{CliError, Outcome};
+use crate::{Context, project};
+use muster_model::ServiceName;
 
 /// Write the files of a container as a tar archive
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ExportArgs {
+pub(crate) struct ExportArgs {
     #[command(flatten)]
     project: ProjectArgs,
     /// Number of the replica [default: the one that `exec` would use]
@@ -30,7 +30,7 @@ pub(in crate::cli) struct ExportArgs {
     service: String,
 }
 
-pub(in crate::cli) async fn export(
+pub(crate) async fn export(
     args: ExportArgs,
     global: ProjectArgs,
     context: &Context,

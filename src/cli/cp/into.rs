@@ -13,11 +13,11 @@ use super::pack::{PackOptions, pack};
 use super::rules::{CopyPath, Destination, LocalEnd, Target, destination, split};
 use super::wire::{FrameWriter, Replicas, await_completion, is_receiver_closed};
 use super::{CopyOptions, CopyStats, bar, incomplete};
-use crate::api::{Frame, Frames, StatResponse};
-use crate::cli::Context;
-use crate::cli::converse::dup_stdio;
-use crate::cli::errors::CliError;
-use crate::model::{PathKind, PathStat};
+use crate::Context;
+use crate::converse::dup_stdio;
+use crate::errors::CliError;
+use muster_api::{Frame, Frames, StatResponse};
+use muster_model::{PathKind, PathStat};
 
 /// Size of a read from standard input in bytes.
 const READ_BUFFER_SIZE: usize = 64 * 1024;

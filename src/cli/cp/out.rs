@@ -9,11 +9,11 @@ use super::rules::{CopyPath, Destination, LocalEnd, destination, split};
 use super::unpack::{UnpackOptions, resolve_path, unpack};
 use super::wire::{Replicas, chunk_channel, is_receiver_closed, receive};
 use super::{CopyOptions, CopyStats, bar, incomplete};
-use crate::api::{Frames, StatResponse};
-use crate::cli::Context;
-use crate::cli::converse::dup_stdio;
-use crate::cli::errors::CliError;
-use crate::model::{PathKind, PathStat};
+use crate::Context;
+use crate::converse::dup_stdio;
+use crate::errors::CliError;
+use muster_api::{Frames, StatResponse};
+use muster_model::{PathKind, PathStat};
 
 /// Source path with links resolved, and whether it is a folder.
 struct Source {

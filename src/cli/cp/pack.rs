@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{CopyStats, Ownership};
-use crate::cli::errors::{CliError, Kind};
+use crate::errors::{CliError, Kind};
 
 /// What to pack.
 #[derive(Debug, Clone)]

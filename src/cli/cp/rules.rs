@@ -1,8 +1,8 @@
 //! Decides what to copy where, with the rules of `docker cp`. Pure.
 
-use crate::api::PATH_MAX;
-use crate::cli::errors::CliError;
-use crate::model::clean_path;
+use crate::errors::CliError;
+use muster_api::PATH_MAX;
+use muster_model::clean_path;
 
 /// Direction of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]

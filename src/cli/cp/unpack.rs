@@ -14,8 +14,8 @@ use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::rules::Target;
 use super::{CopyStats, Ownership};
-use crate::cli::errors::CliError;
-use crate::telemetry::chain;
+use crate::errors::CliError;
+use muster_runtime::telemetry::chain;
 
 /// Maximum number of links to follow; more are a loop.
 const LINKS_MAX: usize = 40;

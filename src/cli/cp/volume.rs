@@ -7,11 +7,11 @@ use tokio::sync::mpsc;
 use super::into::from_disk;
 use super::pack::{PackOptions, pack};
 use super::{Ownership, bar, warn_of_skipped};
-use crate::api::FillVolume;
-use crate::api::client::Client;
-use crate::cli::Context;
-use crate::cli::errors::CliError;
-use crate::docker::stream_of;
+use crate::Context;
+use crate::errors::CliError;
+use muster_api::FillVolume;
+use muster_api::client::Client;
+use muster_docker::stream_of;
 
 /// Maximum number of buffered chunks.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
@@ -21,7 +21,7 @@ const CHUNK_QUEUE_CAPACITY: usize = 4;
 /// # Errors
 ///
 /// If a file cannot be read, or the host has a volume with this name. There is no volume then.
-pub(in crate::cli) async fn fill(
+pub(crate) async fn fill(
     context: &Context,
     client: &Client,
     folder: &Path,

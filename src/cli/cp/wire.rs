@@ -8,12 +8,12 @@ use futures_util::StreamExt;
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 
-use crate::api::client::Client;
-use crate::api::console::FRAME_MAX;
-use crate::api::{CopyRequest, CopyStep, Frame, Frames, StatResponse};
-use crate::cli::errors::{CliError, Kind};
-use crate::docker::stream_of;
-use crate::model::{AppName, ServiceName};
+use crate::errors::{CliError, Kind};
+use muster_api::client::Client;
+use muster_api::console::FRAME_MAX;
+use muster_api::{CopyRequest, CopyStep, Frame, Frames, StatResponse};
+use muster_docker::stream_of;
+use muster_model::{AppName, ServiceName};
 
 /// Maximum number of buffered chunks between a thread and the connection.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
@@ -223,7 +223,7 @@ impl Read for ChunkReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ApiError;
+    use muster_api::ApiError;
 
     async fn received(frames: Vec<Result<Frame, ApiError>>) -> Result<usize, String> {
         let (frames, mut length) = (Box::pin(futures_util::stream::iter(frames)), 0);

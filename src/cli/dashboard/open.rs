@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, show};
-use crate::dashboard::local::{LINK_TTL, LocalSession};
-use crate::dashboard::{secret, server};
-use crate::supervisor::Supervisor;
+use crate::errors::{CliError, Outcome};
+use crate::{Context, show};
+use muster_dashboard::local::{LINK_TTL, LocalSession};
+use muster_dashboard::{secret, server};
+use muster_runtime::supervisor::Supervisor;
 
 /// Interval between checks whether the session has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

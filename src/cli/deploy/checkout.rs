@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
 
-use crate::api::client::Client;
-use crate::api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
-use crate::cli::apply;
-use crate::cli::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
-use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::wanted::{ApplyOptions, DesiredApp, Selection};
-use crate::cli::{Context, printer, project, up};
-use crate::compose::has_project;
-use crate::model::{AppName, MountSource, Revision, clean_path, relative_to};
-use crate::translate::{Build, BuildContext};
+use crate::apply;
+use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
+use crate::errors::{CliError, Kind, Outcome};
+use crate::wanted::{ApplyOptions, DesiredApp, Selection};
+use crate::{Context, printer, project, up};
+use muster_api::client::Client;
+use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
+use muster_compose::has_project;
+use muster_model::{AppName, MountSource, Revision, clean_path, relative_to};
+use muster_translate::{Build, BuildContext};
 
 /// Maximum number of changes or notes in the result. The agent stores it on every host.
 const LISTED_MAX: usize = 50;

@@ -8,14 +8,14 @@ use sha2::{Digest, Sha256};
 
 use super::status;
 use super::wait::{WaitArgs, failure, status_hint};
-use crate::api::client::{Client, ClientError};
-use crate::api::{
+use crate::args::{self, CommonProjectArgs, ProjectArgs};
+use crate::errors::{CliError, Kind, Outcome};
+use crate::{Context, stored, terminal, text_file};
+use muster_api::client::{Client, ClientError};
+use muster_api::{
     ErrorKind, GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit,
 };
-use crate::cli::args::{self, CommonProjectArgs, ProjectArgs};
-use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::{Context, stored, terminal, text_file};
-use crate::model::AppName;
+use muster_model::AppName;
 
 /// Let an app follow a branch, or replace its settings
 ///

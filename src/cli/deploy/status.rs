@@ -1,10 +1,10 @@
 //! `muster deploy ls` and `muster deploy status`.
 
-use crate::api::{GitPlan, GitState, GitView, short_commit};
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::show::Column;
-use crate::cli::{Context, apply, args, printer, show};
-use crate::model::AppName;
+use crate::errors::{CliError, Outcome};
+use crate::show::Column;
+use crate::{Context, apply, args, printer, show};
+use muster_api::{GitPlan, GitState, GitView, short_commit};
+use muster_model::AppName;
 
 /// Width of the labels of `status`.
 const LABEL_WIDTH: usize = 10;

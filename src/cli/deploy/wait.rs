@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use super::status;
-use crate::api::client::Client;
-use crate::api::{GitAccepted, GitState, GitView, Submitted, short_commit};
-use crate::cli::errors::{CliError, Kind, Outcome};
-use crate::cli::follow::{
+use crate::errors::{CliError, Kind, Outcome};
+use crate::follow::{
     Goal, POLL_INTERVAL, RESPONSE_TIMEOUT, Until, follow, follow_current, is_transient,
 };
-use crate::cli::{Context, args, printer, show};
-use crate::model::AppName;
+use crate::{Context, args, printer, show};
+use muster_api::client::Client;
+use muster_api::{GitAccepted, GitState, GitView, Submitted, short_commit};
+use muster_model::AppName;
 
 /// Options of commands that deploy a commit.
 #[derive(Debug, clap::Args)]

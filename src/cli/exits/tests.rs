@@ -1,7 +1,7 @@
 //! Checks which exit ends the command, and the exit code of the command.
 
 use super::*;
-use crate::api::fake::samples;
+use muster_api::fake::samples;
 
 /// A replica: service, number, state, exit code, start time.
 type ReplicaRow<'a> = (&'a str, u32, Phase, Option<i64>, u64);

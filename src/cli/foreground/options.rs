@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::LogsQuery;
-use crate::api::edits;
-use crate::cli::errors::CliError;
-use crate::cli::exits::OnExit;
-use crate::cli::logs::{Output, Prefixes, Style};
-use crate::cli::{Context, lifecycle, printer};
-use crate::model::{ReplicaId, Replicas, Revision, ServiceName};
+use crate::errors::CliError;
+use crate::exits::OnExit;
+use crate::logs::{Output, Prefixes, Style};
+use crate::{Context, lifecycle, printer};
+use muster_api::LogsQuery;
+use muster_api::edits;
+use muster_model::{ReplicaId, Replicas, Revision, ServiceName};
 
 const HEADING: &str = "Output options";
 
 /// Options that keep `muster up` in the foreground.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(in crate::cli) struct OutputArgs {
+pub(crate) struct OutputArgs {
     /// Print the output of this service instead of all; can be repeated
     #[arg(long, value_name = "SERVICE", help_heading = HEADING,
           conflicts_with_all = ["detach", "wait", "attach_dependencies"])]
@@ -57,7 +57,7 @@ pub(in crate::cli) struct OutputArgs {
 
 impl OutputArgs {
     /// Returns true if the command stays in the foreground.
-    pub(in crate::cli) fn is_requested(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         let Self { attach, no_attach, exit_code_from, .. } = self;
         !attach.is_empty()
             || !no_attach.is_empty()
@@ -71,7 +71,7 @@ impl OutputArgs {
     }
 
     /// Returns what happens when a container exits.
-    pub(in crate::cli) fn on_exit(&self) -> OnExit {
+    pub(crate) fn on_exit(&self) -> OnExit {
         if self.abort_on_container_failure {
             return OnExit::StopAfterFailure;
         }

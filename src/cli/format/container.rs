@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{Row, row};
-use crate::api::ReplicaView;
-use crate::cli::ps::State;
-use crate::model::{Health, MountSource, PublishedPort, SealedRevision, WallSeconds};
+use crate::ps::State;
+use muster_api::ReplicaView;
+use muster_model::{Health, MountSource, PublishedPort, SealedRevision, WallSeconds};
 
 /// Adds the fields that come from the Compose file.
-pub(in crate::cli) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision: &SealedRevision) {
+pub(crate) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision: &SealedRevision) {
     let deployment = revision.deployment(&replica.replica.service);
     let spec = deployment.map(|one| &one.container);
     let words = spec.into_iter().flat_map(|spec| spec.entrypoint.iter().chain(&spec.command));
@@ -48,13 +48,13 @@ pub(in crate::cli) fn add_spec(fields: &mut Row, replica: &ReplicaView, revision
 }
 
 /// Returns when a container was created.
-pub(in crate::cli) fn created(replica: &ReplicaView, now: WallSeconds) -> WallSeconds {
+pub(crate) fn created(replica: &ReplicaView, now: WallSeconds) -> WallSeconds {
     let since = WallSeconds(now.0.saturating_sub(replica.age_seconds));
     replica.past.created.unwrap_or(since)
 }
 
 /// Formats a time as Docker does: `2026-12-24 08:00:00 +0100 CET`.
-pub(in crate::cli) fn date(at: WallSeconds) -> String {
+pub(crate) fn date(at: WallSeconds) -> String {
     let seconds = i64::try_from(at.0).unwrap_or(i64::MAX);
     let time = jiff::Timestamp::from_second(seconds).unwrap_or_default();
     let time = time.to_zoned(jiff::tz::TimeZone::system());
@@ -62,17 +62,17 @@ pub(in crate::cli) fn date(at: WallSeconds) -> String {
 }
 
 /// Formats a time as Docker does: `5 minutes ago`.
-pub(in crate::cli) fn ago(now: WallSeconds, at: WallSeconds) -> String {
+pub(crate) fn ago(now: WallSeconds, at: WallSeconds) -> String {
     format!("{} ago", elapsed(now.0.saturating_sub(at.0)))
 }
 
 /// Returns the health that Docker reports.
-pub(in crate::cli) fn health(replica: &ReplicaView) -> Health {
+pub(crate) fn health(replica: &ReplicaView) -> Health {
     if replica.past.awaits_ports { Health::None } else { replica.health }
 }
 
 /// Returns words such as `Up 5 minutes (healthy)`.
-pub(in crate::cli) fn status(replica: &ReplicaView, now: WallSeconds) -> String {
+pub(crate) fn status(replica: &ReplicaView, now: WallSeconds) -> String {
     let code = replica.exit_code.or(replica.past.last_exit).unwrap_or_default();
     let ended = replica.past.ended.map(|ended| now.0.saturating_sub(ended.0));
     let age = &elapsed(ended.unwrap_or(replica.age_seconds));
@@ -93,7 +93,7 @@ pub(in crate::cli) fn status(replica: &ReplicaView, now: WallSeconds) -> String 
 }
 
 /// Formats ports such as `0.0.0.0:8080->80/tcp`.
-pub(in crate::cli) fn ports(ports: &[PublishedPort]) -> String {
+pub(crate) fn ports(ports: &[PublishedPort]) -> String {
     let one = |port: &PublishedPort| {
         let address = match port.host_ip {
             Some(IpAddr::V6(ip)) => format!("[{ip}]"),
@@ -106,7 +106,7 @@ pub(in crate::cli) fn ports(ports: &[PublishedPort]) -> String {
 }
 
 /// Formats a duration as Docker does: `5 minutes`, `About an hour`.
-pub(in crate::cli) fn elapsed(seconds: u64) -> String {
+pub(crate) fn elapsed(seconds: u64) -> String {
     let minutes = seconds / 60;
     // Docker rounds hours, and truncates everything else.
     let hours = (seconds + 1800) / 3600;
@@ -126,7 +126,7 @@ pub(in crate::cli) fn elapsed(seconds: u64) -> String {
 }
 
 /// Summarises states as `docker compose ls` does: `exited(1), running(2)`.
-pub(in crate::cli) fn summary(states: impl IntoIterator<Item = State>) -> String {
+pub(crate) fn summary(states: impl IntoIterator<Item = State>) -> String {
     let mut counts = BTreeMap::new();
     for state in states {
         *counts.entry(state.as_str()).or_insert(0_usize) += 1;
@@ -138,8 +138,8 @@ pub(in crate::cli) fn summary(states: impl IntoIterator<Item = State>) -> String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::samples;
-    use crate::model::{Past, Phase};
+    use muster_api::fake::samples;
+    use muster_model::{Past, Phase};
 
     #[test]
     fn durations_match_docker() {

@@ -13,15 +13,15 @@ use super::ssh::{ControlSockets, Machine, shell_quote};
 use super::steps::{Binary, SetupOptions, Step, steps};
 use super::survey::{BINARY_PATH, MachineFacts};
 use super::work::{self, HostOptions};
-use crate::api::client::{Client, ClientError};
-use crate::api::{Liveness, OperatorToken, TokenRequest};
-use crate::cli::contexts::ContextStore;
-use crate::cli::elsewhere::RemoteCluster;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::line::ProgressLine;
-use crate::cli::{Context, args, context as accounts, show};
-use crate::config::DEFAULT_PORT;
-use crate::model::HostId;
+use crate::contexts::ContextStore;
+use crate::elsewhere::RemoteCluster;
+use crate::errors::{CliError, Outcome};
+use crate::line::ProgressLine;
+use crate::{Context, args, context as accounts, show};
+use muster_api::client::{Client, ClientError};
+use muster_api::{Liveness, OperatorToken, TokenRequest};
+use muster_model::HostId;
+use muster_runtime::config::DEFAULT_PORT;
 
 /// Name of a new context if the user gives none.
 const DEFAULT_CONTEXT: &str = "default";
@@ -296,7 +296,7 @@ async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Resul
     let begun = Instant::now();
     loop {
         let nodes = client.nodes().await?;
-        let is_seen = |node: &crate::api::Node| {
+        let is_seen = |node: &muster_api::Node| {
             Some(&node.id) == status.host.as_ref() && node.liveness == Liveness::Alive
         };
         if nodes.iter().any(is_seen) {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::ssh::{ControlSockets, Machine};
 use super::survey::{BINARY_PATH, MachineFacts};
-use crate::api::{Action, Change, HostChange, Removal, RemoveRequest};
-use crate::cli::apply::show_changes;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, args, drain};
-use crate::model::{Availability, HostId};
+use crate::apply::show_changes;
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args, drain};
+use muster_api::{Action, Change, HostChange, Removal, RemoveRequest};
+use muster_model::{Availability, HostId};
 
 /// Waits until the agent has removed its containers, as it does once its host has left the cluster.
 const AWAIT_EMPTY_SCRIPT: &str = r#"

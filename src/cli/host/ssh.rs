@@ -10,7 +10,7 @@ use std::process::{Output, Stdio};
 
 use tokio::process::Command;
 
-use crate::cli::errors::CliError;
+use crate::errors::CliError;
 
 /// Seconds to wait for a machine to respond.
 const CONNECT_TIMEOUT_SECONDS: u32 = 15;

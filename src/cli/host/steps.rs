@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::survey::MachineFacts;
-use crate::cli::dashboard;
-use crate::cli::errors::{CliError, ErrorMessage, Kind};
-use crate::config::DEFAULT_PORT;
-use crate::doctor::{Firewall, Port};
-use crate::model::HostId;
+use crate::dashboard;
+use crate::errors::{CliError, ErrorMessage, Kind};
+use muster_doctor::{Firewall, Port};
+use muster_model::HostId;
+use muster_runtime::config::DEFAULT_PORT;
 
 /// Maximum difference between two clocks in seconds. A machine that is further behind rejects new certificates, because
 /// they are not valid yet.
@@ -351,7 +351,7 @@ mod tests {
         let mac = MachineFacts { system: "Darwin".to_owned(), ..ready_machine() };
         check(mac, "`pi`: it runs Darwin, not Linux");
         check(MachineFacts { docker: None, ..ready_machine() }, "`pi`: it has no Docker");
-        let snap = crate::docker::Unsupported::Snap;
+        let snap = muster_docker::Unsupported::Snap;
         check(
             MachineFacts { unsupported_docker: Some(snap), ..ready_machine() },
             &format!("`pi`: {snap}"),

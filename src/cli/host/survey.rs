@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use super::ssh::Machine;
-use crate::api::Node;
-use crate::cli::errors::CliError;
-use crate::docker::Unsupported;
-use crate::doctor::Firewall;
+use crate::errors::CliError;
+use muster_api::Node;
+use muster_docker::Unsupported;
+use muster_doctor::Firewall;
 
 /// Where the program is installed.
 pub(super) const BINARY_PATH: &str = "/usr/local/bin/muster";

@@ -10,13 +10,13 @@ use super::ssh::{ControlSockets, Machine, shell_quote};
 use super::steps::Binary;
 use super::survey::MachineFacts;
 use super::work::{copy, read_binary};
-use crate::api::client::{Client, ClientError};
-use crate::api::{AppSummary, Liveness, Node};
-use crate::cli::errors::{CliError, ErrorMessage, Outcome};
-use crate::cli::follow::is_transient;
-use crate::cli::line::ProgressLine;
-use crate::cli::{Context, args, show};
-use crate::model::HostId;
+use crate::errors::{CliError, ErrorMessage, Outcome};
+use crate::follow::is_transient;
+use crate::line::ProgressLine;
+use crate::{Context, args, show};
+use muster_api::client::{Client, ClientError};
+use muster_api::{AppSummary, Liveness, Node};
+use muster_model::HostId;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -61,7 +61,7 @@ restart() {
 /// Copies this program to each host with `ssh`, restarts the agent, and continues once the host and all apps are
 /// as healthy as before. Otherwise, it restores the previous program on that host and stops. Containers keep running.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct UpgradeArgs {
+pub(crate) struct UpgradeArgs {
     /// The hosts, as for `ssh` [default: root at the address of each host of the cluster]
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machines: Vec<String>,
@@ -90,7 +90,7 @@ struct UpgradedHost {
     changed: bool,
 }
 
-pub(in crate::cli) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let begun = Instant::now();
     let client = context.client();

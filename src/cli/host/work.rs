@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use super::ssh::{Machine, shell_quote};
 use super::steps::{Binary, Step};
 use super::survey::BINARY_PATH;
-use crate::api::Status;
-use crate::cli::errors::CliError;
-use crate::cli::line::ProgressLine;
-use crate::model::sha256_hex;
+use crate::errors::CliError;
+use crate::line::ProgressLine;
+use muster_api::Status;
+use muster_model::sha256_hex;
 
 /// Writes standard input to `$path` if it is a program that runs there.
 const COPY_SCRIPT: &str = r#"

@@ -1,8 +1,8 @@
 //! `muster ingress ca`.
 
-use crate::api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, RotateLocalAuthority};
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, stored};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, stored};
+use muster_api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, RotateLocalAuthority};
 
 /// Print the certificate of the cluster's own authority
 ///
@@ -83,7 +83,7 @@ pub(super) async fn warn_if_unconstrained(context: &Context) {
 }
 
 /// Warns if the cluster has an authority that is valid for every name, or not for all that need it.
-pub(in crate::cli) async fn warn_about_scope(context: &Context) {
+pub(crate) async fn warn_about_scope(context: &Context) {
     if let Ok(authority) = context.client().local_authority().await {
         warn(&authority, context);
     }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::{CertificateOrigin, SiteView, WebAddressesView};
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::format::{self, Format};
-use crate::cli::show::Column;
-use crate::cli::{Context, args, show};
-use crate::logic::certificates::expires_soon;
-use crate::model::WallSeconds;
+use crate::errors::{CliError, Outcome};
+use crate::format::{self, Format};
+use crate::show::Column;
+use crate::{Context, args, show};
+use muster_api::{CertificateOrigin, SiteView, WebAddressesView};
+use muster_logic::certificates::expires_soon;
+use muster_model::WallSeconds;
 
 pub(super) async fn run(format: &Format, context: &Context) -> Result<Outcome, CliError> {
     let mut all = context.client().web_addresses().await?;

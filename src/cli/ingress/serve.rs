@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::api::{SubmitRequest, edits};
-use crate::cli::apply::{Wait, apply};
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::{Context, project};
-use crate::model::{AppName, HANDOVER_COMMAND};
+use crate::apply::{Wait, apply};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, project};
+use muster_api::{SubmitRequest, edits};
+use muster_model::{AppName, HANDOVER_COMMAND};
 
 /// Maximum time until the cluster has applied the change. It starts no container.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);

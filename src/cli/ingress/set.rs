@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use crate::api::{ExternalAccount, SetAcme};
-use crate::cli::Context;
-use crate::cli::cluster::passphrase::first_line;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::text_file::read;
+use crate::Context;
+use crate::cluster::passphrase::first_line;
+use crate::errors::{CliError, Outcome};
+use crate::text_file::read;
+use muster_api::{ExternalAccount, SetAcme};
 
 /// Directory of Let's Encrypt for tests.
 const STAGING_DIRECTORY: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";

@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 
 use super::ServiceArgs;
-use crate::api::{SubmitRequest, edits};
-use crate::cli::apply::{Wait, apply_until};
-use crate::cli::args::ProjectArgs;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::follow::Until;
-use crate::cli::{Context, follow, project, show};
-use crate::model::{
+use crate::apply::{Wait, apply_until};
+use crate::args::ProjectArgs;
+use crate::errors::{CliError, Outcome};
+use crate::follow::Until;
+use crate::{Context, follow, project, show};
+use muster_api::{SubmitRequest, edits};
+use muster_model::{
     AppName, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
 };
 
 /// A change to the current revision of an app.
 #[derive(Debug)]
-pub(in crate::cli) struct Change {
+pub(crate) struct Change {
     pub(super) revision: Revision,
     /// The id of that revision.
     pub(super) expected: RevisionId,
@@ -37,7 +37,7 @@ impl Change {
     /// # Errors
     ///
     /// If the app is not running, or does not have one of the services.
-    pub(in crate::cli) async fn of(
+    pub(crate) async fn of(
         app: &AppName,
         services: &[String],
         context: &Context,
@@ -66,7 +66,7 @@ impl Change {
 
     /// Stops or pauses the selected services. Services that are already stopped do not change, but those that are still
     /// stopping can be killed.
-    pub(in crate::cli) fn hold(&mut self, state: Held, timeout: Option<u32>) {
+    pub(crate) fn hold(&mut self, state: Held, timeout: Option<u32>) {
         for (_, deployment) in self.selected() {
             let is_changed = deployment.held.is_none_or(|hold| match hold.state {
                 Held::Paused => true,
@@ -80,12 +80,12 @@ impl Change {
     }
 
     /// Returns the request to submit the change.
-    pub(in crate::cli) fn request(self, command: &str) -> SubmitRequest {
+    pub(crate) fn request(self, command: &str) -> SubmitRequest {
         SubmitRequest::new(self.revision, Some(self.expected), command)
     }
 
     /// Stops the selected services and removes their containers.
-    pub(in crate::cli) fn remove(&mut self, timeout: Option<u32>) {
+    pub(crate) fn remove(&mut self, timeout: Option<u32>) {
         for (_, deployment) in self.selected() {
             deployment.held = Some(Hold { state: Held::Removed, timeout });
         }
@@ -97,7 +97,7 @@ impl Change {
     /// # Errors
     ///
     /// If the agent returns an error.
-    pub(in crate::cli) async fn restart(mut self, context: &Context) -> Result<(), CliError> {
+    pub(crate) async fn restart(mut self, context: &Context) -> Result<(), CliError> {
         edits::restart(&mut self.revision, self.names.clone());
         context.client().submit(&self.request("restart")).await?;
         Ok(())
@@ -121,7 +121,7 @@ impl Change {
     }
 
     /// See [`Change::submit`].
-    pub(in crate::cli) async fn apply(
+    pub(crate) async fn apply(
         self,
         command: &str,
         done: &str,

@@ -1,11 +1,11 @@
 //! Selects services for commands such as `stop`, which have nothing to do if a service has no containers yet.
 
 use super::Change;
-use crate::cli::args::ProjectArgs;
-use crate::cli::drop_in::Dialect;
-use crate::cli::errors::CliError;
-use crate::cli::{Context, project};
-use crate::model::{Intent, ServiceName};
+use crate::args::ProjectArgs;
+use crate::drop_in::Dialect;
+use crate::errors::CliError;
+use crate::{Context, project};
+use muster_model::{Intent, ServiceName};
 
 /// Selects the named services that the app has, or all if none are named. If only the Compose file has them, prints that
 /// there is nothing to do and returns `None`.
@@ -13,7 +13,7 @@ use crate::model::{Intent, ServiceName};
 /// # Errors
 ///
 /// If neither the app nor the file has one of the services.
-pub(in crate::cli) async fn existing(
+pub(crate) async fn existing(
     project: &ProjectArgs,
     services: &[String],
     context: &Context,

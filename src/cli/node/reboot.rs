@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::api::client::{Client, ClientError};
-use crate::api::{Liveness, Node, RebootPlan, RebootRequest};
-use crate::cli::apply::show_changes;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::follow::is_transient;
-use crate::cli::{Context, args, show, terminal};
+use crate::apply::show_changes;
+use crate::errors::{CliError, Outcome};
+use crate::follow::is_transient;
+use crate::{Context, args, show, terminal};
+use muster_api::client::{Client, ClientError};
+use muster_api::{Liveness, Node, RebootPlan, RebootRequest};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the cluster must stay healthy after a reboot, to catch replicas that crash on startup.

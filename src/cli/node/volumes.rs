@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::client::Client;
-use crate::api::{Action, HostPlan, PinnedReplica};
-use crate::cli::Context;
-use crate::cli::errors::{CliError, Kind};
-use crate::cli::volume::moving::{MoveArgs, move_volume};
+use crate::Context;
+use crate::errors::{CliError, Kind};
+use crate::volume::moving::{MoveArgs, move_volume};
+use muster_api::client::Client;
+use muster_api::{Action, HostPlan, PinnedReplica};
 
 /// Changes the plan of a drain for replicas that can move with their volumes.
 pub(super) fn add_moves(plan: &mut HostPlan) {

@@ -3,12 +3,12 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::api::fake::samples;
-use crate::api::{Action, Change, ReplicaView};
-use crate::cli::errors::ErrorMessage;
-use crate::cli::progress;
-use crate::cli::show::{self, Column};
-use crate::model::ReplicaId;
+use crate::errors::ErrorMessage;
+use crate::progress;
+use crate::show::{self, Column};
+use muster_api::fake::samples;
+use muster_api::{Action, Change, ReplicaView};
+use muster_model::ReplicaId;
 
 /// Any text, with many characters that terminals obey.
 fn texts() -> impl Strategy<Value = String> {

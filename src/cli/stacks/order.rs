@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::Revision;
+use muster_model::Revision;
 
 /// Returns the apps in groups: each app comes after those that create a network that it joins as `external`. Apps that
 /// need one another are in the last group.
@@ -35,10 +35,10 @@ pub(super) fn groups(apps: &[&Revision]) -> Vec<Vec<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{NetworkName, NetworkSpec};
+    use muster_model::{NetworkName, NetworkSpec};
 
     fn app(own: &[&str], external: &[&str]) -> Revision {
-        let mut revision: Revision = crate::logic::testing::revision(1, &[]);
+        let mut revision: Revision = muster_model::testing::revision(1, &[]);
         revision.networks.clear();
         for name in own {
             let network = NetworkSpec { name: (*name).to_owned(), ..NetworkSpec::default() };

@@ -7,8 +7,8 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Cell, Paragraph, Row as Cells, Table, TableState};
 
 use super::state::{Column, Host, Row, State};
-use crate::cli::show;
-use crate::model::Liveness;
+use crate::show;
+use muster_model::Liveness;
 
 /// Hosts use at most this fraction of the screen.
 const HOSTS_FRACTION: u16 = 3;

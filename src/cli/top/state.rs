@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use crate::api::{AppStats, Node, ReplicaStats, ServiceStats};
-use crate::cli::printer::line;
-use crate::model::{AppName, Liveness, ServiceName};
+use crate::printer::line;
+use muster_api::{AppStats, Node, ReplicaStats, ServiceStats};
+use muster_model::{AppName, Liveness, ServiceName};
 
 /// Number of rows for Page Up and Page Down.
 const PAGE_ROWS: usize = 10;

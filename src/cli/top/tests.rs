@@ -5,8 +5,8 @@ use ratatui::backend::TestBackend;
 
 use super::draw;
 use super::state::{Column, Key, Snapshot, State};
-use crate::api::{AppStats, Node, ReplicaStats, ServiceStats, SilentHost};
-use crate::model::{Availability, Capacity, Liveness, ReplicaId, Usage};
+use muster_api::{AppStats, Node, ReplicaStats, ServiceStats, SilentHost};
+use muster_model::{Availability, Capacity, Liveness, ReplicaId, Usage};
 
 const MIB: u64 = 1 << 20;
 

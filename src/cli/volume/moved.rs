@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::cli::errors::CliError;
-use crate::logic::locate::{OwnData, own_data_of, sharing};
-use crate::model::{
+use crate::errors::CliError;
+use muster_logic::locate::{OwnData, own_data_of, sharing};
+use muster_model::{
     DataOrigin, Deployment, LocalData, Replicas, Revision, SealedRevision, ServiceName,
 };
 
@@ -115,8 +115,8 @@ fn sharing_reason(revision: &Revision, deployment: &Deployment, replica: u32) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logic::testing::{deployment, revision, volume};
-    use crate::model::{ContainerSpec, Templates};
+    use muster_model::testing::{deployment, revision, volume};
+    use muster_model::{ContainerSpec, Templates};
 
     fn db(mounts: &[&str]) -> Deployment {
         let mut db = deployment("db", 3);

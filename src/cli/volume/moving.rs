@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::api::client::Client;
-use crate::api::{ClusterVolumes, CopyVolume, Node, SubmitRequest, did_you_mean};
-use crate::cli::apply::{self, ApplyOutput, apply_until};
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::follow::Until;
-use crate::cli::volume::moved::{MoveSet, MovedVolume};
-use crate::cli::{Context, args, project, show};
-use crate::logic::volumes::moves;
-use crate::model::{AppName, Revision, ServiceName};
+use crate::apply::{self, ApplyOutput, apply_until};
+use crate::errors::{CliError, Outcome};
+use crate::follow::Until;
+use crate::volume::moved::{MoveSet, MovedVolume};
+use crate::{Context, args, project, show};
+use muster_api::client::Client;
+use muster_api::{ClusterVolumes, CopyVolume, Node, SubmitRequest, did_you_mean};
+use muster_logic::volumes::moves;
+use muster_model::{AppName, Revision, ServiceName};
 
 /// Move a volume and the services that mount it to another host
 ///
@@ -20,17 +20,17 @@ use crate::model::{AppName, Revision, ServiceName};
 /// changes are copied, and they start on the new host. The old copy stays where it is. To cancel a
 /// move, press Ctrl-C before the services stop, or move the volume back afterwards.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct MoveArgs {
+pub(crate) struct MoveArgs {
     /// Replace an unused copy of the volume on the new host, which is set aside for 7 days
     #[arg(long)]
-    pub(in crate::cli) replace: bool,
+    pub(crate) replace: bool,
     /// Maximum time to wait until the services run on the new host
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
-    pub(in crate::cli) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Name, as `muster volume ls` shows it
-    pub(in crate::cli) volume: String,
+    pub(crate) volume: String,
     /// Name or id of the new host
-    pub(in crate::cli) host: String,
+    pub(crate) host: String,
 }
 
 /// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
@@ -50,7 +50,7 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<Outcome, Cl
 /// # Errors
 ///
 /// If the volume or a service cannot move, or the services do not run on the new host in time.
-pub(in crate::cli) async fn move_volume(
+pub(crate) async fn move_volume(
     args: &MoveArgs,
     client: &Client,
     context: &Context,

@@ -1,9 +1,9 @@
 //! `muster volume promote`.
 
-use crate::api::PromoteVolume;
-use crate::cli::errors::{CliError, Outcome};
-use crate::cli::users::WaitArgs;
-use crate::cli::{Context, show, terminal};
+use crate::errors::{CliError, Outcome};
+use crate::users::WaitArgs;
+use crate::{Context, show, terminal};
+use muster_api::PromoteVolume;
 
 /// Fail over to the standby copy of a volume, or recover data that was set aside
 ///

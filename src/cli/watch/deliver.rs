@@ -6,12 +6,12 @@ use futures_util::StreamExt;
 use tokio::sync::mpsc;
 
 use super::deliveries::{Delivery, Removals};
-use crate::api::client::Client;
-use crate::api::{ApiError, ExecRequest, Frame};
-use crate::cli::cp::write_each;
-use crate::cli::errors::{CliError, Kind};
-use crate::docker::stream_of;
-use crate::model::{AppName, Hook, ServiceName};
+use crate::cp::write_each;
+use crate::errors::{CliError, Kind};
+use muster_api::client::Client;
+use muster_api::{ApiError, ExecRequest, Frame};
+use muster_docker::stream_of;
+use muster_model::{AppName, Hook, ServiceName};
 
 /// Maximum length of the arguments of one command in bytes. A request must fit into a header.
 const ARGUMENTS_MAX: usize = 24 * 1024;

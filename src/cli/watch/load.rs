@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::rules::{BuildFolder, Rule};
-use crate::cli::Context;
-use crate::cli::errors::CliError;
-use crate::cli::pack::{Source, read_ignore};
-use crate::compose::project::{Project, Service};
-use crate::model::{ServiceName, is_within};
+use crate::Context;
+use crate::errors::CliError;
+use crate::pack::{Source, read_ignore};
+use muster_compose::project::{Project, Service};
+use muster_model::{ServiceName, is_within};
 
 /// Returns the rules of the given services, or of all services if none are given.
 ///

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::tree::{DirtyPaths, Observe};
-use crate::cli::errors::CliError;
+use crate::errors::CliError;
 
 /// How long to wait for further changes. Editors and other tools often write several files at once.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(40);

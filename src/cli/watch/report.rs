@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
-use crate::api::AppDetail;
-use crate::cli::printer::Printer;
-use crate::cli::show;
-use crate::model::{Phase, ServiceName};
+use crate::printer::Printer;
+use crate::show;
+use muster_api::AppDetail;
+use muster_model::{Phase, ServiceName};
 
 /// Number of copied paths in a message.
 const LISTED_MAX: usize = 3;

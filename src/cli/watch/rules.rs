@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::cli::errors::CliError;
-use crate::cli::ignore::Ignore;
-use crate::model::{Hook, ServiceName, clean_path, is_within, relative_to};
-use crate::translate::ComposeHook;
+use crate::errors::CliError;
+use crate::ignore::Ignore;
+use muster_model::{Hook, ServiceName, clean_path, is_within, relative_to};
+use muster_translate::ComposeHook;
 
 /// What a rule does after a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

@@ -19,12 +19,12 @@ use super::observer::{Inbox, Observer};
 use super::report::{Update, report_copied};
 use super::rules::{Action, Work, initial_sync, plan_work};
 use super::tree::{DirtyPaths, Tree, TreeDiff};
-use crate::api::AppDetail;
-use crate::api::client::Client;
-use crate::cli::errors::{CliError, Kind};
-use crate::cli::lifecycle::Change;
-use crate::cli::{Context, show, up};
-use crate::model::{Phase, ServiceName};
+use crate::errors::{CliError, Kind};
+use crate::lifecycle::Change;
+use crate::{Context, show, up};
+use muster_api::AppDetail;
+use muster_api::client::Client;
+use muster_model::{Phase, ServiceName};
 
 /// Interval between checks for new containers.
 const POLL_INTERVAL: Duration = Duration::from_millis(700);

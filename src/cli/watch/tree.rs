@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::rules::{Change, Changes, EntryKind, Rule, roots};
-use crate::cli::errors::CliError;
-use crate::model::is_within;
+use crate::errors::CliError;
+use muster_model::is_within;
 
 /// Paths that may have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -211,7 +211,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::model::relative_to;
+    use muster_model::relative_to;
 
     /// Records the watched folders.
     #[derive(Debug, Default)]

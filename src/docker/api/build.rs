@@ -15,7 +15,7 @@ use super::registries;
 use super::session::{Daemon, QUERY_TIMEOUT, system_info, uses_containerd_store};
 use crate::stream::generate;
 use crate::{BoxStream, BuildEvent, BuildImage, EngineError};
-use muster_core::model::RegistryLogin;
+use muster_model::RegistryLogin;
 
 /// The classic builder's version number.
 const CLASSIC_BUILDER: &str = "1";

@@ -27,7 +27,7 @@ use self::transport::{Connection, SessionConnection};
 use super::error::root_cause;
 use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use crate::{BoxStream, BuildEvent, BuildImage, EngineError};
-use muster_core::model::RegistryLogin;
+use muster_model::RegistryLogin;
 
 const SOLVE: &str = "/moby.buildkit.v1.Control/Solve";
 const STATUS: &str = "/moby.buildkit.v1.Control/Status";

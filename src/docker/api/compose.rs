@@ -15,7 +15,7 @@ use super::network_names::PROJECT_LABEL;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use super::{DockerApi, beside, containers, images};
 use crate::{Alteration, ComposeEngine, CreateContainer, EngineError};
-use muster_core::model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
+use muster_model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
 
 impl ComposeEngine for DockerApi {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, EngineError> {

@@ -20,7 +20,7 @@ use super::hijack::{Hijacked, OutputDecoder, PendingAttach, PendingAttaches, hij
 use super::session::{Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use crate::stream::generate;
 use crate::{BoxStream, Console, ConsoleTarget, EngineError, ExecOutput, Program};
-use muster_core::model::{Hook, TerminalSize};
+use muster_model::{Hook, TerminalSize};
 use muster_runtime::telemetry::chain;
 
 /// Polling interval for a program that has closed its outputs but has not exited: the first and the longest pause.

@@ -19,7 +19,7 @@ use super::secrets::SecretFolder;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
 use super::{consoles, files, images, names};
 use crate::{CreateContainer, EngineError, label};
-use muster_core::model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
+use muster_model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
 
 /// Maximum number of concurrent inspections: enough to hide the latency of the daemon without delaying other requests.
 const INSPECTIONS_MAX: usize = 8;

@@ -12,9 +12,7 @@ use bollard::models::{
 use super::session::ApiVersion;
 use super::{devices, mounts};
 use crate::{CreateContainer, EngineError, label};
-use muster_core::model::{
-    BlockIo, ContainerSpec, HealthSpec, PreStopHooks, Resize, Resources, Tuning,
-};
+use muster_model::{BlockIo, ContainerSpec, HealthSpec, PreStopHooks, Resize, Resources, Tuning};
 
 /// First version that accepts several networks in one create call. Older ones connect them individually afterwards.
 pub(super) const MULTI_NETWORK_SINCE: ApiVersion = ApiVersion::minor(44);

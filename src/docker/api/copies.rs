@@ -19,7 +19,7 @@ use super::images::{Progress, stalled};
 use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError};
-use muster_core::model::{PathKind, PathStat};
+use muster_model::{PathKind, PathStat};
 
 // File types and permissions as in Go's `fs.FileMode`.
 const MODE_DIR: u32 = 1 << 31;

@@ -3,7 +3,7 @@
 use bollard::models::{DeviceMapping, DeviceRequest as Wanted, HostConfig};
 
 use super::convert::hash_map;
-use muster_core::model::{DeviceRequest, Handover, HostDevice};
+use muster_model::{DeviceRequest, Handover, HostDevice};
 
 /// Docker's driver for the Container Device Interface.
 const CDI: &str = "cdi";

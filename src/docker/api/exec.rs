@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::{EngineError, Exec, ExecEnd, OUTPUT_MAX};
-use muster_core::model::Hook;
+use muster_model::Hook;
 
 /// Polling interval for a command that is starting, or has closed its outputs but has not exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

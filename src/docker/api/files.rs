@@ -10,7 +10,7 @@ use std::io;
 
 use data_encoding::BASE64;
 
-use muster_core::model::{ContainerSpec, FileSpec, Mount, MountSource, is_within};
+use muster_model::{ContainerSpec, FileSpec, Mount, MountSource, is_within};
 
 /// Mode of parent folders that do not exist in the image.
 const FOLDER_MODE: u32 = 0o755;

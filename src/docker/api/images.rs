@@ -20,7 +20,7 @@ use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
 use super::{hijack, registries};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageInfo, RegistryImage};
-use muster_core::model::{
+use muster_model::{
     RegistryLogin, digest_tag, normal_reference, of_digest_tag, split_reference, split_tag,
 };
 

@@ -13,7 +13,7 @@ use super::session::{Daemon, system_info, uses_containerd_store};
 use crate::store::{self, ImageDetails, Store, StoredImage};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageExport, ImageOutline, Layer, SaveLayers};
-use muster_core::model::{digest_tag, normal_reference};
+use muster_model::{digest_tag, normal_reference};
 
 /// Size of the chunks of an archive in bytes.
 const CHUNK_SIZE: usize = 256 * 1024;

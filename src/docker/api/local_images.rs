@@ -14,7 +14,7 @@ use super::registries;
 use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon};
 use super::{hijack, images::no_image};
 use crate::EngineError;
-use muster_core::model::{
+use muster_model::{
     LocalImage, RegistryLogin, WallSeconds, normal_reference, of_digest_tag, split_tag,
 };
 

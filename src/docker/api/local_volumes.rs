@@ -10,7 +10,7 @@ use super::hijack;
 use super::session::{CREATE_TIMEOUT, Daemon};
 use crate::EngineError;
 use crate::label::{APP, KEY};
-use muster_core::model::LocalVolume;
+use muster_model::LocalVolume;
 
 /// Filter for containers that are not stopped.
 const ACTIVE_STATES: [&str; 3] = ["running", "paused", "restarting"];

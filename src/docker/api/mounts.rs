@@ -11,7 +11,7 @@ use super::convert::signed;
 use super::session::ApiVersion;
 use super::{files, secrets};
 use crate::{CreateContainer, EngineError};
-use muster_core::model::{self, MountSource};
+use muster_model::MountSource;
 
 /// First version with `BindOptions.CreateMountpoint`.
 const CREATE_MOUNTPOINT_SINCE: ApiVersion = ApiVersion::minor(42);
@@ -85,7 +85,7 @@ pub(super) fn convert(
 }
 
 fn convert_mount(
-    mount: &model::Mount,
+    mount: &muster_model::Mount,
     container: &CreateContainer,
     api: ApiVersion,
 ) -> Result<Mount, EngineError> {
@@ -155,7 +155,7 @@ fn convert_mount(
 
 /// Formats options such as `exec,size=4096,mode=1777`.
 fn tmpfs_line(
-    mount: &model::Mount,
+    mount: &muster_model::Mount,
     size: Option<u64>,
     mode: Option<u32>,
     options: &[String],
@@ -170,7 +170,7 @@ fn tmpfs_line(
 
 /// Returns the mount in the older format, which does not support colons in paths.
 fn bind_line(
-    mount: &model::Mount,
+    mount: &muster_model::Mount,
     path: &str,
     words: [Option<&str>; 2],
     container: &CreateContainer,

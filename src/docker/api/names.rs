@@ -9,7 +9,7 @@ use super::error::not_found_as_none;
 use super::observe;
 use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::{CreateContainer, EngineError, label};
-use muster_core::model::Container;
+use muster_model::Container;
 
 pub(super) async fn rename(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
     let options = RenameContainerOptions { name: name.to_owned() };

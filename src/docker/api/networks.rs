@@ -23,7 +23,7 @@ use super::error::not_found_as_none;
 use super::network_names::without_suffix;
 use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::{CreateNetwork, CreateVolume, EngineError, Labelled, VolumeInfo, label};
-use muster_core::model::{Subnets, ipv6_address, ipv6_subnet};
+use muster_model::{Subnets, ipv6_address, ipv6_subnet};
 
 /// Bridge driver option: name of the Linux bridge.
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";

@@ -10,7 +10,7 @@ use bollard::models::{
 
 use super::network_names::without_suffix;
 use crate::label;
-use muster_core::model::{
+use muster_model::{
     Container, ContainerState, Generation, Health, Limits, PreStopHooks, ReplicaId,
 };
 

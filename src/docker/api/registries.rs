@@ -9,7 +9,7 @@ use super::hijack::post;
 use super::session::Daemon;
 use crate::EngineError;
 use crate::logins::{self, HUB_ADDRESS};
-use muster_core::model::{DOCKER_HUB, RegistryLogin, registry_of_image};
+use muster_model::{DOCKER_HUB, RegistryLogin, registry_of_image};
 
 /// Returns the credentials for the registry of an image: `login`, or else that of `docker login` on this host.
 pub(super) async fn credentials(

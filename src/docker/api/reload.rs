@@ -13,7 +13,7 @@ use super::observe;
 use super::secrets::{self, SecretFolder};
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::EngineError;
-use muster_core::model::{ContainerSpec, FileSpec, NewFiles};
+use muster_model::{ContainerSpec, FileSpec, NewFiles};
 
 pub(super) async fn reload(
     link: &Daemon,

@@ -13,7 +13,7 @@ use data_encoding::BASE64;
 use rustix::mount::{MountFlags, mount};
 
 use crate::{CreateContainer, EngineError};
-use muster_core::model::{Container, ContainerSpec, FileSpec, Generation, ReplicaId, relative_to};
+use muster_model::{Container, ContainerSpec, FileSpec, Generation, ReplicaId, relative_to};
 
 /// Path as seen by Docker, with a subfolder for each container.
 const FOLDER: &str = "/run/muster/secrets";

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::convert::create_body;
 use super::session::ApiVersion;
 use crate::CreateContainer;
-use muster_core::model::{
+use muster_model::{
     ContainerSpec, DeviceRequest, Generation, Handover, HostDevice, MountSource, ReplicaId,
 };
 

@@ -15,7 +15,7 @@ use super::testing::{RECENT_API, body, replica_request, spec};
 use super::{DockerApi, files, logs, networks, observe};
 use crate::logins::{self, LoginSource};
 use crate::{CreateNetwork, Engine, EngineError};
-use muster_core::model::{
+use muster_model::{
     BlockIo, ContainerSpec, ContainerState, FileSpec, Generation, Health, HealthSpec, Mount,
     MountSource, NetworkSpec, RegistryLogin, Tuning, split_reference,
 };

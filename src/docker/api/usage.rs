@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use super::error::not_found_as_none;
 use super::session::{Daemon, QUERY_TIMEOUT};
 use crate::EngineError;
-use muster_core::model::Usage;
+use muster_model::Usage;
 
 pub(super) async fn read(link: &Daemon, id: &str) -> Result<Option<Usage>, EngineError> {
     let options = StatsOptions { stream: false, one_shot: true };

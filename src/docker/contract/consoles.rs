@@ -9,7 +9,7 @@ use super::{
     PRINT_TTY_SIZE, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, run_check, to_args, wait_until,
 };
 use crate::{BoxStream, Console, Engine, EngineError, ExecOutput, Program};
-use muster_core::model::{ContainerState, Hook, TerminalSize};
+use muster_model::{ContainerState, Hook, TerminalSize};
 
 /// More than all pipes in between can buffer.
 const LARGE_SIZE: usize = 3 << 20;

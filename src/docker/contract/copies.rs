@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 
 use super::{Base, CheckFailure, FAILING, Outcome, SLEEP_FOREVER, ensure, run_check, wait_until};
 use crate::{BoxStream, Engine, EngineError};
-use muster_core::model::{ContainerState, PathKind, PathStat};
+use muster_model::{ContainerState, PathKind, PathStat};
 
 /// More than all buffers in between can hold.
 const LARGE_SIZE: usize = 3 << 20;

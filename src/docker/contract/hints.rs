@@ -8,7 +8,7 @@ use super::{
     wait_until,
 };
 use crate::Engine;
-use muster_core::model::ContainerState;
+use muster_model::ContainerState;
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![

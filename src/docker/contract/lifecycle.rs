@@ -9,7 +9,7 @@ use super::{
     SLEEP_FOREVER, WAIT_TIMEOUT, ensure, find, output, run_check, wait_until,
 };
 use crate::{CreateContainer, CreateVolume, Engine, EngineError};
-use muster_core::model::{
+use muster_model::{
     ContainerState, Generation, Health, HealthSpec, Limits, MemoryLimit, Mount, MountSource,
     Resize, VolumeSpec,
 };

@@ -7,7 +7,7 @@ use super::{
     wait_until,
 };
 use crate::{Engine, EngineError};
-use muster_core::model::{Container, ContainerState, Subnets};
+use muster_model::{Container, ContainerState, Subnets};
 
 pub(super) async fn run_all(engine: &impl Engine, base: &Base) -> Vec<Outcome> {
     vec![

@@ -10,7 +10,7 @@ use super::{
     Base, CheckFailure, Outcome, SLEEP_FOREVER, WAIT_TIMEOUT, ensure, output, run_check, wait_until,
 };
 use crate::{CreateContainer, CreateVolume, Engine, EngineError, Exec, OUTPUT_MAX};
-use muster_core::model::{
+use muster_model::{
     ContainerState, FileSpec, Hook, Mount, MountSource, NewFiles, PreStopHooks, VolumeSpec,
 };
 

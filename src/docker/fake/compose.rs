@@ -2,7 +2,7 @@
 
 use super::FakeEngine;
 use crate::{Alteration, ComposeEngine, CreateContainer, EngineError};
-use muster_core::model::ComposeContainer;
+use muster_model::ComposeContainer;
 
 impl ComposeEngine for FakeEngine {
     async fn compose_containers(&self) -> Result<Vec<ComposeContainer>, EngineError> {

@@ -12,7 +12,7 @@ use tokio::time::{sleep, sleep_until};
 use super::{FakeEngine, FakeExec, lock};
 use crate::stream::generate;
 use crate::{Console, ConsoleTarget, EngineError, ExecOutput, Program};
-use muster_core::model::{Hook, TerminalSize};
+use muster_model::{Hook, TerminalSize};
 
 /// Buffer size of a program's input.
 const INPUT_BUFFER_SIZE: usize = 64 * 1024;

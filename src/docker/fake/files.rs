@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream};
 use super::host::refused;
 use super::{FakeEngine, lock};
 use crate::{BoxStream, EngineError};
-use muster_core::model::{PathKind, PathStat, clean_path};
+use muster_model::{PathKind, PathStat, clean_path};
 
 /// Maximum number of consecutive links, which detects loops.
 const LINKS_MAX: usize = 40;

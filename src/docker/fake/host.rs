@@ -25,9 +25,7 @@ use super::process::Process;
 use crate::{
     CreateContainer, CreateNetwork, CreateVolume, EngineError, EngineInfo, ImageInfo, Labelled,
 };
-use muster_core::model::{
-    ComposeContainer, Container, ContainerState, Limits, Moment, PreStopHooks,
-};
+use muster_model::{ComposeContainer, Container, ContainerState, Limits, Moment, PreStopHooks};
 
 /// A container of a [`FakeHost`].
 #[derive(Debug, Clone, PartialEq)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use muster_core::model::Health;
+use muster_model::Health;
 
 /// Behaviour of an image's containers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

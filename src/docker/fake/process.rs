@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::image::{Behaviour, FakeExit, FakeHealth};
-use muster_core::model::{ContainerState, Health, HealthSpec, Moment, Usage};
+use muster_model::{ContainerState, Health, HealthSpec, Moment, Usage};
 
 /// Exit code of a killed process: 128 + SIGKILL.
 const EXIT_SIGKILL: i64 = 137;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::super::contract::{Base, Programs, run_all, scripted_image};
 use super::*;
-use muster_core::model::Health;
+use muster_model::Health;
 
 #[tokio::test]
 async fn fake_engine_keeps_the_contract() {

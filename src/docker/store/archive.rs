@@ -9,7 +9,7 @@ use serde_json::json;
 use tar::{Builder, EntryType, Header};
 
 use super::{Descriptor, LayerData, StoredImage, hex};
-use muster_core::model::{full_reference, split_tag};
+use muster_model::{full_reference, split_tag};
 
 const BLOBS: &str = "blobs/sha256/";
 

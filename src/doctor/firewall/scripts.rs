@@ -2,7 +2,7 @@
 //! open, so that closing leaves the administrator's rules alone.
 
 use super::{Firewall, Port, UFW_RULES};
-use crate::config::DEFAULT_PORT;
+use muster_runtime::config::DEFAULT_PORT;
 
 /// Keeps any rule that the administrator has for a port, because it may deny the port or limit its sources.
 const OPEN_UFW: &str = r#"
@@ -44,7 +44,7 @@ done
 
 impl Firewall {
     /// Returns a script that opens ports, now and after a reboot.
-    pub(crate) fn open_script(self, ports: &[Port]) -> String {
+    pub fn open_script(self, ports: &[Port]) -> String {
         let ports: Vec<String> = ports.iter().map(Port::to_string).collect();
         let script = match self {
             Self::Ufw => OPEN_UFW,
@@ -54,7 +54,7 @@ impl Firewall {
     }
 
     /// Returns a script that closes the ports again, and the one that version 0.1.0 opened without marking it.
-    pub(crate) fn close_script(self) -> String {
+    pub fn close_script(self) -> String {
         let script = match self {
             Self::Ufw => CLOSE_UFW,
             Self::Firewalld => CLOSE_FIREWALLD,

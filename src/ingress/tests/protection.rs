@@ -1,6 +1,6 @@
 //! A protected route stays protected, however a client spells the request.
 
-use muster_core::model::{ForwardAuth, Matcher, ProxyRule, RouteOrigin};
+use muster_model::{ForwardAuth, Matcher, ProxyRule, RouteOrigin};
 
 use super::*;
 

@@ -12,7 +12,7 @@ use crate::spread::spread;
 use crate::sysctl::BridgeFiltering;
 use crate::table::{Ruleset, Table};
 use crate::{BRIDGE_PREFIX, clients, guard, nft, senders};
-use muster_core::model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
+use muster_model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";
 /// Destinations that never leave a bridge.

@@ -15,7 +15,7 @@ use tun_rs::{AsyncDevice, DeviceBuilder};
 use super::carry::Gateway;
 use super::peers::{Peer, Peers, TunnelEntry};
 use super::{DEVICE, carry};
-use muster_core::model::{HostId, NetworkIntent};
+use muster_model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
 use muster_swarm::{Transport, Tunnel};

@@ -1,6 +1,6 @@
 //! Overlay network: reads container packets from a TUN device, sends them to other hosts through tunnels
 //! ([`muster_swarm::Tunnel`]), and the reverse. Only used in clusters with
-//! [`Overlay::Quic`](muster_core::model::Overlay); in others, the kernel routes packets directly.
+//! [`Overlay::Quic`](muster_model::Overlay); in others, the kernel routes packets directly.
 //!
 //! Sends packets to the host whose subnet contains the destination, and only accepts packets that a host sends from its
 //! own subnet to ours. Preserves the address of clients outside the cluster that reach a container through another
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use tokio::sync::{mpsc, watch};
 
-use muster_core::model::{HostId, NetworkIntent};
+use muster_model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Transport, Tunnel};
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ipnet::Ipv4Net;
 
 use super::table::Table;
-use muster_core::model::{HostId, NextHop};
+use muster_model::{HostId, NextHop};
 use muster_swarm::Tunnel;
 
 /// Age at which a tunnel has discovered its maximum packet size.

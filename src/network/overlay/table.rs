@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 
-use muster_core::model::ipv4_origin;
+use muster_model::ipv4_origin;
 
 /// Returns source and destination of an IP packet, or `None` if it is not one or is truncated.
 pub(super) fn packet_addresses(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddrV4};
 
-use muster_core::model::{Affinity, Published, stable_hash};
+use muster_model::{Affinity, Published, stable_hash};
 
 /// The current endpoints of a port.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use super::*;
-use muster_core::model::Affinity;
+use muster_model::Affinity;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::HOST_CERTIFICATE_TTL;
 use crate::subject::{NAME_OID, ROLE_MEMBER, host_id_from_spki};
-use muster_core::model::{AuthorityId, HostId, WallSeconds, sha256_hex};
+use muster_model::{AuthorityId, HostId, WallSeconds, sha256_hex};
 
 /// Certificates are backdated by this much, to tolerate clock differences between hosts.
 pub(super) const BACKDATE_PERIOD: Duration = Duration::from_secs(24 * 3600);

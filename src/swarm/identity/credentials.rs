@@ -14,7 +14,7 @@ use super::authority::{PublicKey, Subject};
 use super::{HostKey, Identity, IdentityError, read_key};
 use crate::subject::unit_of;
 use crate::tls::{self, Bearer, BearerRole};
-use muster_core::model::{HostId, Role, WallSeconds};
+use muster_model::{HostId, Role, WallSeconds};
 
 /// Lifetime of an operator certificate, which is renewed after half of it. Once expired, a new invitation is needed,
 /// because somebody who was inactive that long may have left.

@@ -16,7 +16,7 @@ use super::authority::{BACKDATE_PERIOD, Subject};
 use super::{HostKey, Identity, IdentityError, Inner, Succession, private, read_key};
 use crate::subject::host_id_from_spki;
 use crate::tls;
-use muster_core::model::{HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 
 /// Maximum number of keys of former hosts: one per restore, newest first. Operators who missed more restores need a new
 /// invitation.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, FORMER_MAX, Subject};
 use super::{HostKey, Identity, IdentityError, cluster_of, expect_valid, read_key};
-use muster_core::model::{AuthorityId, HostId, WallSeconds};
+use muster_model::{AuthorityId, HostId, WallSeconds};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Granted, JoinError, JoinResponse, Proof, connect, exchange};
 use crate::identity::{Credentials, HostKey};
 use crate::token::Token;
-use muster_core::model::HostId;
+use muster_model::HostId;
 
 /// Protocol version of this request. [`super::VERSION`] is the one for hosts, and the only one that older issuers know.
 pub(super) const OPERATOR_VERSION: u32 = 2;

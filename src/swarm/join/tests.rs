@@ -28,7 +28,7 @@ fn token(host: &Host) -> Token {
     token_for(host, now(), 1)
 }
 
-fn token_for(host: &Host, now: muster_core::model::WallSeconds, uses: u32) -> Token {
+fn token_for(host: &Host, now: muster_model::WallSeconds, uses: u32) -> Token {
     let terms = TokenLimits { now, lifetime: TOKEN_TTL, uses };
     host.tokens.issue(&host.identity, vec![host.address()], terms, &Actor::local()).unwrap()
 }
@@ -199,7 +199,7 @@ async fn spent_token_stays_spent_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn row_34_expired_token_is_reported() {
     let mut a = founder();
-    let past = muster_core::model::WallSeconds(now().0 - 1000);
+    let past = muster_model::WallSeconds(now().0 - 1000);
     let token = token_for(&a, past, 1);
     let (joined, _) = join_with(&mut a, &token, join_params(), welcome()).await;
     let error = joined.unwrap_err();

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use muster_core::model::NEARBY;
+use muster_model::NEARBY;
 
 /// Ping interval on a working path. Keeps NAT mappings alive; they can expire after 30 s.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);

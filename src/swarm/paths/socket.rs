@@ -19,7 +19,7 @@ use super::sessions::Sessions;
 use super::table::{Hop, Outbox, Path, Table, index_of};
 use super::wire::{self, HEADER_LEN, Kind, LocalKey, Session, Tag};
 use crate::random::random_bytes;
-use muster_core::model::{Contact, HostId};
+use muster_model::{Contact, HostId};
 
 /// Tick intervals: short during path checks and searches, long when idle.
 const BUSY_TICK_INTERVAL: Duration = Duration::from_millis(50);

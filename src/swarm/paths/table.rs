@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 
 use super::peer::{PathAddress, Peer};
 use super::wire::{self, Kind, LocalKey, Probe, SharedKey, Tag};
-use muster_core::model::{Contact, HostId};
+use muster_model::{Contact, HostId};
 
 /// Number of relays that one search tries: the nearest one, and two others in turn.
 const RELAYS_PER_SEARCH: usize = 3;

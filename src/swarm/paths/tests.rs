@@ -12,7 +12,7 @@ use super::table::{Hop, Outbox, Route, Table, index_of};
 use super::wire::{self, HEADER_LEN, Kind, LocalKey};
 use crate::incoming::Incoming;
 use crate::testing::{Host, assert_delivers, founder, member, tunnel_pair, with_timeout};
-use muster_core::model::{Contact, HostId};
+use muster_model::{Contact, HostId};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use ring::hmac;
 use x25519_dalek::{PublicKey, StaticSecret};
 
-use muster_core::model::{HostId, stable_hash};
+use muster_model::{HostId, stable_hash};
 
 const MAGIC: [u8; 4] = *b"mstP";
 /// Length of the header in bytes. A relayed packet of QUIC's minimum size still fits into an MTU of 1280.

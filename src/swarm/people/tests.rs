@@ -19,7 +19,7 @@ use crate::testing::{Host, founder, member, now, with_timeout};
 use crate::tls::{self, ALPN_API, ALPN_MEMBER, Members, TlsContext};
 use crate::token::Token;
 use crate::tokens::{Invitation, TokenLimits};
-use muster_core::model::{HostId, Role, WallSeconds};
+use muster_model::{HostId, Role, WallSeconds};
 
 const TOKEN_TTL: Duration = Duration::from_secs(900);
 

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::identity::Identity;
-use muster_core::model::WallSeconds;
+use muster_model::WallSeconds;
 
 /// Creates a state folder below a temporary one.
 fn folder(dir: &tempfile::TempDir) -> PathBuf {

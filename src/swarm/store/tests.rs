@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use muster_core::model::{Intent, Origin, RecordBody, Revision, Version, WallSeconds};
+use muster_model::{Intent, Origin, RecordBody, Revision, Version, WallSeconds};
 
 fn path(dir: &tempfile::TempDir) -> PathBuf {
     dir.path().join("store")

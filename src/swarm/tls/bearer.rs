@@ -7,7 +7,7 @@ use x509_parser::oid_registry::Oid;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::subject::{NAME_OID, ROLE_MEMBER, host_id_from_spki, unit_of};
-use muster_core::model::{HostId, Role};
+use muster_model::{HostId, Role};
 
 /// The holder of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]

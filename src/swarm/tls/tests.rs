@@ -1,7 +1,7 @@
 //! Checks every protocol with every role of a certificate.
 
 use super::*;
-use muster_core::model::Role;
+use muster_model::Role;
 
 fn bearer(standing: BearerRole) -> Bearer {
     Bearer { id: "00000000000000aa".into(), public_key: [7; 32], standing }

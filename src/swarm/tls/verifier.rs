@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use super::bearer::{Bearer, BearerRole, bad_certificate, bearer_of, validity};
 use super::{TlsContext, algorithms, provider, server_name_for};
 use crate::clock;
-use muster_core::model::{HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 
 /// What is known about hosts and operators besides their certificates.
 #[derive(Debug, Clone, Default)]

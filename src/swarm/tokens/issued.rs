@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Purpose;
-use muster_core::model::{HostId, WallSeconds};
+use muster_model::{HostId, WallSeconds};
 
 /// Id in the audit log of all dashboard sessions, which have no key.
 pub const DASHBOARD_ID: &str = "browser";

@@ -12,8 +12,8 @@ use super::*;
 use crate::codes::DUPLICATE;
 use crate::testing::{Host, TEST_TIMEOUT, UdpProxy, admitted, founder, member, now, with_timeout};
 use crate::tls::PinVerifier;
-use muster_core::logic::Rng;
-use muster_core::model::WallSeconds;
+use muster_model::Rng;
+use muster_model::WallSeconds;
 
 const REQUEST_TIMEOUT: Duration = TEST_TIMEOUT;
 

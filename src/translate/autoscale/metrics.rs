@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::values::{Problems, number, percent};
 use super::{SCALE_RULES_MAX, default_rule};
 use muster_compose::project::parse_bytes;
-use muster_core::model::{Aggregate, HttpUrl, ScaleMetric, ScaleRule, ScaleTarget, ServiceName};
+use muster_model::{Aggregate, HttpUrl, ScaleMetric, ScaleRule, ScaleTarget, ServiceName};
 
 /// Known metrics, each with an example.
 const KINDS: [(&str, &str); 7] = [

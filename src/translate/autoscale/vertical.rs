@@ -17,7 +17,7 @@ use super::{INTERVAL_MIN, KEY, WINDOW_MAX};
 use crate::scope::{Scope, millis};
 use crate::service::is_job;
 use muster_compose::project::parse_bytes;
-use muster_core::model::{Autoscale, Bounds, ScaleMetric, Vertical};
+use muster_model::{Autoscale, Bounds, ScaleMetric, Vertical};
 
 /// Key below the service.
 pub const PATH: &str = "x-autoscale.vertical";

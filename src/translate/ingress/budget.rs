@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use serde::Serialize;
 
-use muster_core::model::Matcher;
-use muster_core::model::limits::{EXPANDED_LABELS_MAX, Footprint};
+use muster_model::Matcher;
+use muster_model::limits::{EXPANDED_LABELS_MAX, Footprint};
 
 /// What compiling a regular expression counts as, in bytes.
 pub(super) const REGEX_COST: u64 = 4096;

@@ -17,7 +17,7 @@ use super::conditions::{self, for_host, group_by_hosts, is_impossible};
 use super::values::is_host;
 use super::{Address, KeyNotes, REMEDY};
 use muster_compose::project::{Project, Service};
-use muster_core::model::{Filters, Route, RouteOrigin, RouteTls};
+use muster_model::{Filters, Route, RouteOrigin, RouteTls};
 
 /// Sites with directives that can protect them, by host name. Caddy merges the sites of all services with the same
 /// address, so that one can protect another.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::verdict::{Notes, Verdict};
 use super::{KEY, Reader, extension_of, labels};
 use muster_compose::project::{Project, Service};
-use muster_core::model::{
+use muster_model::{
     Deployment, Filters, Life, PathMatch, Protocol, Route, RouteOrigin, RouteTls, ServiceName,
     Upstream,
 };

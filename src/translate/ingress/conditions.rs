@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use regex_lite::{Regex, RegexBuilder};
 
 use super::values::{is_host, is_path};
-use muster_core::model::{Matcher, PathMatch, ProxyRule, REGEX_SIZE_MAX, Route, host_matches};
+use muster_model::{Matcher, PathMatch, ProxyRule, REGEX_SIZE_MAX, Route, host_matches};
 
 /// Maximum number of paths that a condition is reduced to. One with more stays a matcher.
 const PATHS_MAX: usize = 100;

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::values::{display_value, flag, is_host, is_path, number, strings};
 use super::{Address, KeyNotes, filters};
-use muster_core::model::{PathMatch, Route, RouteTls, Upstream};
+use muster_model::{PathMatch, Route, RouteTls, Upstream};
 
 const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-ingress: {host: \
                        example.org, path: /photos, port: 8080}`";

@@ -11,7 +11,7 @@ use super::values::{
 };
 use super::{DEFAULT_COOKIE, KeyNotes};
 use muster_compose::project::{parse_bytes, parse_duration};
-use muster_core::model::{Filters, ForwardAuth, PathMatch, Redirect};
+use muster_model::{Filters, ForwardAuth, PathMatch, Redirect};
 
 /// The keys.
 pub(super) const KEYS: [&str; 13] = [

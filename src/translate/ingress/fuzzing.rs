@@ -5,7 +5,7 @@ use serde_json::json;
 use super::conditions::regex;
 use super::{Notes, Reader};
 use muster_compose::project::Project;
-use muster_core::model::{Matcher, Route};
+use muster_model::{Matcher, Route};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

@@ -8,8 +8,8 @@ use super::labels::{Options, is_true, list, objects};
 use super::rewrites::{Target, changes_any_path, redirect};
 use super::values::{auth_server_problem, is_path, is_token, is_user, network};
 use muster_compose::project::Project;
-use muster_core::model::limits::Limit;
-use muster_core::model::{Filters, ForwardAuth, RegexRedirect};
+use muster_model::limits::Limit;
+use muster_model::{Filters, ForwardAuth, RegexRedirect};
 
 /// Maximum number of middlewares of a router. More means that a chain contains itself.
 const CHAIN_MAX: usize = 100;

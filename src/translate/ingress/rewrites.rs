@@ -1,7 +1,7 @@
 //! Finds out what Traefik's patterns do to requests, by applying them to examples.
 
 use super::conditions::regex;
-use muster_core::model::Redirect;
+use muster_model::Redirect;
 
 /// A path with a query that no pattern is made for.
 const PROBE_PATH: &str = "/any-path/below?any=1";

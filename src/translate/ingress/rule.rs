@@ -3,7 +3,7 @@
 
 use super::conditions::{all, any, literal, not, regex};
 use super::values::{is_host, is_routable_header, network};
-use muster_core::model::Matcher;
+use muster_model::Matcher;
 
 /// Maximum length of a rule, in bytes.
 const LENGTH_MAX: usize = 16 << 10;
@@ -233,7 +233,7 @@ mod tests {
 
     use super::super::conditions::{for_host, hosts, route};
     use super::*;
-    use muster_core::model::PathMatch;
+    use muster_model::PathMatch;
 
     /// Returns the hosts with their paths, such as `a.de/x=,/y`. `=` marks an exact path, and `?` a remaining matcher.
     fn render(rule: &str) -> String {

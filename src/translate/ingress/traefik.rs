@@ -17,7 +17,7 @@ use super::labels::{self, Options, is_false, is_true, objects};
 use super::middlewares::Middlewares;
 use super::{Address, KeyNotes, REMEDY};
 use muster_compose::project::{Project, Service};
-use muster_core::model::RouteTls;
+use muster_model::RouteTls;
 
 const HTTP_ROUTERS: &str = "traefik.http.routers.";
 /// What to do about connections without HTTP.

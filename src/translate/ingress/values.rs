@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use muster_core::model::HttpUrl;
+use muster_model::HttpUrl;
 
 /// Maximum length of a host name.
 const HOST_MAX: usize = 253;

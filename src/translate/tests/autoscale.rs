@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::*;
 use super::{context, project};
-use muster_core::model::{
+use muster_model::{
     Aggregate, Autoscale, Bounds, Replicas, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep,
     ScaleTarget, Select, StepSize, Vertical,
 };

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::*;
 use super::{context, project, web};
-use muster_core::model::Route;
+use muster_model::Route;
 
 const ANNA: &str = "anna:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
 const BOB: &str = "bob:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";

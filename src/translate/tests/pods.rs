@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::*;
 use super::{context, project};
-use muster_core::model::{Deployment, Replicas};
+use muster_model::{Deployment, Replicas};
 
 fn translated(services: Value) -> Translation {
     translate(&project(json!({"services": services})), &context())

@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
 use data_encoding::BASE64;
-use muster_core::model::FileSpec;
+use muster_model::FileSpec;
 use tempfile::TempDir;
 
 use super::*;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::super::samples::loaded;
 use super::super::*;
 use super::{context, project, web};
-use muster_core::model::{
+use muster_model::{
     Affinity, Canary, Concurrency, Condition, Constraint, Deployment, EndpointMode, FailureAction,
     Gang, Life, MissedFires, MountSource, NetworkName, PortMode, ProbeAction, Protocol,
     PublishedPort, Replicas, Resources, RestartPolicy, ServiceName, UpdatePolicy,
@@ -390,7 +390,7 @@ fn invalid_dns_names_are_reported() {
     assert_eq!(translation.refusals, []);
     let said = |note: &Note| format!("{} {}: {}", note.verdict, note.path, note.reason);
     let said: Vec<String> = translation.notes.iter().map(said).collect();
-    let form = muster_core::logic::names::host_form(&long).unwrap();
+    let form = muster_model::hostnames::host_form(&long).unwrap();
     assert_eq!(
         said,
         [
@@ -401,7 +401,7 @@ fn invalid_dns_names_are_reported() {
                 "approximated services.web.container_name: `{0}` does not resolve: a part of it is \
                  longer than 63 bytes; `{1}` would",
                 "z".repeat(64),
-                muster_core::logic::names::host_form(&"z".repeat(64)).unwrap()
+                muster_model::hostnames::host_form(&"z".repeat(64)).unwrap()
             ),
             "ignored services.web.hostname: `a b` does not resolve: only letters, digits, `-` \
              and `_` can be in it; `a-b` would"
@@ -881,7 +881,7 @@ fn hooks_are_translated_and_steps_share_service_mounts() {
     let [first, second] = hooks.pre_start.as_slice() else { panic!("two steps") };
     assert_eq!((first.container.image.as_str(), first.per_replica), ("tool", true));
     assert_eq!(first.networks, [NetworkName::from("default")]);
-    let mounts = |step: &muster_core::model::Step| -> Vec<(String, String)> {
+    let mounts = |step: &muster_model::Step| -> Vec<(String, String)> {
         let mounts = step.container.mounts.iter().map(|mount| match &mount.source {
             MountSource::Bind { path, .. } => (mount.target.clone(), path.clone()),
             other => (mount.target.clone(), format!("{other:?}")),

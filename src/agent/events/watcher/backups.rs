@@ -1,8 +1,8 @@
 //! Events about backups of volumes.
 
 use super::EventDraft;
-use crate::api::ClusterEventKind;
-use crate::model::{HostBackups, VolumeBackup};
+use muster_api::ClusterEventKind;
+use muster_model::{HostBackups, VolumeBackup};
 
 /// Returns the events between two reports of this host.
 pub(super) fn backup_events(before: &HostBackups, now: &HostBackups) -> Vec<EventDraft> {
@@ -38,7 +38,7 @@ pub(super) fn backup_events(before: &HostBackups, now: &HostBackups) -> Vec<Even
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::WallSeconds;
+    use muster_model::WallSeconds;
 
     fn report(last: u64, failure: Option<(u64, &str)>) -> HostBackups {
         let failure = failure.map(|(at, reason)| (WallSeconds(at), reason.to_owned()));

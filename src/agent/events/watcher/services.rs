@@ -1,8 +1,8 @@
 //! Events about updates and the autoscaling of services.
 
 use super::{EventDraft, service_event};
-use crate::api::ClusterEventKind;
-use crate::model::{AppName, Rollout, ScaleDecision, Scaling, ServiceName, SizeDecision, Stage};
+use muster_api::ClusterEventKind;
+use muster_model::{AppName, Rollout, ScaleDecision, Scaling, ServiceName, SizeDecision, Stage};
 
 pub(super) fn rollout_event(app: &AppName, service: &ServiceName, rollout: &Rollout) -> EventDraft {
     let why = rollout.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();

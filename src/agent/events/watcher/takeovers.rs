@@ -1,10 +1,10 @@
 //! Events about volumes that continue from standby copies.
 
 use super::EventDraft;
-use crate::agent::standby::format_age;
-use crate::api::ClusterEventKind;
-use crate::logic::view::ClusterView;
-use crate::model::{AppName, Takeover};
+use crate::standby::format_age;
+use muster_api::ClusterEventKind;
+use muster_logic::view::ClusterView;
+use muster_model::{AppName, Takeover};
 
 pub(super) fn takeover_event(
     view: &ClusterView<'_>,

@@ -1,7 +1,7 @@
 //! Adding pinned digests to revisions, and deleting their records.
 
 use super::*;
-use crate::logic::testing::{deployment, host, revision};
+use muster_logic::testing::{deployment, host, revision};
 
 const TAG: &str = "docker.io/library/redis";
 const NEW: &str = "sha256:22";

@@ -1,7 +1,7 @@
 //! Transfers between fake engines, complete and broken ones.
 
 use super::*;
-use crate::docker::fake::{Behaviour, FakeEngine, FakeImage};
+use muster_docker::fake::{Behaviour, FakeEngine, FakeImage};
 
 const WEB: &str = "web:1";
 
@@ -11,7 +11,7 @@ fn with_image() -> FakeEngine {
     engine
 }
 
-fn receiver<'r>(engine: &'r FakeEngine, platform: &'r str) -> Receiver<'r, FakeEngine> {
+fn receiver<'r>(engine: &'r FakeEngine, platform: &'r str) -> Receiver<'r> {
     // These tests do not check the progress.
     let counter = Box::leak(Box::default());
     Receiver { engine, platform, reference: WEB, counter }
@@ -20,7 +20,7 @@ fn receiver<'r>(engine: &'r FakeEngine, platform: &'r str) -> Receiver<'r, FakeE
 /// Transfers an image from one engine to another.
 async fn transfer(
     from: &FakeEngine,
-    to: &Receiver<'_, FakeEngine>,
+    to: &Receiver<'_>,
     by_layer: bool,
 ) -> Result<(), TransferError> {
     let (here, there) = tokio::io::duplex(64);

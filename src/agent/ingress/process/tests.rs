@@ -7,8 +7,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
 use super::*;
-use crate::ingress::control::frame;
-use crate::model::{KeyPair, Route, SiteRoute, Sites};
+use muster_ingress::control::frame;
+use muster_model::{KeyPair, Route, SiteRoute, Sites};
 
 /// Starts a fake process that rejects all certificates. Returns the number of certificates in each order.
 fn rejecting_process(folder: &Path) -> Receiver<usize> {

@@ -1,10 +1,10 @@
 //! What members may deploy, from Compose files.
 
 use super::*;
-use crate::compose::{LoadOptions, load};
-use crate::logic::testing::{Cluster, app, bind};
-use crate::model::{Deployment, Extras, FileSpec, MountSource, SealedRevision, WallSeconds};
-use crate::translate::{Context, translate};
+use muster_compose::{LoadOptions, load};
+use muster_logic::testing::{Cluster, app, bind};
+use muster_model::{Deployment, Extras, FileSpec, MountSource, SealedRevision, WallSeconds};
+use muster_translate::{Context, translate};
 
 /// Translates a file whose service `web` has `keys`, followed by `rest` at the top level.
 fn file(app: &str, keys: &str, rest: &str) -> Revision {

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::api::ApiError;
-use crate::docker::EngineError;
+use muster_api::ApiError;
+use muster_docker::EngineError;
 
 /// Exit code of restic 0.17 and later.
 const EXIT_NO_REPOSITORY: i64 = 10;
@@ -14,7 +14,7 @@ const RECOVERED_MARKER: &str = " operation successful after ";
 
 /// Why restic failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::agent::volume_backups) enum ResticError {
+pub(in crate::volume_backups) enum ResticError {
     /// Its container could not run.
     #[error("cannot run restic: {0}")]
     NotRun(String),
@@ -36,7 +36,7 @@ pub(in crate::agent::volume_backups) enum ResticError {
 
 /// Kinds of errors with different remedies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::agent::volume_backups) enum Cause {
+pub(in crate::volume_backups) enum Cause {
     /// The password does not open the repository.
     Password,
     /// The server denied access.

@@ -3,7 +3,7 @@
 use data_encoding::BASE64;
 
 use super::CACHE_PATH;
-use crate::model::{BackupSettings, FileSpec};
+use muster_model::{BackupSettings, FileSpec};
 
 /// Variables for restic, which a shell reads.
 pub(super) const ENV_FILE: &str = "/run/secrets/restic";

@@ -1,8 +1,8 @@
 //! Limits the memory of restic, whose index grows with the number of files. The user's variables take precedence.
 
-use crate::agent::volumes::blocking;
-use crate::agent::volumes::size::{DiskUsage, disk_usage};
-use crate::docker::Engine;
+use crate::volumes::blocking;
+use crate::volumes::size::{DiskUsage, disk_usage};
+use muster_docker::dynamic::Engine;
 
 /// Number of files from which a backup trades speed and compression for memory.
 const MANY_FILES: u64 = 250_000;
@@ -20,7 +20,7 @@ const LOW_MEMORY: &[(&str, &str)] = &[
 ];
 
 /// Measures a volume. One that cannot be read from the host counts as empty; restic reports real errors.
-pub(super) async fn measure<E: Engine>(engine: &E, volume: &str) -> DiskUsage {
+pub(super) async fn measure(engine: &dyn Engine, volume: &str) -> DiskUsage {
     match engine.volume(volume).await {
         // With a driver or options, it may be on a file server that hangs.
         Ok(Some(found)) if found.driver == "local" && found.options.is_empty() => {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::errors::{ResticError, RetriedRequest, explain, retried_request};
-use crate::model::{AppName, Snapshot, WallSeconds};
+use muster_model::{AppName, Snapshot, WallSeconds};
 
 /// Maximum size of the output in bytes: the list of a hundred thousand snapshots.
 const OUTPUT_MAX: usize = 64 << 20;
@@ -108,13 +108,13 @@ pub(super) struct Summary {
 
 /// A new snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::agent::volume_backups) struct SavedSnapshot {
+pub(in crate::volume_backups) struct SavedSnapshot {
     /// Its id.
-    pub(in crate::agent::volume_backups) id: String,
+    pub(in crate::volume_backups) id: String,
     /// Size of its files in bytes.
-    pub(in crate::agent::volume_backups) size: u64,
+    pub(in crate::volume_backups) size: u64,
     /// Number of bytes added to the repository.
-    pub(in crate::agent::volume_backups) added: u64,
+    pub(in crate::volume_backups) added: u64,
 }
 
 impl Summary {

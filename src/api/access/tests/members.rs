@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::console::{CONSOLE_HEADER, to_header};
-use crate::model::ProjectRole::{Admin, Deployer, Viewer};
+use crate::console::{CONSOLE_HEADER, to_header};
+use muster_model::ProjectRole::{Admin, Deployer, Viewer};
 
 /// Routes that every member may use. They filter their response, or it concerns no app.
 const OPEN_ROUTES: &[&str] = &[

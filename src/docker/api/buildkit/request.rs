@@ -9,7 +9,7 @@ use super::messages::{
     Operation, SolveRequest, Source,
 };
 use crate::{BuildImage, BuildKitOptions};
-use muster_core::model::sha256_hex;
+use muster_model::sha256_hex;
 
 /// Host name for addresses whose content BuildKit requests through the session.
 const SESSION_HOST: &str = "http://buildkit-session";

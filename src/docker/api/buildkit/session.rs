@@ -16,7 +16,7 @@ use super::messages::{BytesMessage, Credentials, Empty, HealthCheckResponse, Nam
 use super::rpc::{INTERNAL, Inbox, NOT_FOUND, Outbox, Status, UNIMPLEMENTED};
 use super::transport::Connection;
 use crate::{Answer, BoxStream, BuildEvent, BuildInput, BuildInputRequest, EngineError, logins};
-use muster_core::model::{DOCKER_HUB, RegistryLogin};
+use muster_model::{DOCKER_HUB, RegistryLogin};
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 const CREDENTIALS: &str = "/moby.filesync.v1.Auth/Credentials";

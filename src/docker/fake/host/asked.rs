@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{FakeHost, refused};
 use crate::EngineError;
 use crate::fake::image::{Answers, FakeExec};
-use muster_core::model::{ContainerState, Moment};
+use muster_model::{ContainerState, Moment};
 
 impl FakeHost {
     /// Returns the delay and result of a probe.

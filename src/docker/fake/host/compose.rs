@@ -2,7 +2,7 @@
 
 use super::FakeHost;
 use crate::{Alteration, EngineError};
-use muster_core::model::ComposeContainer;
+use muster_model::ComposeContainer;
 
 impl FakeHost {
     /// Adds a container of Docker Compose.

@@ -3,7 +3,7 @@
 use super::{FakeHost, no_image, refused};
 use crate::fake::FakeImage;
 use crate::{EngineError, RegistryImage};
-use muster_core::model::{LocalImage, stable_hash};
+use muster_model::{LocalImage, stable_hash};
 
 /// Size of every image in bytes.
 const IMAGE_SIZE: u64 = 50_000_000;

@@ -3,7 +3,7 @@
 
 use super::{FakeHost, refused};
 use crate::EngineError;
-use muster_core::model::{Limits, MemoryLimit, Resize, Usage};
+use muster_model::{Limits, MemoryLimit, Resize, Usage};
 
 /// Docker's minimum memory limit in bytes.
 const MEMORY_MIN: u64 = 6 << 20;

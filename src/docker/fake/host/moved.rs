@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use super::FakeHost;
 use crate::EngineError;
-use muster_core::model::Subnets;
+use muster_model::Subnets;
 
 impl FakeHost {
     /// Like [`Engine::adapt_networks`](crate::Engine::adapt_networks). Its networks work with every version.

@@ -2,7 +2,7 @@
 
 use super::{FakeHost, refused};
 use crate::EngineError;
-use muster_core::model::{FileSpec, NewFiles};
+use muster_model::{FileSpec, NewFiles};
 
 impl FakeHost {
     /// Implements [`Engine::write_secrets`](crate::Engine::write_secrets).

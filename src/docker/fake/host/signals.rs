@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::FakeHost;
 use crate::EngineError;
-use muster_core::model::Moment;
+use muster_model::Moment;
 
 /// Signals that always end a fake process.
 const FATAL_SIGNALS: [&str; 2] = ["SIGKILL", "9"];

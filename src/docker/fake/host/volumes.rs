@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::{FakeContainer, FakeHost, labelled, refused};
 use crate::{CreateVolume, EngineError, Labelled, VolumeInfo};
-use muster_core::model::{ContainerState, LocalVolume, MountSource};
+use muster_model::{ContainerState, LocalVolume, MountSource};
 
 impl FakeHost {
     /// Implements [`Engine::ensure_volume`](crate::Engine::ensure_volume).

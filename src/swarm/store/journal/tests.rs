@@ -4,7 +4,7 @@ use super::super::fake::FakeFiles;
 use super::super::format::PLAIN;
 use super::*;
 use crate::encryption::StateKey;
-use muster_core::logic::Rng;
+use muster_model::Rng;
 
 const TABLE: u8 = 7;
 

@@ -89,7 +89,7 @@ async fn rotation_succeeds_with_one_of_three_hosts_offline() {
     assert!(!adopt(&mut late, &second), "an older one does not count");
 }
 
-fn a_id(succession: &Succession) -> muster_core::model::AuthorityId {
+fn a_id(succession: &Succession) -> muster_model::AuthorityId {
     succession.read_id()
 }
 
@@ -110,7 +110,7 @@ async fn row_35_stolen_ca_key_admits_nobody_after_rotation() {
         let grant = old.grant(
             key.public_key().try_into().unwrap(),
             "eve",
-            muster_core::model::Role::Operator,
+            muster_model::Role::Operator,
             now(),
         );
         Credentials::new(key, grant.unwrap()).unwrap()

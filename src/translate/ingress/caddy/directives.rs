@@ -7,7 +7,7 @@ use data_encoding::BASE64;
 use super::super::DEFAULT_COOKIE;
 use super::super::values::{auth_server_problem, is_header_value, is_token, is_user};
 use super::syntax::{Directive, name};
-use muster_core::model::{ForwardAuth, Redirect, Route, Upstream};
+use muster_model::{ForwardAuth, Redirect, Route, Upstream};
 
 /// Reads `reverse_proxy` after its matcher, such as `{{upstreams https 8443}}`, into a route.
 pub(super) fn proxy(

@@ -10,7 +10,7 @@ use super::matchers::{NamedMatchers, Selection};
 use super::order;
 use super::syntax::{Directive, name};
 use muster_compose::project::parse_bytes;
-use muster_core::model::{Filters, Matcher, Route};
+use muster_model::{Filters, Matcher, Route};
 
 /// Maximum number of directives in a block, and of branches of a site.
 const BRANCHES_MAX: usize = 100;
@@ -40,7 +40,7 @@ pub(super) struct Branch {
     pub(super) condition: Matcher,
     /// The backend and the filters.
     pub(super) route: Route,
-    /// See [`ProxyRule::rank`](muster_core::model::ProxyRule::rank).
+    /// See [`ProxyRule::rank`](muster_model::ProxyRule::rank).
     pub(super) rank: i64,
     /// Whether a directive has responded.
     is_done: bool,

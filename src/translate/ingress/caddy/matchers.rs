@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::super::conditions::{all, any, literal, not, regex};
 use super::super::values::{is_host, is_routable_header, network};
 use super::syntax::Directive;
-use muster_core::model::Matcher;
+use muster_model::Matcher;
 
 /// What `private_ranges` stands for.
 const PRIVATE_RANGES: [&str; 6] =

@@ -10,7 +10,7 @@ use super::super::middlewares::{Effect, Middlewares, RequestTarget};
 use super::super::rule::{self, Rule};
 use super::entry::EntryPoints;
 use super::services::{Backend, Services};
-use muster_core::model::{
+use muster_model::{
     Filters, Matcher, Redirect, RegexRedirect, Route, RouteOrigin, RouteTls, host_matches,
 };
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::DEFAULT_COOKIE;
 use super::super::labels::{Options, is_false, is_true, objects};
 use muster_compose::project::Service;
-use muster_core::model::Upstream;
+use muster_model::Upstream;
 
 /// The services that routers in the same labels can use.
 pub(super) struct Services<'a> {

@@ -1,0 +1,307 @@
+//! The agent of one host: runs [`muster_logic::core::Core`] and executes its decisions.
+//!
+//! Reading order:
+//!
+//! - Start: [`run`]; [`handle`], the agent, and its [`life`] until its [`end`]; [`setup`], which makes it a member of a
+//!   [`cluster`]; [`startup`], which starts the tasks of a member.
+//! - Core: [`driver`] owns it, and others use it through [`core_handle`]; [`ledger`] stores its decisions and passes
+//!   its effects to [`executor`] and [`images`]; [`panics`] says what happens after a panic.
+//! - API: [`backend`], which calls the files below.
+//! - This host: [`observer`] reports the state of the engine, [`devices`] the GPUs, [`gauge`] the load, [`probes`]
+//!   the health of replicas, [`measures`] the resources that containers use. [`logs`] and [`resolver`] serve
+//!   containers. [`adoption`] takes over projects of Docker Compose. [`programs`] runs programs of users.
+//! - Changes: [`changes`] makes them; [`submit`] is for revisions, [`stored`] for configs and secrets, [`jobs`] for runs,
+//!   [`hosts`] and [`removal`] for hosts; [`audit`] records them.
+//! - Trust: [`admission`] admits hosts, [`renumber`] resolves conflicts between their addresses; [`operators`] admits
+//!   remote users; [`renewal`] renews the certificate, [`authority`] replaces the authority, [`backup`] saves and
+//!   restores the cluster.
+//! - Data: [`volumes`] moves volumes between hosts, [`volume_backups`] backs them up and restores them.
+//! - Web addresses: [`ingress`] serves them, [`certificates`] obtains their certificates.
+//! - Other hosts: [`location`] announces this host's addresses; [`rpc`] defines requests, [`ask`] sends them, [`inbox`]
+//!   and [`answers`] handle them; [`peers`], [`paths`] and [`question`] test the network; [`streams`] merges logs and
+//!   events, [`stats`] resource usage; [`consoles`] connects terminals.
+//! - Autoscaling: [`scaling`] measures and [`numbers`] fetches metrics for rules, [`provider`] runs the program that
+//!   adds hosts.
+//! - Care: [`alerts`] tells people about problems and [`log_sinks`] forwards logs; they share [`destinations`],
+//!   [`outbound`] and [`failures`]. [`checks`] lets all hosts check themselves.
+//! - Reports: [`preview`], [`views`], [`history`] and [`requests`] for users, [`events`] for recent events, [`counts`]
+//!   and [`metrics`] for Prometheus, [`watchdog`] for the service manager.
+
+mod admission;
+mod adoption;
+mod alerts;
+mod answers;
+mod ask;
+mod audit;
+mod authority;
+mod backend;
+mod backup;
+mod boot;
+mod builds;
+mod certificates;
+mod changes;
+mod checks;
+mod clock;
+mod cluster;
+mod consoles;
+mod core_handle;
+mod counts;
+mod dashboard;
+mod data;
+mod deprecated;
+mod destinations;
+mod devices;
+mod driver;
+mod end;
+mod events;
+mod executor;
+mod failures;
+pub mod fuzzing;
+mod gauge;
+mod git_deploys;
+mod handle;
+mod images;
+mod inbox;
+mod ingress;
+mod jobs;
+mod large_requests;
+mod ledger;
+mod life;
+mod location;
+mod log_sinks;
+mod logins;
+mod logs;
+mod measures;
+mod metrics;
+mod networks;
+mod numbers;
+mod observer;
+mod operators;
+mod outbound;
+mod panics;
+mod paths;
+mod peers;
+mod probes;
+mod processes;
+mod programs;
+mod progress;
+mod projects;
+mod provider;
+mod question;
+mod reboot;
+mod removal;
+mod renewal;
+mod renumber;
+mod resolver;
+mod rpc;
+mod scaling;
+mod setup;
+mod shares;
+mod shutdown;
+mod standby;
+mod startup;
+mod stats;
+mod stored;
+mod streams;
+mod submit;
+mod tokens;
+mod trends;
+mod volume_backups;
+mod volumes;
+mod watchdog;
+
+pub mod history;
+pub mod hosts;
+pub mod preview;
+pub mod requests;
+pub mod views;
+
+use std::future::Future;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::LocalBoxFuture;
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use self::handle::Agent;
+
+use self::end::{ExitReason, await_restart};
+use self::panics::Panics;
+use self::watchdog::{Notification, ServiceManager};
+use muster_api::ApiError;
+use muster_api::scrape;
+use muster_api::server::{Listener, ServeError};
+use muster_docker::EngineError;
+use muster_docker::api::DockerApi;
+use muster_network::overlay::Tunnels;
+use muster_runtime::config::AgentConfig;
+use muster_runtime::supervisor::Supervisor;
+
+/// Delay between announcing a shutdown and shutting down. The next agent may be an older version that cannot route
+/// replies to external clients (see `network::clients`). During the delay new connections use this host's own
+/// address, other hosts learn about the shutdown, and short requests complete.
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
+
+/// Why the agent did not start. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// Core dumps could not be disabled.
+    #[error("cannot disable core dumps")]
+    CoreDumps(#[source] io::Error),
+    /// Signal handlers could not be installed.
+    #[error("cannot install signal handlers")]
+    Signals(#[source] io::Error),
+    /// The service manager passed an invalid value.
+    #[error("cannot use the socket of the service manager, `NOTIFY_SOCKET`")]
+    Manager(#[source] io::Error),
+    /// Docker's address is invalid.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The socket for the command line could not be opened.
+    #[error(transparent)]
+    Socket(#[from] ServeError),
+    /// The address for metrics could not be bound.
+    #[error("cannot listen on {address} for metrics")]
+    Metrics {
+        /// The address.
+        address: SocketAddr,
+        /// The system's error.
+        #[source]
+        cause: io::Error,
+    },
+    /// The state on disk cannot be read, or the UDP port could not be bound.
+    #[error(transparent)]
+    Member(#[from] ApiError),
+}
+
+impl StartError {
+    /// Returns a hint for users.
+    pub fn hint(&self) -> Option<&str> {
+        match self {
+            Self::Member(error) => error.hint.as_deref(),
+            Self::Metrics { .. } => Some("choose another address with `--metrics`"),
+            Self::CoreDumps(_)
+            | Self::Signals(_)
+            | Self::Manager(_)
+            | Self::Engine(_)
+            | Self::Socket(_) => None,
+        }
+    }
+}
+
+/// [`run`] for the command line. The future is boxed, because an async function is compiled again in the crate that
+/// awaits it.
+pub fn start(config: AgentConfig) -> LocalBoxFuture<'static, Result<(), ApiError>> {
+    Box::pin(async {
+        run(config).await.map_err(|error| ApiError {
+            hint: error.hint().map(str::to_owned),
+            ..ApiError::cluster(muster_runtime::telemetry::chain(&error))
+        })
+    })
+}
+
+/// Stops the ingress of the agent with this data folder.
+pub fn stop_ingress(data_dir: PathBuf) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move { ingress::stop(&data_dir).await })
+}
+
+/// Runs the agent until it receives SIGTERM or SIGINT. Containers keep running.
+///
+/// # Errors
+///
+/// If its state, sockets or port cannot be used.
+pub async fn run(config: AgentConfig) -> Result<(), StartError> {
+    // Its memory contains keys and secrets, which a core dump would write to disk.
+    set_dumpable_behavior(DumpableBehavior::NotDumpable)
+        .map_err(|error| StartError::CoreDumps(error.into()))?;
+    // Install the handlers early, so that a signal during startup is not lost.
+    let mut terminate = signal(SignalKind::terminate()).map_err(StartError::Signals)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(StartError::Signals)?;
+    let manager = ServiceManager::from_environment().map_err(StartError::Manager)?.map(Arc::new);
+    let mut panics = Panics::default();
+    loop {
+        // Both branches are cancel-safe.
+        let mut asked = std::pin::pin!(async {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+        });
+        let end = run_once(config.clone(), manager.clone(), panics.clone(), &mut asked).await?;
+        match end {
+            ExitReason::Asked => return Ok(()),
+            ExitReason::Moved => {}
+            ExitReason::Panicked(quarantine) => {
+                let pause = panics.record(Instant::now(), quarantine);
+                tracing::error!(?pause, "restarting the agent after a panic");
+                // The core is dead, so the process handles the restart.
+                manager.iter().for_each(|manager| manager.notify(Notification::Well));
+                if tokio::time::timeout(pause, asked).await.is_ok() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+async fn run_once(
+    config: AgentConfig,
+    manager: Option<Arc<ServiceManager>>,
+    panics: Panics,
+    asked: impl Future<Output = ()>,
+) -> Result<ExitReason, StartError> {
+    let supervisor = Supervisor::new();
+    let engine = Arc::new(DockerApi::connect(&config.docker)?);
+    let (socket, metrics) = (config.socket.clone(), config.metrics);
+    let mut agent = Agent::new(config, engine, supervisor.clone());
+    agent.panics = panics;
+    let listener = Listener::bind(&socket).await?;
+    let scraped = match metrics {
+        Some(address) => Some(
+            scrape::Listener::bind(address)
+                .await
+                .map_err(|cause| StartError::Metrics { address, cause })?,
+        ),
+        None => None,
+    };
+    agent.resume().await?;
+    listener.serve(Arc::new(agent.clone()), &supervisor);
+    if let Some(scraped) = scraped {
+        scraped.serve(Arc::new(agent.clone()), &supervisor);
+    }
+    if let Some(manager) = &manager {
+        manager.notify(Notification::Ready);
+        let (manager, agent) = (Arc::clone(manager), agent.clone());
+        supervisor.spawn_until_stop("watchdog", async move {
+            manager.watch(|| agent.ping_core()).await;
+        });
+    }
+    tracing::info!(socket = %socket.display(), "agent ready");
+    let end = tokio::select! {
+        () = asked => ExitReason::Asked,
+        end = await_restart(&agent.end) => end,
+        () = supervisor.essential_task_failed() => ExitReason::Panicked(agent.panics.quarantine().clone()),
+    };
+    tracing::info!(?end, "the agent is stopping; containers keep running");
+    if let Some(manager) = manager.filter(|_| end == ExitReason::Asked) {
+        manager.notify(Notification::Stopping);
+        shutdown::drain_if_shutting_down(&agent, &manager).await;
+    }
+    let has_tunnels = |tunnels: &Tunnels| !tunnels.states().is_empty();
+    let is_dead = matches!(end, ExitReason::Panicked(_));
+    if !is_dead
+        && agent.cluster().is_ok_and(|cluster| cluster.tunnels.as_ref().is_some_and(has_tunnels))
+    {
+        supervisor.announce_stop();
+        tokio::time::sleep(SHUTDOWN_DELAY).await;
+    }
+    supervisor.stop().await;
+    if end != ExitReason::Asked {
+        agent.release().await?;
+    }
+    Ok(end)
+}

@@ -1,0 +1,13 @@
+//! Names from earlier releases, so that programs which use them still compile. muster itself uses none of them.
+
+pub(crate) mod errors {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::errors::ErrorMessage as Complaint;
+}
+
+pub(crate) mod foreign {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::foreign::{Handling as Answer, UnsupportedOption as Foreign};
+}

@@ -1,0 +1,265 @@
+//! The command line. Each command has a file of its own, and makes no decisions.
+//!
+//! [`Cli`] defines the arguments, and [`run()`] runs one from the list in `command`. [`errors`] contains the exit
+//! codes and [`printer`] the output. Several commands share the other modules:
+//!
+//! - `project` loads the Compose file, `wanted` selects services, and `apply` submits a revision. `folders` copies data
+//!   of a laptop.
+//! - `build`, `pack` and `ignore` build images.
+//! - `folder`, `variants` and `validate` belong to `export`, and `stored` and `rotate` to `secret`
+//!   and `configs`.
+//! - `lifecycle` stops, starts and restarts services, and `format` prints lists as templates.
+//! - `foreign` handles options of Docker Compose without an equivalent, `drop_in` those with a different meaning, and
+//!   `switches` the values of switches.
+//! - `destinations` belongs to `notify` and `log-sink`, and `findings` to `doctor`.
+//! - `line` shows the progress of concurrent tasks.
+//! - `follow`, `started`, `bars` and `progress` wait for an app, `drain` for a host, and `attach` for a run.
+//! - `foreground` keeps `up` running with the output of the containers, and `exits` decides when it ends.
+//! - `converse` connects the `terminal` to a remote program.
+//! - `start` starts an agent. `contexts` and `elsewhere` connect to other clusters. `one_host` keeps an app on one host.
+
+pub mod errors;
+pub mod foreign;
+pub mod printer;
+
+mod apply;
+mod args;
+mod attach;
+mod bars;
+mod build;
+mod builds;
+mod command;
+mod contexts;
+mod converse;
+mod deprecated;
+mod destinations;
+mod drain;
+mod drop_in;
+mod elsewhere;
+mod exits;
+mod findings;
+mod folder;
+mod folders;
+mod follow;
+mod foreground;
+mod format;
+mod ignore;
+mod last_words;
+mod line;
+mod one_host;
+mod pack;
+mod paths;
+mod progress;
+mod project;
+mod publish;
+mod reopen;
+mod rotate;
+mod show;
+mod sizes;
+mod start;
+mod started;
+mod state;
+mod stored;
+mod switches;
+mod terminal;
+mod text_file;
+mod unit;
+mod users;
+mod validate;
+mod variants;
+mod wanted;
+
+mod adopt;
+mod agent;
+mod audit;
+mod autoscale;
+mod backup;
+mod ca;
+mod check;
+mod cluster;
+pub mod completion;
+mod config;
+mod configs;
+mod context;
+mod cp;
+mod dashboard;
+mod deploy;
+mod diff;
+mod doctor;
+mod down;
+mod events;
+mod exec;
+mod export;
+mod forward;
+mod history;
+mod host;
+mod image;
+mod ingress;
+mod init;
+mod job;
+mod join;
+mod leave;
+mod lifecycle;
+mod log_sink;
+mod logs;
+mod ls;
+mod network;
+mod node;
+mod node_rm;
+mod nodes;
+mod notify;
+mod operator;
+mod output;
+mod plan;
+mod port;
+mod processes;
+mod projects;
+mod provider;
+mod ps;
+mod pull;
+mod registry;
+mod restore;
+mod rollback;
+mod rollout;
+mod run;
+mod scale;
+mod secret;
+mod service;
+mod stacks;
+mod stats;
+mod token;
+mod top;
+mod up;
+mod version;
+mod volume;
+mod volumes;
+mod wait;
+mod watch;
+
+use clap::Parser;
+use futures_util::future::LocalBoxFuture;
+
+pub use agent::AgentEntry;
+use args::{GlobalArgs, ProjectArgs};
+use command::{Command, dispatch};
+use drop_in::Dialect;
+use elsewhere::ConnectionOptions;
+use errors::{CliError, Outcome};
+use printer::{Level, Printer};
+// Public in the first release, where it had no public fields or methods either.
+#[doc(hidden)]
+pub use state::Context;
+
+/// Runs a Docker Compose file on several machines
+#[derive(Debug, Parser)]
+#[command(name = "muster", version, max_term_width = 100, args_override_self = true)]
+#[command(after_help = "\
+Exit codes: 0 success, 1 user error, 2 wrong usage (`plan`: changes are pending),
+            3 cluster error, 130 interrupted.")]
+pub struct Cli {
+    #[command(flatten)]
+    global: GlobalArgs,
+    #[command(flatten)]
+    project: ProjectArgs,
+    #[command(subcommand)]
+    command: Command,
+    /// Given options of Docker Compose without an equivalent.
+    #[arg(skip)]
+    foreign: Vec<&'static foreign::UnsupportedOption>,
+    /// Which command-line conventions to follow.
+    #[arg(skip)]
+    dialect: Dialect,
+}
+
+impl Cli {
+    /// Returns the verbosity.
+    pub fn level(&self) -> Level {
+        match (self.global.quiet, self.global.verbose) {
+            (true, _) => Level::Quiet,
+            (false, false) => Level::Normal,
+            (false, true) => Level::Verbose,
+        }
+    }
+
+    /// Returns true for `up` without changes.
+    #[cfg(test)]
+    fn is_dry_up(&self) -> bool {
+        matches!(&self.command, Command::Up(args) if args.is_dry_run())
+    }
+
+    /// Returns true for the agent itself, which has its own log and threads.
+    pub fn is_agent(&self) -> bool {
+        matches!(&self.command, Command::Agent(args) if args.is_daemon())
+    }
+
+    /// Returns true for the process that an agent starts to serve web addresses. It has its own threads.
+    pub fn is_ingress(&self) -> bool {
+        matches!(&self.command, Command::IngressProxy)
+    }
+}
+
+/// Runs a command. Ctrl-C ends it immediately. Returns the printer, and an error that is not printed yet.
+///
+/// The future is boxed, because an async function is compiled again in the crate that awaits it.
+pub fn run_with(
+    entry: AgentEntry,
+    cli: Cli,
+    printer: Printer,
+) -> LocalBoxFuture<'static, (Printer, Result<Outcome, CliError>)> {
+    Box::pin(execute(entry, cli, printer))
+}
+
+async fn execute(
+    entry: AgentEntry,
+    cli: Cli,
+    printer: Printer,
+) -> (Printer, Result<Outcome, CliError>) {
+    let options = ConnectionOptions { socket: cli.global.socket, context: cli.global.context };
+    let cluster = match elsewhere::select_agent(options) {
+        Ok(chosen) => chosen,
+        Err(error) => return (printer, Err(error)),
+    };
+    let context = Context::new(printer, cluster, cli.global.json, cli.dialect);
+    if let Err(error) = foreign::check_options(&cli.foreign, &context) {
+        return (context.printer, Err(error));
+    }
+    let result = match cli.command {
+        // The agent handles signals itself.
+        Command::Agent(args) if args.is_daemon() => agent::run(args, entry, &context).await,
+        command => {
+            // Both branches can be dropped: the agent finishes what the command has started.
+            tokio::select! {
+                result = dispatch(command, entry, cli.project, &context) => result,
+                () = context.interruption() => Err(context.interrupted()),
+            }
+        }
+    };
+    if result.is_err() {
+        context.printer.clear();
+    }
+    if let Some(elsewhere) = &context.elsewhere {
+        if result.is_ok()
+            && let Err(error) = elsewhere.refresh().await
+        {
+            context.printer.detail(&format!("context `{}`: {error}", elsewhere.name()));
+        }
+        elsewhere.close().await;
+    }
+    (context.printer, result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cli_definition_is_valid() {
+        <Cli as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn agent_needs_no_options() {
+        let cli = <Cli as clap::Parser>::try_parse_from(["muster", "agent"]);
+        assert!(cli.is_ok_and(|cli| cli.is_agent()));
+    }
+}

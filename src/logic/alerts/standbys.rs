@@ -1,0 +1,169 @@
+//! Finds volumes whose standby copies are too old or missing, or cannot take over.
+
+use std::cmp::Reverse;
+
+use crate::standby::{Group, groups, keepers};
+use crate::view::ClusterView;
+use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
+
+/// A copy may be late by this many intervals, within the bounds of [`LATE_SECS_MIN`] and [`LATE_SECS_MAX`].
+const LATE_INTERVALS: u64 = 5;
+/// Seconds in which a failed update is retried at least once.
+const LATE_SECS_MIN: u64 = 60;
+/// Seconds after which even a daily copy is overdue.
+const LATE_SECS_MAX: u64 = 600;
+
+/// Volumes with fewer up-to-date standby copies than they should have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Overdue {
+    /// The first of the volumes that are copied together.
+    pub volume: String,
+    /// Names of the hosts that should have an up-to-date copy but do not. Empty if no host can keep one.
+    pub hosts: Vec<String>,
+    /// Age of the newest copy on these hosts in seconds, if they have any.
+    pub age: Option<u64>,
+}
+
+/// Returns the volumes of running apps whose copies are overdue.
+pub fn overdue(view: &ClusterView<'_>, now: WallSeconds) -> Vec<Overdue> {
+    all_groups(view).filter_map(|(app, group)| check_group(view, app, &group, now)).collect()
+}
+
+/// Returns the volumes with `failover: auto` that no host could take over.
+pub fn without_failover(view: &ClusterView<'_>) -> Vec<String> {
+    let stuck = all_groups(view).filter(|((revision, plan), group)| {
+        let from = group.host(&plan.pins).filter(|_| group.rules.auto);
+        from.is_some_and(|from| !group.can_fail_over(view, revision, from))
+    });
+    stuck.map(|(_, group)| group.name().to_owned()).collect()
+}
+
+/// Returns the groups of volumes of all running apps.
+fn all_groups<'v>(
+    view: &'v ClusterView<'_>,
+) -> impl Iterator<Item = ((&'v SealedRevision, &'v Plan), Group)> {
+    let plans = view.plans.values().filter(|plan| !plan.pins.is_empty());
+    let apps = plans.filter_map(|plan| Some((view.state.winner(&plan.app)?, *plan)));
+    let running = apps.filter(|(revision, _)| revision.intent == Intent::Run);
+    running.flat_map(|app| groups(app.0).into_iter().map(move |group| (app, group)))
+}
+
+fn check_group(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    group: &Group,
+    now: WallSeconds,
+) -> Option<Overdue> {
+    let from = group.host(&plan.pins)?;
+    // A dead host has an alert of its own, and Docker only creates a volume for its first container.
+    let source = view.hosts.get(from).filter(|source| source.liveness != Liveness::Dead)?;
+    group.volumes.keys().find(|volume| source.facts.volumes.contains(*volume))?;
+    let every = group.rules.every;
+    let late = every.saturating_mul(LATE_INTERVALS).clamp(LATE_SECS_MIN, LATE_SECS_MAX);
+    let age = |host| group.copy_on(view, host).map(|copy| now.0.saturating_sub(copy.at.0));
+    let is_fresh = |host| age(host).is_some_and(|age| age <= every.saturating_add(late));
+    let mut hosts = keepers(view, (revision, group), from, now);
+    // A host that no longer keeps the copy still has it until its successor does.
+    let n_fresh = view.hosts.keys().filter(|host| **host != from && is_fresh(**host)).count();
+    if n_fresh >= hosts.len().max(1)
+        || now.0.saturating_sub(wanted_since(view, plan, group).0) <= late
+    {
+        return None;
+    }
+    hosts.retain(|host| !is_fresh(*host));
+    Some(Overdue {
+        volume: group.name().to_owned(),
+        age: hosts.iter().filter_map(|host| age(*host)).min(),
+        hosts: hosts.into_iter().map(|host| view.host_name(host)).collect(),
+    })
+}
+
+/// Returns since when the copies have been wanted without interruption. A takeover uses one up.
+fn wanted_since(view: &ClusterView<'_>, plan: &Plan, group: &Group) -> WallSeconds {
+    let mut history: Vec<_> = view.state.revisions(&group.app).map(|(_, one)| one).collect();
+    history.sort_by_key(|one| Reverse(one.sequence()));
+    let same = history
+        .into_iter()
+        .take_while(|one| one.intent == Intent::Run && groups(one).contains(group));
+    let takeovers = group.volumes.keys().filter_map(|volume| plan.takeovers.get(volume));
+    let first = same.last().map(|one| one.origin.at);
+    takeovers.map(|takeover| takeover.at).chain(first).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, deployment, host, revision, volume};
+    use muster_model::{Availability, HostStandbys, Revision, StandbyCopy, StandbyRules};
+
+    /// Returns a revision from this time whose volume is copied every five minutes.
+    fn shop(sequence: u64, at: u64) -> Revision {
+        let mut db = deployment("db", 1);
+        db.container.mounts = vec![volume("data")];
+        let mut shop = revision(sequence, &[("db", db)]);
+        shop.volumes.get_mut("data").unwrap().standby = Some(StandbyRules::default());
+        shop.origin.at = WallSeconds(at);
+        shop
+    }
+
+    /// Returns a cluster whose last host has the volume.
+    fn cluster(n_hosts: usize) -> Cluster {
+        let mut cluster = Cluster::new(n_hosts);
+        cluster.change(n_hosts, |facts| facts.volumes = ["shop_data".to_owned()].into());
+        cluster.submit(shop(1, 1_000));
+        assert_eq!(cluster.settle().pins["shop_data"], host(n_hosts));
+        cluster
+    }
+
+    /// Returns the hosts and the age of each overdue copy.
+    fn overdue_copies(cluster: &Cluster, now: u64) -> Vec<(String, Option<u64>)> {
+        let all = cluster.look(|view| overdue(view, WallSeconds(now)));
+        all.into_iter().map(|one| (one.hosts.join(" "), one.age)).collect()
+    }
+
+    #[test]
+    fn first_copy_becomes_overdue_despite_app_updates() {
+        let mut cluster = cluster(2);
+        assert_eq!(overdue_copies(&cluster, 1_600), []);
+        assert_eq!(overdue_copies(&cluster, 1_601), [("name1".to_owned(), None)]);
+        cluster.submit(shop(2, 1_590));
+        assert_eq!(overdue_copies(&cluster, 1_601), [("name1".to_owned(), None)]);
+        cluster.change(2, |facts| facts.volumes.clear());
+        assert_eq!(overdue_copies(&cluster, 1_601), [], "there is nothing to copy");
+    }
+
+    #[test]
+    fn stale_copy_is_overdue_while_its_source_is_alive() {
+        let mut cluster = cluster(2);
+        let copy: StandbyCopy = serde_json::from_value(
+            serde_json::json!({"volumes": ["shop_data"], "from": host(2), "at": 2_000}),
+        )
+        .unwrap();
+        let copies = [("shop_data".to_owned(), copy)].into();
+        cluster.report_standbys(1, &HostStandbys { copies, ..HostStandbys::default() });
+        assert_eq!(overdue_copies(&cluster, 2_900), []);
+        assert_eq!(overdue_copies(&cluster, 2_901), [("name1".to_owned(), Some(901))]);
+        cluster.kill(2);
+        assert_eq!(overdue_copies(&cluster, 2_901), []);
+    }
+
+    #[test]
+    fn copy_without_an_eligible_host_is_overdue() {
+        assert_eq!(overdue_copies(&cluster(1), 1_601), [(String::new(), None)]);
+    }
+
+    #[test]
+    fn auto_failover_needs_three_hosts_and_an_undrained_target() {
+        for (n_hosts, n_drained, is_stuck) in [(3, 1, false), (3, 2, true), (2, 0, true)] {
+            let mut cluster = cluster(n_hosts);
+            assert!(cluster.look(without_failover).is_empty(), "failover is manual");
+            let mut auto = shop(2, 1_000);
+            auto.volumes.get_mut("data").unwrap().standby.as_mut().unwrap().auto = true;
+            cluster.submit(auto);
+            for index in 1..=n_drained {
+                cluster.change(index, |facts| facts.availability = Availability::Drain);
+            }
+            assert_eq!(cluster.look(without_failover) == ["shop_data"], is_stuck);
+        }
+    }
+}

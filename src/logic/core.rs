@@ -1,0 +1,418 @@
+//! The complete decision logic of one host: combines membership, state, planning and the host machine.
+//!
+//! Takes events with the current time, and returns [`Effect`]s in the order in which they must be executed: data is
+//! written to disk before other hosts learn about it. Performs no I/O.
+//!
+//! `event` defines input and output, and `change` the changes by users. `exchange` handles messages between hosts, and
+//! `compare` finds out which data one of them lacks. `derive` computes plans, operations and names from the state.
+//! `published` detects whether the network configuration and names may have changed, and `applied` tracks whether all
+//! hosts have applied them. `scale` handles autoscaling, and `host_autoscaler` adds and removes hosts. `subnets`
+//! resolves conflicts between subnets, and `stored` keeps configs and secrets. `freeze` stops services while their
+//! volumes are copied, `fence` those whose volumes another host may have taken over, and `standby` notes what this host
+//! does for copies. `shares` keeps data on file servers to one writer.
+
+mod applied;
+mod change;
+mod compare;
+mod derive;
+mod event;
+mod exchange;
+mod fence;
+mod freeze;
+mod handover;
+mod host_autoscaler;
+mod news;
+mod prepare;
+mod published;
+mod read;
+mod removal;
+mod requests;
+mod scale;
+mod shares;
+mod standby;
+mod start;
+mod stored;
+mod subnets;
+mod watched;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::Ipv4Net;
+
+use self::applied::Acknowledgements;
+pub use self::event::{Effect, Event};
+use self::fence::Fence;
+pub use self::freeze::Freeze;
+use self::scale::Scalers;
+pub use self::standby::StandbyEvent;
+pub use self::start::Start;
+use super::addresses::resolver_address;
+use super::chunks::ChunkCache;
+use super::health::ProbeResult;
+use super::host::HostMachine;
+use super::host_autoscaler::HostAutoscaler;
+use super::membership::Membership;
+use super::state::State;
+use super::transfers::Transfers;
+use super::view::{AnnouncedSince, Promotion, Watched};
+use super::{Rng, Want};
+pub use crate::deprecated::logic_core::*;
+use muster_model::{
+    AppName, Fact, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName, RecordKey,
+    StoreWrite, WallSeconds,
+};
+
+/// Interval of anti-entropy: exchanging digests with a random member repairs any lost messages.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// After a start or a reconnect, nothing is planned or started until digests were exchanged, or for this long.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A gap between two events that indicates that this agent was paused, as timers alone fire several times per second.
+/// It then synchronizes before it makes decisions.
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
+/// In a large cluster, a host processes and forwards news in batches. The interval is this duration times the number of
+/// hosts. While a thousand hosts start containers, there is always some news, and each batch takes milliseconds of CPU
+/// time.
+const BATCH_INTERVAL_PER_HOST: Duration = Duration::from_millis(1);
+
+/// The current time on both clocks.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Now {
+    /// Monotonic time, used for decisions.
+    pub moment: Moment,
+    /// Wall-clock time, used only for display and job schedules.
+    pub wall: WallSeconds,
+}
+
+/// Changes whenever the input of decisions changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct InputVersion {
+    state: u64,
+    membership: u64,
+    settled: bool,
+    acknowledged: u64,
+}
+
+/// The input for choosing coordinators: versions of membership and apps, and hosts that step aside.
+type ElectionInput = (u64, usize, BTreeSet<HostId>);
+
+/// The state of one host.
+#[derive(Debug, Clone)]
+pub struct Core {
+    me: HostId,
+    pool: Ipv4Net,
+    facts: HostFacts,
+    membership: Membership,
+    state: State,
+    machine: HostMachine,
+    blocks: BTreeMap<(AppName, NetworkName), Ipv4Net>,
+    /// Addresses of former subnets, which older containers still use for DNS.
+    former_resolvers: BTreeSet<Ipv4Addr>,
+    next_sync: Moment,
+    /// Time of the last event.
+    last: Moment,
+    /// Hosts that were not completely synchronized since they joined or returned, with the deadline for that.
+    unsettled: BTreeMap<HostId, Moment>,
+    /// Data that this host is fetching from others.
+    transfers: Transfers,
+    /// The large revision that others are fetching from this host.
+    cutter: ChunkCache,
+    /// End of the initial synchronization.
+    settle_until: Moment,
+    observed: bool,
+    alive_before: BTreeSet<HostId>,
+    /// Version of the membership from which `alive_before` was taken.
+    noticed: Option<u64>,
+    /// Apps for which this host is the coordinator, with the input from which this was determined.
+    coordinators: Option<(ElectionInput, Vec<AppName>)>,
+    /// Data to send at the end of an event, with the host that already has it.
+    outbox: Vec<(Option<HostId>, Want)>,
+    watched: Watched,
+    announced_since: AnnouncedSince,
+    /// Time at which the last plan of another host arrived, by app.
+    plans_heard: BTreeMap<AppName, Moment>,
+    /// Time at which a plan may change without any other event.
+    plan_again: Option<Moment>,
+    /// Input of the last derived plans, operations and names.
+    derived_from: Option<InputVersion>,
+    /// [`Core::published`] when network configuration and names were last derived.
+    published_from: Option<u64>,
+    /// Whether they may be outdated.
+    publish_waits: bool,
+    /// Time at which they are derived again.
+    next_publish: Moment,
+    /// Time of the next batch of news.
+    next_batch: Moment,
+    /// Whether there is news for it.
+    batch_waits: bool,
+    network: Option<NetworkIntent>,
+    /// The network configuration that is applied in the kernel.
+    in_place: Option<NetworkIntent>,
+    /// See [`HostFacts::own_addresses`].
+    own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// See [`HostFacts::ingress_problems`].
+    ingress_problems: Vec<String>,
+    /// The disk rejects writes, so this host does not act as coordinator.
+    steps_aside: bool,
+    acknowledgements: Acknowledgements,
+    scalers: Scalers,
+    keeper: HostAutoscaler,
+    /// The provider's program, if it is installed here.
+    provides: Option<String>,
+    /// Volumes that services may not use at the moment.
+    frozen: BTreeMap<String, Freeze>,
+    /// Volumes whose services are paused at the moment.
+    paused: BTreeSet<String>,
+    fence: Fence,
+    /// Whether the previous agent knew nothing of handovers, until they are dropped.
+    follows_older_version: bool,
+    /// Volumes that users want to continue from a standby copy.
+    promoted: BTreeMap<String, Promotion>,
+    names: Option<Arc<NameTable>>,
+    refused: BTreeSet<HostId>,
+    members: BTreeSet<HostId>,
+    rng: Rng,
+}
+
+impl Core {
+    /// Creates the core of a starting host. The state of its engine is unknown.
+    pub fn new(now: Now, start: Start) -> Self {
+        let Start {
+            me,
+            pool,
+            subnets,
+            facts,
+            epoch,
+            records,
+            revisions,
+            quarantine,
+            blocks,
+            peers,
+            seed,
+            timing,
+        } = start;
+        let mut rng = Rng::new(seed);
+        let state = State::without(quarantine, me.clone(), epoch, records, revisions);
+        let mut membership =
+            Membership::new(me.clone(), facts.address, timing, Rng::new(rng.next_u64()));
+        for host in state.removed() {
+            membership.remove(host);
+        }
+        // Other hosts ignore a removed host.
+        let peers = peers.into_iter().filter(|_| !state.is_removed(&me));
+        for (host, address) in peers {
+            membership.introduce(now.moment, host, address);
+        }
+        let mut machine = HostMachine::new(Rng::new(rng.next_u64()));
+        machine.restore_status(state.facts_of(&me).filter_map(|(_, fact)| fact.as_replicas()));
+        // The rules of the previous agent are still applied, so other hosts need not change theirs.
+        let own_facts = state.facts_of(&me).find_map(|(_, fact)| fact.as_host());
+        let own_addresses = own_facts.and_then(|facts| facts.own_addresses.clone());
+        let follows_older_version = own_facts.is_some_and(|facts| !facts.completes_moves);
+        let settle = if membership.members().is_empty() { Duration::ZERO } else { SETTLE_TIMEOUT };
+        Self {
+            state,
+            machine,
+            blocks: blocks
+                .into_iter()
+                .map(|b| ((b.app, b.network), subnets.place(b.subnet)))
+                .collect(),
+            former_resolvers: subnets.former.iter().copied().map(resolver_address).collect(),
+            next_sync: now.moment,
+            last: now.moment,
+            unsettled: BTreeMap::new(),
+            transfers: Transfers::default(),
+            cutter: ChunkCache::default(),
+            derived_from: None,
+            published_from: None,
+            publish_waits: false,
+            next_publish: now.moment,
+            next_batch: now.moment,
+            batch_waits: false,
+            settle_until: now.moment + settle,
+            observed: false,
+            alive_before: BTreeSet::new(),
+            noticed: None,
+            coordinators: None,
+            outbox: Vec::new(),
+            watched: Watched::default(),
+            announced_since: AnnouncedSince::new(),
+            plans_heard: BTreeMap::new(),
+            plan_again: None,
+            network: None,
+            in_place: None,
+            own_addresses,
+            ingress_problems: Vec::new(),
+            steps_aside: false,
+            acknowledgements: Acknowledgements::default(),
+            scalers: Scalers::default(),
+            keeper: HostAutoscaler::default(),
+            provides: None,
+            frozen: BTreeMap::new(),
+            paused: BTreeSet::new(),
+            fence: Fence::new(now.moment),
+            follows_older_version,
+            promoted: BTreeMap::new(),
+            names: None,
+            refused: BTreeSet::new(),
+            members: BTreeSet::new(),
+            me,
+            pool,
+            facts,
+            membership,
+            rng,
+        }
+    }
+
+    /// Returns when the next [`Event::Timer`] is due.
+    pub fn next_deadline(&self) -> Moment {
+        let settle = [self.settle_until].into_iter().chain(self.unsettled.values().copied());
+        let settle = settle.filter(|moment| *moment > self.last).min();
+        let batch = self.batch_waits.then_some(self.next_batch);
+        let fence = self.fence.next_deadline();
+        let publish = self.publish_waits.then_some(self.next_publish);
+        let machine = [self.machine.next_deadline(), self.machine.next_probe(), fence];
+        let all = [Some(self.next_sync), settle, self.plan_again, self.transfers.next_deadline()];
+        let all = all.into_iter().chain(machine).chain([batch, publish]);
+        all.flatten().fold(self.membership.next_deadline(), Moment::min)
+    }
+
+    /// Processes an event, and appends the resulting effects to `out` in order.
+    pub fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        let paused = now.moment.since(self.last) >= STALL_THRESHOLD;
+        self.last = now.moment;
+        if paused {
+            self.catch_up(now, out);
+        }
+        let local = self.changes_state(&event);
+        self.dispatch(now, event, out);
+        self.sync_new_members(now, out);
+        let due = [self.machine.next_deadline(), self.plan_again, self.fence.next_deadline()];
+        if local || due.into_iter().flatten().any(|deadline| deadline <= now.moment) {
+            self.derived_from = None;
+        }
+        let is_new = self.derived_from != Some(self.input_version(now)) || !self.outbox.is_empty();
+        self.batch_waits = is_new && self.derived_from.is_some() && now.moment < self.next_batch;
+        let n = if self.is_large() { self.membership.members().len() as u32 } else { 0 };
+        let next = now.moment + BATCH_INTERVAL_PER_HOST * n;
+        if is_new && !self.batch_waits {
+            self.next_batch = next;
+            self.derive_all(now, out);
+        }
+        // Local events are processed at once, but deriving all names for each of them would take too long.
+        if self.publish_waits && now.moment >= self.next_publish {
+            self.next_publish = next;
+            self.publish_waits = false;
+            self.update_network(out);
+        }
+        let is_published = !self.batch_waits && !self.publish_waits;
+        // The network configuration that was applied is only known now.
+        if is_published && self.record_local_ack() {
+            self.derive(now, out);
+            self.derived_from = Some(self.input_version(now));
+        }
+        let probes = self.machine.probes(now.moment);
+        out.extend(probes.into_iter().map(Effect::Probe));
+        self.fetch(now, out);
+        self.request_acks(now, out);
+        // Otherwise, the kernel may not have applied the latest plan yet.
+        if is_published {
+            self.send_acks(out);
+        }
+        for write in self.state.take_forgotten() {
+            out.push(Effect::Persist { write, durable: false });
+        }
+        if !self.batch_waits {
+            self.flush_gossip(now, out);
+        }
+    }
+
+    fn dispatch(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        match event {
+            Event::Timer => self.handle_timer(now, out),
+            Event::Received { from, address, message } => {
+                self.handle_message(now, &from, address, message, out);
+            }
+            Event::Knocked { host, answered } => {
+                self.membership.handle_knock(now.moment, &host, answered);
+            }
+            Event::Facts(facts) => self.facts = self.with_location(*facts),
+            Event::Located(address, location) => {
+                (self.facts.address, self.facts.location) = (address, *location);
+                self.membership.set_address(address);
+            }
+            Event::Observed(observation) => {
+                self.observed = true;
+                self.machine.handle_observed(observation);
+            }
+            Event::Progress(operation, phase, detail) => {
+                self.machine.handle_progress(operation, phase, detail);
+            }
+            Event::Finished(operation, result) => {
+                self.machine.handle_finished(now.moment, operation, result);
+            }
+            Event::Answered(probe, answer) => {
+                // A paused service cannot answer.
+                let is_certain = self.paused.is_empty() || answer == ProbeResult::Good;
+                let answer = if is_certain { answer } else { ProbeResult::Unknown };
+                if self.machine.handle_answer(now.moment, probe, answer) {
+                    self.derived_from = None;
+                }
+            }
+            Event::Joined(host, address) => {
+                self.membership.introduce(now.moment, host.clone(), address);
+                let write = StoreWrite::Peer { host, address };
+                out.push(Effect::Persist { write, durable: true });
+            }
+            Event::Removed(ref host) => {
+                self.apply_change(&event, out);
+                self.take_over_stored(host, out);
+                self.purge_host(host, out);
+            }
+            Event::Stored(change) => self.store(&change, out),
+            Event::Wanted(..) | Event::Asked(..) | Event::LetIn(..) | Event::Provider(_) => {
+                self.apply_change(&event, out);
+            }
+            Event::Submitted(revision) => {
+                let merged = self.state.add_revision(*revision);
+                self.persist_and_gossip(merged, None, out);
+            }
+            Event::Learned(delta) => {
+                let merged = self.state.merge(*delta);
+                self.persist_and_gossip(merged, None, out);
+            }
+            Event::Measured(measured) => self.report_usage(measured, out),
+            Event::InPlace(intent) => self.in_place = Some(*intent),
+            Event::Provides(program) => self.provides = program,
+            Event::OwnAddresses(addresses) => self.own_addresses = addresses,
+            Event::Ingress(problems) => self.ingress_problems = problems,
+            Event::Writable(writable) => self.steps_aside = !writable,
+            Event::Provided(ask, reply) => self.keeper.answered(&ask, reply),
+            Event::Frozen(volumes) => self.frozen = volumes,
+            Event::Paused(volumes) => self.paused = volumes,
+            Event::Standby(news) => self.handle_standby(*news, out),
+            Event::Promoted(volume, host) => self.promote(volume, host),
+            Event::BackedUp(report) => {
+                self.publish_record(RecordKey::Backups, &Fact::Backups(report), out)
+            }
+        }
+    }
+
+    fn input_version(&self, now: Now) -> InputVersion {
+        InputVersion {
+            state: self.state.changes(),
+            membership: self.membership.changes(),
+            settled: self.is_settled(now),
+            acknowledged: self.acknowledgements.changes(),
+        }
+    }
+
+    fn is_settled(&self, now: Now) -> bool {
+        self.observed && now.moment >= self.settle_until && self.unsettled.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests;

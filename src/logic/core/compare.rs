@@ -1,0 +1,140 @@
+//! How two hosts find out what one of them lacks. In a small cluster they send each other digests of everything. In a
+//! large one those would be too long, so hosts first compare hashes of parts.
+
+use super::{Core, Effect, Now};
+use crate::parts::{PartHashes, Parts};
+use crate::{Digest, Message, Summary};
+use muster_model::HostId;
+
+/// Maximum number of members in a small cluster.
+const SMALL_CLUSTER_MAX: usize = 32;
+
+/// Membership information in a digest besides the hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MemberDetail {
+    None,
+    All,
+}
+
+impl Core {
+    /// Returns true if digests of everything would be too long, and if a few members are enough to tell a host what it
+    /// missed.
+    pub(super) fn is_large(&self) -> bool {
+        self.membership.members().len() > SMALL_CLUSTER_MAX
+    }
+
+    /// Asks a host to compare its state with this one's.
+    pub(super) fn begin_exchange(&self, to: &HostId, news: MemberDetail, out: &mut Vec<Effect>) {
+        if self.is_large() {
+            self.send(to, Message::Summary(self.summary_with_parts()), out);
+        } else {
+            self.send_digest(to, news, &Parts::default(), true, out);
+        }
+    }
+
+    pub(super) fn handle_summary(
+        &mut self,
+        now: Now,
+        from: &HostId,
+        theirs: &Summary,
+        out: &mut Vec<Effect>,
+    ) {
+        let ours = self.summary();
+        if theirs.members == ours.members {
+            self.membership.handle_agreement(ours.members);
+        }
+        let knows_parts = !theirs.parts.is_empty();
+        if (theirs.state, theirs.members) == (ours.state, ours.members) {
+            self.mark_synced(now, from);
+            if knows_parts {
+                // It is waiting for a response.
+                self.send(from, Message::Summary(ours), out);
+            }
+        } else if knows_parts {
+            self.transfers.set_paging(from, true);
+            if let Some(parts) = self.part_hashes().differing(&theirs.parts) {
+                self.send_digest(from, MemberDetail::All, &parts, true, out);
+            }
+        } else if self.is_large() {
+            self.send(from, Message::Summary(self.summary_with_parts()), out);
+        } else {
+            let news =
+                if theirs.members == ours.members { MemberDetail::None } else { MemberDetail::All };
+            self.send_digest(from, news, &Parts::default(), true, out);
+        }
+    }
+
+    /// Determines which data one of the two hosts lacks. If their memberships differ, the other host receives all
+    /// members, and responds with all of its own if that does not resolve the difference.
+    pub(super) fn compare(
+        &mut self,
+        now: Now,
+        from: &HostId,
+        digest: &Digest,
+        out: &mut Vec<Effect>,
+    ) {
+        let parts = &digest.parts;
+        let differs = self.member_hash(parts) != digest.members;
+        let untold = digest.news.is_empty();
+        let news = if differs { MemberDetail::All } else { MemberDetail::None };
+        match self.state.differences(digest) {
+            Some(have) => {
+                self.send(from, Message::Have(have), out);
+                if differs && (untold || digest.answer) {
+                    self.send_digest(from, MemberDetail::All, parts, untold, out);
+                }
+            }
+            None => {
+                self.mark_synced(now, from);
+                if digest.answer || (differs && untold) {
+                    self.send_digest(from, news, parts, differs && untold, out);
+                }
+            }
+        }
+    }
+
+    /// We have all the data that this host has.
+    pub(super) fn mark_synced(&mut self, now: Now, with: &HostId) {
+        self.unsettled.remove(with);
+        self.transfers.mark_synced(with);
+        self.settle_until = self.settle_until.min(now.moment);
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let (state, members) = (self.state.summary(), self.membership.summary());
+        Summary { state, members, parts: PartHashes::default() }
+    }
+
+    fn summary_with_parts(&self) -> Summary {
+        Summary { parts: self.part_hashes(), ..self.summary() }
+    }
+
+    fn part_hashes(&self) -> PartHashes {
+        // These hashes differ from those of the same hosts' records, so that equal changes do not cancel each other
+        // out.
+        let members = self.membership.hashes().map(|(host, hash)| (host, hash.rotate_left(2)));
+        PartHashes::of(self.state.hashes().chain(members))
+    }
+
+    /// Returns the hash over all membership information in these parts.
+    fn member_hash(&self, parts: &Parts) -> u64 {
+        let hashes = self.membership.hashes().filter(|(host, _)| parts.contain(host));
+        hashes.fold(0, |sum, (_, hash)| sum ^ hash)
+    }
+
+    fn send_digest(
+        &self,
+        to: &HostId,
+        news: MemberDetail,
+        parts: &Parts,
+        answer: bool,
+        out: &mut Vec<Effect>,
+    ) {
+        let news = match news {
+            MemberDetail::All => self.membership.news(),
+            MemberDetail::None => Vec::new(),
+        };
+        let digest = self.state.digest(self.member_hash(parts), news, answer);
+        self.send(to, Message::Digest(digest.restricted_to(parts)), out);
+    }
+}

@@ -1,0 +1,123 @@
+//! When services may write, by the answers of other members.
+
+use super::*;
+use crate::core::prepare::desired;
+use crate::membership::Timing;
+use crate::testing::{Cluster, deployment, facts, host, revision, running, volume};
+use crate::{Probe, ProbeKind, Rng};
+use muster_model::StandbyRules;
+
+struct Harness {
+    cluster: Cluster,
+    membership: Membership,
+    fence: Fence,
+    runs: bool,
+}
+
+impl Harness {
+    /// Creates a cluster in which this host has the volume.
+    fn new(hosts: usize, auto: bool) -> Self {
+        let mut cluster = Cluster::new(hosts);
+        let mut db = deployment("db", 1);
+        db.container.mounts = vec![volume("data")];
+        db.placement.data_host = Some(host(1));
+        let mut shop = revision(1, &[("db", db)]);
+        let rules = StandbyRules { auto, ..StandbyRules::default() };
+        shop.volumes.get_mut("data").unwrap().standby = Some(rules);
+        cluster.submit(shop);
+        cluster.settle();
+        let (address, timing) = (facts(1).address, Timing::default());
+        let mut membership = Membership::new(host(1), address, timing, Rng::new(1));
+        for n in 2..=hosts {
+            membership.introduce(Moment(0), host(n), facts(n).address);
+        }
+        Self { cluster, membership, fence: Fence::new(Moment(0)), runs: false }
+    }
+
+    fn answer(&mut self, at: u64, n: usize) {
+        let probe = Probe { kind: ProbeKind::Ack { subject: host(n) }, sequence: 0, news: vec![] };
+        let address = facts(n).address;
+        self.membership.handle_probe(Moment(at), &host(n), address, &probe, &mut Vec::new());
+    }
+
+    /// Returns true if the service may run at this time.
+    fn may_run(&mut self, at: u64) -> bool {
+        self.hold(at).is_none()
+    }
+
+    /// Returns what happens to the service at this time, if it may not run.
+    fn hold(&mut self, at: u64) -> Option<Held> {
+        let Self { cluster, membership, fence, runs } = self;
+        let mut seen = Observation::default();
+        let plan = cluster.current();
+        if *runs {
+            seen.set_containers(plan.assignments.iter().map(running).collect());
+        }
+        let (held, voters) = cluster.look(|view| {
+            let mut all = desired(view);
+            let voters = fence.apply(Moment(at), (view, membership, true), &seen, &mut all);
+            (all[0].hold.map(|hold| hold.state), voters)
+        });
+        assert!(voters.is_empty() || voters.len() == membership.members().len() + 1);
+        *runs = held.is_none();
+        held
+    }
+}
+
+#[test]
+fn services_wait_for_a_stable_quorum_after_startup() {
+    for (hosts, auto) in [(2, false), (2, true), (3, false), (3, true)] {
+        let mut bench = Harness::new(hosts, auto);
+        assert!(!bench.may_run(60_000), "{hosts} hosts");
+        bench.answer(60_000, 2);
+        assert!(!bench.may_run(60_001), "a takeover may not be known yet");
+        bench.answer(65_000, 2);
+        assert!(bench.may_run(65_001));
+    }
+    assert!(Harness::new(1, true).may_run(1));
+}
+
+#[test]
+fn isolated_services_stop_before_takeover() {
+    let mut bench = Harness::new(3, true);
+    bench.answer(0, 2);
+    bench.may_run(1);
+    bench.answer(10_000, 2);
+    assert!(bench.may_run(10_000));
+    assert!(bench.may_run(39_999));
+    assert!(!bench.may_run(40_000));
+    let stops = Duration::from_secs(30 + u64::from(STOP_TIMEOUT_SECS));
+    assert!(stops < crate::standby::TAKEOVER_DELAY);
+    bench.answer(50_000, 3);
+    assert!(!bench.may_run(50_000));
+    bench.answer(55_000, 3);
+    assert!(bench.may_run(55_000));
+}
+
+#[test]
+fn service_is_killed_after_the_stop_timeout() {
+    let mut bench = Harness::new(3, true);
+    bench.runs = true;
+    bench.answer(10_000, 2);
+    assert!(bench.may_run(10_000));
+    for (at, held) in [(40_000, Held::Stopped), (55_000, Held::Killed)] {
+        bench.runs = true;
+        assert_eq!(bench.hold(at), Some(held));
+    }
+    assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::standby::TAKEOVER_DELAY);
+}
+
+#[test]
+fn services_keep_running_if_no_majority_can_take_over() {
+    for (hosts, auto) in [(2, true), (3, false)] {
+        let mut bench = Harness::new(hosts, auto);
+        // They survived a restart of the agent.
+        bench.runs = true;
+        assert!(bench.may_run(1));
+        assert!(bench.may_run(1_000_000), "{hosts} hosts");
+    }
+    let mut cut_off = Harness::new(3, true);
+    cut_off.runs = true;
+    assert!(cut_off.may_run(9_999));
+    assert!(!cut_off.may_run(10_000), "the agent may have been off for a while");
+}

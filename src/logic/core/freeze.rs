@@ -1,0 +1,132 @@
+//! Keeps services away from volumes that this host is copying or replacing. The containers are stopped as by
+//! `muster stop`, and start again afterwards, also if the agent dies in the meantime. Only affects this host, and no
+//! plan.
+
+use std::collections::BTreeMap;
+
+use crate::host::Desired;
+use crate::operation::Observation;
+use crate::view::ClusterView;
+use muster_model::{ContainerState, MountSource};
+
+/// Which containers have to stay away from a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Freeze {
+    /// Those that write to it.
+    Writers,
+    /// All of them.
+    Everyone,
+    /// Those that do not run yet. The others are paused.
+    Starts,
+}
+
+/// Stops the replicas that may not use a frozen volume. Programs that run to their end are only kept from starting,
+/// because they would begin again.
+pub(super) fn freeze(
+    desired: &mut [Desired<'_>],
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    frozen: &BTreeMap<String, Freeze>,
+) {
+    if frozen.is_empty() {
+        return;
+    }
+    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    for item in desired {
+        let replica = &item.assignment.replica;
+        let revision = view.state.revision(&replica.app, &item.assignment.revision);
+        let Some(revision) = revision else { continue };
+        let runs = seen.containers.iter().any(|container| {
+            container.replica == *replica && container.state == ContainerState::Running
+        });
+        let values = revision.volume_values(replica, &item.deployment, here);
+        let is_frozen = item.deployment.mounts().any(|mount| {
+            let MountSource::Volume { name, .. } = &mount.source else { return false };
+            let volume = revision.volumes.get(name).and_then(|spec| match &values {
+                Some(values) => frozen.get(&*values.fill(&spec.name)),
+                None => frozen.get(&spec.name),
+            });
+            volume.is_some_and(|freeze| match freeze {
+                Freeze::Writers => !mount.read_only,
+                Freeze::Everyone => true,
+                Freeze::Starts => !mount.read_only && !runs,
+            })
+        });
+        let is_run = view.plans.get(&replica.app).is_some_and(|plan| plan.run(replica).is_some());
+        let ends = is_run || item.deployment.is_one_shot();
+        let has_begun = seen.containers.iter().any(|container| {
+            let is_retried =
+                matches!(container.state, ContainerState::Exited { code, .. } if code != 0);
+            container.replica == *replica && !is_retried
+        });
+        if is_frozen && !(ends && has_begun) {
+            item.keep_stopped(None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::prepare::desired;
+    use crate::testing::{Cluster, deployment, revision, running, volume};
+    use muster_model::{Deployment, Mount, Replicas, RestartPolicy, Templates};
+
+    /// Returns the replicas that are stopped while a volume is frozen, such as `db/1`. `name` is that of `data` in the
+    /// revision.
+    fn stopped(
+        freeze_as: Freeze,
+        (name, volume): (&str, &str),
+        services: &[(&str, Deployment)],
+    ) -> Vec<String> {
+        let mut cluster = Cluster::new(1);
+        let mut revision = revision(1, services);
+        revision.volumes.get_mut("data").expect("it is mounted").name = name.to_owned();
+        cluster.submit(revision);
+        let plan = cluster.settle();
+        let frozen = BTreeMap::from([(volume.to_owned(), freeze_as)]);
+        let running = plan.assignments.iter().map(running);
+        let mut seen = Observation::default();
+        seen.set_containers(running.collect());
+        cluster.look(|view| {
+            let mut all = desired(view);
+            freeze(&mut all, view, &seen, &frozen);
+            let held = all.iter().filter(|one| one.hold.is_some());
+            let replicas = held.map(|one| &one.assignment.replica);
+            replicas.map(|one| format!("{}/{}", one.service, one.index)).collect()
+        })
+    }
+
+    fn with(mounts: &[Mount]) -> Deployment {
+        let mut one = deployment("a", 1);
+        one.container.mounts = mounts.to_vec();
+        one
+    }
+
+    #[test]
+    fn freeze_stops_only_affected_services() {
+        let reads = Mount { read_only: true, ..volume("data") };
+        let job = Deployment { restart: RestartPolicy::Never, ..with(&[volume("data")]) };
+        let services = [
+            ("db", with(&[volume("data")])),
+            ("job", job),
+            ("other", with(&[volume("logs")])),
+            ("web", with(&[reads])),
+        ];
+        let stopped = |freeze_as| stopped(freeze_as, ("shop_data", "shop_data"), &services);
+        assert_eq!(stopped(Freeze::Writers), ["db/1"]);
+        assert_eq!(stopped(Freeze::Everyone), ["db/1", "web/1"]);
+        assert_eq!(stopped(Freeze::Starts), [""; 0], "they run");
+    }
+
+    #[test]
+    fn only_the_replica_with_the_volume_stops() {
+        let mut db = Deployment { replicas: Replicas::Count(3), ..with(&[volume("data")]) };
+        db.container.templates =
+            Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
+        for freeze_as in [Freeze::Writers, Freeze::Everyone] {
+            let names = ("data-{{.Task.Slot}}", "data-2");
+            assert_eq!(stopped(freeze_as, names, &[("db", db.clone())]), ["db/2"]);
+        }
+    }
+}

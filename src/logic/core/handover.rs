@@ -1,0 +1,84 @@
+//! Keeps containers away from volumes that this host has handed over to another one.
+
+use super::{Core, Effect};
+use crate::host::Desired;
+use crate::view::ClusterView;
+use crate::volumes::handover::{Handover, awaits_takeover, may_be_outdated, outdated, valid};
+use crate::volumes::uses::uses;
+use crate::volumes::{may_mount, moves};
+
+/// Stops replicas that would use a stale copy of a volume.
+pub(super) fn hold_outdated(desired: &mut [Desired<'_>], view: &ClusterView<'_>) {
+    if !may_be_outdated(view, view.me) {
+        return;
+    }
+    for item in desired {
+        let replica = &item.assignment.replica;
+        let revision = view.state.revision(&replica.app, &item.assignment.revision);
+        let Some(revision) = revision else { continue };
+        let own = revision.replica_data(&item.deployment, replica.index);
+        let mut data = revision.local_data(&item.deployment).into_iter().chain(own);
+        let planned = || moves::planned(view, &replica.app);
+        let reason = data.find_map(|data| {
+            if awaits_takeover(view, &data.name, view.me).is_some_and(|app| *app != replica.app) {
+                return Some(
+                    "waiting for another app to continue with the standby copy of its volume",
+                );
+            }
+            outdated(view, &data.name, view.me, planned).map(|found| match found {
+                Handover::Done(_) => "its volume has moved to another host",
+                Handover::Pending(_) => {
+                    "its volume may have moved; waiting for the host that was receiving it"
+                }
+            })
+        });
+        if reason.is_some() {
+            item.keep_stopped(None);
+            item.kept_out = reason;
+        }
+    }
+}
+
+impl Core {
+    /// Returns true if an operation may be about to start a container on a volume. A handover does not stop it.
+    pub fn is_starting_on(&self, volume: &str) -> bool {
+        let view = self.view();
+        let apps = uses(&view).remove(volume).unwrap_or_default().apps;
+        self.machine.all_starting().filter(|(replica, _)| apps.contains(&replica.app)).any(
+            |(replica, _)| {
+                let plan = view.plans.get(&replica.app);
+                let mut assigned = plan.into_iter().flat_map(|plan| plan.of_replica(replica));
+                assigned.next().is_none_or(|one| may_mount(&view, one, volume))
+            },
+        )
+    }
+
+    /// Ends takeovers from this host whose volume is in use here again, for example after `down -v` and `up`. Otherwise,
+    /// the next move would set the current data aside.
+    pub(super) fn close_takeovers(&mut self, out: &mut Vec<Effect>) {
+        let own = self.state.standbys_of(&self.me);
+        let back = self.state.plans().flat_map(|plan| {
+            let all = plan.takeovers.iter();
+            all.filter(|(volume, one)| {
+                one.supersedes(&self.me) && plan.pins.get(*volume) == Some(&self.me)
+            })
+        });
+        let open = back.filter(|(volume, one)| {
+            own.and_then(|own| own.done.get(*volume)).is_none_or(|done| *done < one.number)
+        });
+        let open: Vec<(String, u64)> =
+            open.map(|(volume, one)| (volume.clone(), one.number)).collect();
+        self.update_standbys(out, |report| report.done.extend(open));
+    }
+
+    /// Forgets handovers that no longer apply, and all of them if an older version has run since: it moves volumes
+    /// without updating them.
+    pub(super) fn prune_handovers(&mut self, out: &mut Vec<Effect>) {
+        let follows_older = std::mem::take(&mut self.follows_older_version);
+        if self.state.standbys_of(&self.me).is_some_and(|own| !own.handed_over.is_empty()) {
+            let mut valid = valid(&self.view());
+            valid.retain(|_, _| !follows_older);
+            self.update_standbys(out, |report| report.handed_over = valid);
+        }
+    }
+}

@@ -1,0 +1,328 @@
+//! Collects everything that is needed to run an assigned replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use ipnet::Ipv4Net;
+
+use super::{Core, Effect};
+use crate::addresses::{free_block, resolver_address};
+use crate::health::awaited_ports;
+use crate::host::{Desired, Due, KnownApp, usual_name};
+use crate::names::replica_name;
+use crate::operation::{Failure, Observation, RunReplica};
+use crate::plan::gang::environment;
+use crate::standby::work::{continues, incoming_takeover};
+use crate::targets::spec_of;
+use crate::vertical::size_spec;
+use crate::view::ClusterView;
+use crate::volumes::moves;
+use muster_model::{
+    AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
+    NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,
+    VolumeSpec,
+};
+
+/// Returns the replicas assigned to this host in all plans, with their deployments.
+pub(super) fn desired<'a>(view: &ClusterView<'a>) -> Vec<Desired<'a>> {
+    let mut desired = Vec::new();
+    for (app, plan) in &view.plans {
+        let planned = plan.assignments.iter().filter(|a| a.host == *view.me);
+        let planned = planned.map(|assignment| (assignment, false));
+        let undecided = undecided(view, plan).into_iter().map(|assignment| (assignment, true));
+        for (assignment, undecided) in planned.chain(undecided) {
+            let Some(revision) = view.state.revision(app, &assignment.revision) else { continue };
+            let Some(deployment) = spec_of(view.state, plan, assignment) else { continue };
+            let joined = deployment.networks.keys();
+            let names = joined.filter_map(|network| {
+                Some((revision.networks.get(network)?.name.clone(), network.clone()))
+            });
+            let service = &assignment.replica.service;
+            let companions = revision.companions(revision.leader(service));
+            let devices = revision.own_devices(service, companions, &assignment.devices);
+            let networks = names.collect();
+            let size = plan.size(service);
+            let capacity = view.hosts.get(view.me).map(|host| host.facts.capacity);
+            let capacity = capacity.unwrap_or_default();
+            let ports = awaited_ports(revision, service, &deployment);
+            let run = plan.run(&assignment.replica);
+            let is_run = run.is_some();
+            let is_one_off = run.is_some_and(|run| run.of != *service);
+            desired.push(Desired {
+                assignment,
+                name: usual_name(&deployment, &assignment.replica, is_one_off),
+                deployment,
+                networks,
+                devices,
+                size,
+                capacity,
+                ports,
+                undecided,
+                hold: plan.held.get(service).copied().filter(|_| !is_run),
+                request: request(plan, &assignment.replica).filter(|_| !is_run),
+                kept_out: None,
+            });
+        }
+    }
+    desired
+}
+
+/// Returns the current request to the container of a replica.
+fn request<'p>(plan: &'p Plan, replica: &ReplicaId) -> Option<Due<'p>> {
+    let progress = plan.requests.get(&replica.service).filter(|progress| !progress.done)?;
+    let is_due = progress.due.contains(&replica.index);
+    Some(Due { request: &progress.request, is_due })
+}
+
+/// Returns replicas on this host that the current plan omits but the next one may include: this host was partitioned,
+/// or the plan comes from the other side of a partition.
+fn undecided<'a>(view: &ClusterView<'a>, plan: &'a Plan) -> Vec<&'a Assignment> {
+    if plan.intent != Intent::Run {
+        return Vec::new();
+    }
+    let place = |a: &'a Assignment| (&a.replica, a.generation, &a.spec_hash);
+    let mine = |a: &&'a Assignment| a.host == *view.me;
+    let mut known: BTreeSet<_> = plan.assignments.iter().filter(mine).map(place).collect();
+    // While our disk rejects writes, other hosts do not know the plans made here, and their plans ignore them.
+    let keeps_plans_back = view.state.stepped_aside().contains(view.me);
+    let theirs = view.rivals(plan).filter(|theirs| theirs.intent == Intent::Run);
+    let theirs = theirs.filter(|theirs| !(keeps_plans_back && theirs.coordinator == *view.me));
+    let theirs = theirs.flat_map(|theirs| theirs.assignments.iter().chain(&theirs.away));
+    let all = plan.away.iter().chain(theirs).filter(mine);
+    all.filter(|assignment| known.insert(place(assignment))).collect()
+}
+
+/// Returns what the plans say about every app and about the replicas whose containers exist on this host.
+pub(super) fn known_apps(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+) -> BTreeMap<AppName, KnownApp> {
+    let here = seen.containers.iter().chain(&seen.steps).map(|container| &container.replica);
+    let here: BTreeSet<&ReplicaId> = here.collect();
+    let known = view.plans.iter().map(|(app, plan)| {
+        let mut generations = BTreeMap::new();
+        for replica in here.iter().filter(|replica| replica.app == **app) {
+            let planned = plan.of_replica(replica).iter().map(|assignment| assignment.generation);
+            // They are removed like those of an older plan.
+            let given_up = plan.given_up.get(&replica.service);
+            let given_up = given_up.and_then(|all| all.get(&replica.index)).copied();
+            for generation in planned.chain(given_up) {
+                Generation::raise(&mut generations, (*replica).clone(), generation);
+            }
+        }
+        let (intent, plan) = (plan.intent, plan.number);
+        let known = KnownApp {
+            intent,
+            generations,
+            plan,
+            drains: drains(view, app),
+            ..KnownApp::default()
+        };
+        ((*app).clone(), known)
+    });
+    known.collect()
+}
+
+/// Containers to be removed belong to an earlier revision.
+fn drains(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<(ServiceName, String), Duration> {
+    let mut drains = BTreeMap::new();
+    for (_, revision) in view.state.revisions(app) {
+        for (service, drain) in revision.drains() {
+            let hash = revision.container_hash(service).cloned().unwrap_or_default();
+            let longest: &mut Duration = drains.entry((service.clone(), hash)).or_default();
+            *longest = Duration::from_millis(drain).max(*longest);
+        }
+    }
+    drains
+}
+
+impl Core {
+    /// Releases the address blocks of apps that no longer exist on this host.
+    pub(super) fn free_blocks(&mut self, out: &mut Vec<Effect>) {
+        let seen = self.machine.seen();
+        let gone: Vec<(AppName, NetworkName)> = self
+            .blocks
+            .keys()
+            .filter(|(app, _)| {
+                let going = self.state.winner(app).is_none_or(|r| r.intent != Intent::Run);
+                going && !seen.networks.iter().any(|(_, owner)| owner == app)
+            })
+            .cloned()
+            .collect();
+        for (app, network) in gone {
+            self.blocks.remove(&(app.clone(), network.clone()));
+            let write = StoreWrite::ForgetBlock { app, network };
+            out.push(Effect::Persist { write, durable: false });
+        }
+    }
+}
+
+/// Creates [`RunReplica`]s, and assigns address blocks of this host's subnet to networks in the process.
+pub(super) struct ReplicaBuilder<'p, 'v> {
+    pub(super) view: &'p ClusterView<'v>,
+    pub(super) subnet: Ipv4Net,
+    pub(super) blocks: &'p mut BTreeMap<(AppName, NetworkName), Ipv4Net>,
+    pub(super) out: &'p mut Vec<Effect>,
+}
+
+impl ReplicaBuilder<'_, '_> {
+    /// Returns the main container or an init container of a replica.
+    pub(super) fn prepare(
+        &mut self,
+        desired: &Desired<'_>,
+        step: Option<(u32, &Step)>,
+    ) -> Result<RunReplica, Failure> {
+        let assignment = desired.assignment;
+        let app = &assignment.replica.app;
+        let revision = self.view.state.revision(app, &assignment.revision).ok_or_else(|| {
+            format!("revision `{}` has not arrived yet", assignment.revision.short())
+        })?;
+        let mut networks = Vec::new();
+        let joins =
+            |network: &&NetworkName| step.is_none_or(|(_, step)| step.networks.contains(network));
+        for network in desired.deployment.networks.keys().filter(joins) {
+            let mut spec = revision.networks.get(network).cloned().unwrap_or_default();
+            spec.ipv6 &= self.view.hosts.get(self.view.me).is_some_and(|me| me.facts.ipv6);
+            let subnet = self.block(app, network)?;
+            let block = NetworkBlock { app: app.clone(), network: network.clone(), subnet };
+            networks.push((spec, block));
+        }
+        let replica = &assignment.replica;
+        let volumes = self.volumes(revision, replica, &desired.deployment);
+        let continues = continues(self.view, revision, volumes.values().map(|spec| &spec.name))?;
+        let has_continued =
+            |spec: &VolumeSpec| incoming_takeover(self.view, app, &spec.name).is_some();
+        let data_from = match volumes.values().any(has_continued) {
+            // The move was before.
+            true => None,
+            false => self.source_host(app, &volumes)?,
+        };
+        let container = step.map_or(&desired.deployment.container, |(_, step)| &step.container);
+        let image_sources = self.view.image_sources(&container.image);
+        let mut container = container.clone();
+        // An init container uses the limits of the Compose file, as its usage is not measured.
+        if step.is_none() {
+            size_spec(&mut container, desired.size, desired.capacity);
+        }
+        let here = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
+        if let Some(values) = desired.deployment.template_values(app, replica.index, here) {
+            values.fill_container(&mut container);
+        }
+        let first = replica_name(app, &replica.service, 1);
+        for (name, value) in environment(&desired.deployment, replica, &first) {
+            container.environment.entry(name).or_insert(value);
+        }
+        Ok(RunReplica {
+            replica: replica.clone(),
+            generation: assignment.generation,
+            revision: assignment.revision.clone(),
+            spec_hash: assignment.spec_hash.clone(),
+            name: replica.unique_name(assignment.generation)
+                + &step.map(|(n, _)| format!("-pre{}", n + 1)).unwrap_or_default(),
+            usual_name: None,
+            joins: None,
+            container,
+            networks,
+            volumes,
+            data_from,
+            continues,
+            keeps_data: step.is_none() && !desired.deployment.is_one_shot(),
+            resolver: resolver_address(self.subnet),
+            devices: self.devices(desired)?,
+            image_sources,
+            step: step.map(|(n, _)| n),
+            service_names: revision
+                .deployments
+                .values()
+                .filter_map(|deployment| deployment.container_name.clone())
+                .collect(),
+        })
+    }
+
+    /// Returns the volumes of a replica by key, as this host creates them.
+    fn volumes(
+        &self,
+        revision: &SealedRevision,
+        replica: &ReplicaId,
+        deployment: &Deployment,
+    ) -> BTreeMap<String, VolumeSpec> {
+        let wanted = deployment.volumes();
+        let wanted = revision.volumes.iter().filter(|(key, _)| wanted.contains(key.as_str()));
+        let here = self.view.hosts.get(self.view.me).map(|host| (self.view.me, host.facts));
+        let values = revision.volume_values(replica, deployment, here);
+        let fill = |spec: &VolumeSpec| match &values {
+            Some(values) => values.fill_volume(spec),
+            None => spec.clone(),
+        };
+        wanted.map(|(key, spec)| (key.clone(), fill(spec))).collect()
+    }
+
+    /// Returns the host from which the volumes of a replica move to this one. The plan says so, whichever revision the
+    /// replica has.
+    fn source_host(
+        &self,
+        app: &AppName,
+        volumes: &BTreeMap<String, VolumeSpec>,
+    ) -> Result<Option<(HostId, SocketAddr)>, Failure> {
+        let moves = if volumes.is_empty() { Vec::new() } else { moves::planned(self.view, app) };
+        let is_mounted = |name: &str| volumes.values().any(|spec| spec.name == name);
+        let from = moves.iter().find(|one| is_mounted(&one.spec.name)).map(|one| &one.from);
+        let Some(from) = from.filter(|from| *from != self.view.me) else { return Ok(None) };
+        if self.view.state.is_removed(from) {
+            // The user has given up its data.
+            return Ok(None);
+        }
+        let host = self.view.hosts.get(from);
+        let host = host.ok_or_else(|| format!("host `{from}`, which had its data, is unknown"))?;
+        Ok(Some((from.clone(), host.facts.address)))
+    }
+
+    /// Returns the devices that the plan assigns to a replica, as they exist on this host.
+    fn devices(
+        &self,
+        desired: &Desired<'_>,
+    ) -> Result<Vec<(DeviceRequest, Vec<HostDevice>)>, Failure> {
+        let requests = &desired.deployment.container.device_requests;
+        // A coordinator with an older version made the plan. The next plan of a newer one assigns them.
+        let given = desired.devices.ok_or_else(|| "no device was assigned to it".to_owned())?;
+        let ours = self.view.hosts.get(self.view.me).map(|host| &host.facts.inventory.devices);
+        let find = |id: &String| {
+            let device = ours.and_then(|ours| ours.iter().find(|device| device.id == *id));
+            device.cloned().ok_or_else(|| Failure::from(format!("device `{id}` no longer exists")))
+        };
+        let both = requests.iter().zip(given).map(|(request, ids)| {
+            let devices: Result<Vec<HostDevice>, Failure> = ids.iter().map(find).collect();
+            Ok((request.clone(), devices?))
+        });
+        both.collect()
+    }
+
+    /// Returns how many containers of this host the plan connects to a network.
+    fn n_containers(&self, app: &AppName, network: &NetworkName) -> u32 {
+        let Some(plan) = self.view.plans.get(app) else { return 0 };
+        let joins = |assignment: &&Assignment| {
+            let deployment = spec_of(self.view.state, plan, assignment);
+            assignment.host == *self.view.me
+                && deployment.is_some_and(|deployment| deployment.networks.contains_key(network))
+        };
+        u32::try_from(plan.assignments.iter().filter(joins).count()).unwrap_or(u32::MAX)
+    }
+
+    fn block(&mut self, app: &AppName, network: &NetworkName) -> Result<Ipv4Net, Failure> {
+        let place = (app.clone(), network.clone());
+        if let Some(subnet) = self.blocks.get(&place) {
+            return Ok(*subnet);
+        }
+        let used: BTreeSet<Ipv4Net> = self.blocks.values().copied().collect();
+        let subnet =
+            free_block(self.subnet, &used, self.n_containers(app, network)).ok_or_else(|| {
+                format!("this host has no free addresses: it has {} networks", used.len())
+            })?;
+        self.blocks.insert(place, subnet);
+        let write =
+            StoreWrite::Block(NetworkBlock { app: app.clone(), network: network.clone(), subnet });
+        self.out.push(Effect::Persist { write, durable: true });
+        Ok(subnet)
+    }
+}

@@ -1,0 +1,53 @@
+//! Access to the state of a host.
+
+use std::collections::BTreeSet;
+
+use super::Core;
+use crate::host::HostMachine;
+use crate::membership::Membership;
+use crate::state::State;
+use crate::suspect::Suspect;
+use crate::view::ClusterView;
+use muster_model::{HostFacts, HostId};
+
+impl Core {
+    /// Returns this host's view of the cluster.
+    pub fn view(&self) -> ClusterView<'_> {
+        let view = ClusterView::new(self.pool, &self.me, &self.state, &self.membership);
+        view.with_times(self.last, &self.watched)
+    }
+
+    /// Returns the id of this host.
+    pub fn me(&self) -> &HostId {
+        &self.me
+    }
+
+    /// Returns the properties that this host reports.
+    pub fn facts(&self) -> &HostFacts {
+        &self.facts
+    }
+
+    /// Returns the membership.
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// Returns all records and revisions.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns the containers of this host.
+    pub fn machine(&self) -> &HostMachine {
+        &self.machine
+    }
+
+    /// Returns the same core with another quarantine, and derives everything again.
+    #[must_use]
+    pub fn with_quarantine(&self, quarantine: BTreeSet<Suspect>) -> Self {
+        let mut core = self.clone();
+        core.state.set_quarantine(quarantine);
+        core.derived_from = None;
+        core
+    }
+}

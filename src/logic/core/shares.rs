@@ -1,0 +1,132 @@
+//! What this host does for data on file servers: it keeps single writers from starting while another host has them,
+//! reports its own, and notes when those of silent hosts have stopped. See [`crate::shares`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Core, Effect};
+use crate::host::{Desired, HostMachine};
+use crate::operation::{Failure, Observation};
+use crate::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
+use crate::standby::{groups, writes};
+use crate::targets::spec_of;
+use crate::view::ClusterView;
+use muster_model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
+
+/// Returns what only this replica may write to, unless it has ended for good.
+pub(super) fn writer(
+    view: &ClusterView<'_>,
+    seen: &Observation,
+    item: &Desired<'_>,
+) -> Option<SingleWriter> {
+    let replica = &item.assignment.replica;
+    let revision = view.state.revision(&replica.app, &item.assignment.revision)?;
+    let writer = writer_of(revision, replica)?;
+    // After a hold, it would run again.
+    let has_completed = item.deployment.restart != RestartPolicy::Always
+        && item.deployment.is_one_shot()
+        && states(seen, item).any(|state| state.exit_code() == Some(0));
+    // Standby copies decide where such a service continues.
+    let has_copies = groups(revision).iter().any(|one| writes(revision, &item.deployment, one));
+    (!item.assignment.is_over() && !has_completed && !has_copies).then_some(writer)
+}
+
+fn states<'s>(
+    seen: &'s Observation,
+    item: &'s Desired<'_>,
+) -> impl Iterator<Item = &'s ContainerState> {
+    let own = seen.containers.iter().filter(|one| {
+        one.replica == item.assignment.replica && one.generation == item.assignment.generation
+    });
+    own.map(|container| &container.state)
+}
+
+/// Keeps single writers from starting while another host may run them. Returns those that this host fences.
+pub(super) fn hold_writers(
+    desired: &mut [Desired<'_>],
+    view: &ClusterView<'_>,
+    machine: &HostMachine,
+) -> BTreeSet<ReplicaId> {
+    // A start can outlast its assignment, and has no status then.
+    let before = view.state.standbys_of(view.me).into_iter().flat_map(|own| &own.writers);
+    let mut fenced: BTreeSet<ReplicaId> =
+        before.filter(|replica| machine.starting(replica).next().is_some()).cloned().collect();
+    for item in desired {
+        let Some(writer) = writer(view, machine.seen(), item) else { continue };
+        let replica = &item.assignment.replica;
+        fenced.extend(writer.is_movable.then(|| replica.clone()));
+        let runs = states(machine.seen(), item)
+            .any(|state| matches!(state, ContainerState::Running | ContainerState::Paused));
+        if !runs && holder(view, replica, view.me).is_some() {
+            item.keep_stopped(None);
+            item.kept_out = Some("waiting for its container on another host to stop");
+        }
+    }
+    fenced
+}
+
+impl Core {
+    /// Returns the paths that have to be on a file server before a container of a replica starts.
+    ///
+    /// # Errors
+    ///
+    /// If the replica uses a file server and may no longer start, for example after a slow download of its image.
+    pub fn shares_of(
+        &self,
+        replica: &ReplicaId,
+        generation: Generation,
+    ) -> Result<BTreeSet<String>, Failure> {
+        let (state, app) = (&self.state, &replica.app);
+        let assigned = state.plan(app).and_then(|plan| {
+            let mut all = plan.of_replica(replica).iter();
+            let own = all.find(|one| one.host == self.me && one.generation == generation)?;
+            Some((state.revision(app, &own.revision)?, spec_of(state, plan, own)?))
+        });
+        // A rollout can go back to a revision from before the share was known.
+        let revisions = state.winner(app).into_iter().chain(assigned.as_ref().map(|(own, _)| *own));
+        let deployments = revisions.flat_map(|revision| revision.all_deployments());
+        let known: BTreeSet<&String> =
+            deployments.flat_map(|(_, one)| one.placement.shared.keys()).collect();
+        let is_writer = state.standbys_of(&self.me).is_some_and(|r| r.writers.contains(replica));
+        if known.is_empty() && !is_writer {
+            return Ok(BTreeSet::new());
+        }
+        let Some((revision, deployment)) =
+            assigned.filter(|_| !self.fence.kept_out.contains(replica))
+        else {
+            return Err(Failure::waiting("it may not start on this host now".to_owned()));
+        };
+        let values = deployment.template_values(app, replica.index, Some((&self.me, &self.facts)));
+        let mounts = deployment.mounts();
+        let paths = mounts.filter_map(|mount| host_path(revision, &mount.source, values.as_ref()));
+        Ok(paths.filter(|path| known.contains(path)).collect())
+    }
+
+    /// Reports silent hosts whose single writers have stopped. This is a record, because an agent that starts later
+    /// cannot measure the silence any more.
+    pub(super) fn report_lost_hosts(&mut self, now: Moment, out: &mut Vec<Effect>) {
+        let known = self.state.standbys_of(&self.me).map(|own| &own.lost);
+        let silent = self.state.standbys().filter(|(host, report)| {
+            !report.writers.is_empty() && self.membership.liveness(host) == Liveness::Dead
+        });
+        let (mut lost, mut again) = (BTreeMap::new(), None);
+        let mut view = None;
+        for (host, _) in silent {
+            let last = self.state.last_version(host);
+            let is_known = known.and_then(|known| known.get(host)) == Some(&last);
+            let left = || time_until_fenced(view.get_or_insert_with(|| self.view()), host);
+            match (!is_known).then(left) {
+                Some(None) => {}
+                Some(Some(left)) if !left.is_zero() => {
+                    again = again.into_iter().chain([now + left]).min();
+                }
+                Some(Some(_)) | None => _ = lost.insert(host.clone(), last),
+            }
+        }
+        if let Some(again) = again {
+            self.replan_at(again);
+        }
+        if !self.state.is_removed(&self.me) {
+            self.update_standbys(out, |report| report.lost = lost);
+        }
+    }
+}

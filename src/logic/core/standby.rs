@@ -1,0 +1,88 @@
+//! Notes what this host does for standby copies, and what users ask for.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Core, Effect};
+use crate::volumes::handover::taken_over_by;
+use muster_model::{Fact, HostId, HostStandbys, Moment, RecordKey, StandbyCopy};
+
+/// How long a request to continue from a copy is valid. The coordinator may have to wait for another one.
+const PROMOTION_TTL: Duration = Duration::from_secs(10);
+
+/// What this host has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StandbyEvent {
+    /// It has updated a copy with this name.
+    Copied(String, StandbyCopy),
+    /// It has removed a copy.
+    Removed(String),
+    /// Volumes continue from its copy, or were put aside, by the takeover with this number.
+    TookOver(BTreeSet<String>, u64),
+    /// It is about to send the last changes of a volume to a host.
+    HandedOver(String, HostId),
+    /// It has received all of a volume that moves here.
+    Arrived(String),
+}
+
+impl Core {
+    pub(super) fn handle_standby(&mut self, news: StandbyEvent, out: &mut Vec<Effect>) {
+        let mut report = self.state.standbys_of(&self.me).cloned().unwrap_or_default();
+        match news {
+            StandbyEvent::Copied(name, copy) => _ = report.copies.insert(name, copy),
+            StandbyEvent::Removed(name) => _ = report.copies.remove(&name),
+            StandbyEvent::TookOver(volumes, number) => {
+                report.copies.retain(|_, copy| copy.volumes.is_disjoint(&volumes));
+                let view = self.view();
+                for volume in &volumes {
+                    let mut plans = self.state.plans();
+                    match plans.find_map(|plan| taken_over_by(&view, plan, volume, &self.me)) {
+                        Some(to) => _ = report.handed_over.insert(volume.clone(), to.clone()),
+                        None => _ = report.handed_over.remove(volume),
+                    }
+                }
+                report.done.extend(volumes.into_iter().map(|volume| (volume, number)));
+            }
+            StandbyEvent::HandedOver(volume, to) => _ = report.handed_over.insert(volume, to),
+            StandbyEvent::Arrived(volume) => {
+                report.handed_over.remove(&volume);
+                // Earlier takeovers concern the copy that this one replaces.
+                let takeovers = self.state.plans().filter_map(|plan| plan.takeovers.get(&volume));
+                let last =
+                    takeovers.map(|one| one.number).chain(report.done.get(&volume).copied()).max();
+                report.done.extend(last.map(|number| (volume, number)));
+            }
+        }
+        self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+    }
+
+    /// Changes what this host reports about its volumes. Writes no record if that stays the same.
+    pub(super) fn update_standbys(
+        &mut self,
+        out: &mut Vec<Effect>,
+        update: impl FnOnce(&mut HostStandbys),
+    ) {
+        let none = HostStandbys::default();
+        let known = self.state.standbys_of(&self.me).unwrap_or(&none);
+        let mut report = known.clone();
+        update(&mut report);
+        if report != *known {
+            self.publish_record(RecordKey::Standbys, &Fact::Standbys(Box::new(report)), out);
+        }
+    }
+
+    pub(super) fn promote(&mut self, volume: String, host: HostId) {
+        self.promoted.insert(volume, (host, self.last + PROMOTION_TTL));
+    }
+
+    /// Drops expired requests, and keeps testing the kernels of hosts whose volumes or single writers another
+    /// host may take over.
+    pub(super) fn watch_standbys(&mut self, now: Moment) {
+        self.promoted.retain(|_, (_, until)| *until > now);
+        let hosts = self
+            .state
+            .standbys()
+            .filter(|(_, report)| !report.voters.is_empty() || !report.writers.is_empty());
+        self.membership.watch(hosts.map(|(host, _)| host.clone()).collect());
+    }
+}

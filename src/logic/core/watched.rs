@@ -1,0 +1,71 @@
+//! Records since when replicas are ready or moving, and since when hosts have no connection to their engine.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::Core;
+use crate::view::Watched;
+use muster_model::{Fact, HostId, Liveness, Moment};
+
+impl Core {
+    /// Records since when each replica is ready.
+    pub(super) fn track_ready(&mut self, now: Moment) {
+        // As in `ClusterView::statuses`.
+        let counts = |owner: &HostId| self.membership.liveness(owner) != Liveness::Dead;
+        self.watched.ready.retain(|owner, _| counts(owner));
+        for (owner, written) in self.state.written().filter(|(owner, _)| counts(owner)) {
+            let ready = self.watched.ready.entry(owner.clone()).or_default();
+            // There may be thousands of replicas, but most changes affect only a few hosts.
+            if ready.written == written {
+                continue;
+            }
+            ready.written = written;
+            let known = std::mem::take(&mut ready.since);
+            for (_, fact) in self.state.facts_of(owner) {
+                let Fact::Replicas(statuses) = fact else { continue };
+                for status in statuses.iter().filter(|status| status.ready) {
+                    let place = (status.replica.clone(), status.generation);
+                    let mut spec = DefaultHasher::new();
+                    status.spec_hash.hash(&mut spec);
+                    let spec = spec.finish();
+                    let since = known.get(&place).filter(|(_, known)| *known == spec);
+                    let since = since.map_or(now, |(since, _)| *since);
+                    ready.since.insert(place, (since, spec));
+                }
+            }
+        }
+    }
+
+    /// Records since when replicas are moving to other hosts, and since when moves are blocked.
+    pub(super) fn track_moves(&mut self, now: Moment) {
+        let before = std::mem::take(&mut self.watched);
+        let (ready, engine_away) = (before.ready, before.engine_away);
+        let mut after = Watched { ready, engine_away, ..Watched::default() };
+        for plan in self.state.plans() {
+            for (new, _) in plan.moves() {
+                let place = (new.replica.clone(), new.generation);
+                let since = before.moving.get(&place).copied().unwrap_or(now);
+                after.moving.insert(place, since);
+            }
+            let all = plan.setbacks.iter().flat_map(|(service, hosts)| {
+                hosts.iter().map(move |(host, setback)| (service, host, setback.times))
+            });
+            for (service, host, times) in all {
+                let place = (plan.app.clone(), service.clone(), host.clone(), times);
+                let since = before.set_back.get(&place).copied().unwrap_or(now);
+                after.set_back.insert(place, since);
+            }
+        }
+        self.watched = after;
+    }
+
+    /// Records since when hosts have no connection to their engine.
+    pub(super) fn track_engines(&mut self, now: Moment) {
+        let before = std::mem::take(&mut self.watched.engine_away);
+        for (host, facts) in self.state.hosts() {
+            if facts.engine_version.is_empty() {
+                let since = before.get(host).copied().unwrap_or(now);
+                self.watched.engine_away.insert(host.clone(), since);
+            }
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Names from earlier releases, so that programs which use them still compile. muster itself uses none of them.
+//!
+//! Each module is re-exported by the module that it is named after. Enums are re-exported instead of aliased, because
+//! variants cannot be imported through a type alias.
+
+#![allow(deprecated, reason = "old names refer to each other")]
+
+use std::collections::BTreeMap;
+
+use crate::core::Core;
+use crate::state::State;
+use crate::view::ClusterView;
+use muster_model::{AppName, HostId, Record, Scaling, ServiceName, Sizing};
+
+pub(crate) mod logic_core {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::core::StandbyEvent as StandbyNews;
+
+    #[doc(hidden)]
+    #[deprecated = "use `model::normal_reference`"]
+    pub fn normal_reference(reference: &str) -> String {
+        muster_model::normal_reference(reference)
+    }
+}
+
+pub(crate) mod logic {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::MemberUpdate as MemberNews;
+
+    #[doc(hidden)]
+    #[deprecated = "use `logic::host_autoscaler`"]
+    pub mod fleet {
+        pub use crate::host_autoscaler::{Ask, Follow, Keeper, Outcome, Reply, Verb, decider};
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `logic::plan::gang`"]
+    pub mod gang {
+        pub use crate::plan::gang::{environment, gang_of};
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `logic::coordinator`"]
+    pub mod home {
+        pub use crate::coordinator::{coordinator as home, weight};
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `logic::recommender`"]
+    pub mod peak {
+        pub use crate::recommender::{Observed, recommended};
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `logic::plan::runs`"]
+    pub mod runs {
+        pub use crate::plan::runs::{HISTORY, OPEN_MAX, run_name};
+    }
+}
+
+impl Core {
+    #[doc(hidden)]
+    #[deprecated = "use `coordinator`"]
+    pub fn home(&self, app: &AppName) -> &HostId {
+        self.coordinator(app)
+    }
+}
+
+impl State {
+    #[doc(hidden)]
+    #[deprecated = "use `records`"]
+    pub fn rows(&self) -> impl Iterator<Item = &Record> {
+        self.records()
+    }
+}
+
+impl<'a> ClusterView<'a> {
+    #[doc(hidden)]
+    #[deprecated = "`Core` sets these when it plans an app"]
+    #[must_use]
+    pub fn with_scalings(
+        mut self,
+        scalings: &'a BTreeMap<ServiceName, Scaling>,
+        sizes: &'a BTreeMap<ServiceName, Sizing>,
+    ) -> Self {
+        (self.scalings, self.sizes) = (Some(scalings), Some(sizes));
+        self
+    }
+}
+
+pub(crate) mod autoscale {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::autoscale::{describe_reading as words, describe_target as target_words};
+}
+
+pub(crate) mod backup {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::backup::{BootstrapState as Founding, ExcludedData as Left};
+}
+
+pub(crate) mod busy {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::busy::LoadAverage as Busy;
+}
+
+pub(crate) mod chunks {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::chunks::{ChunkCache as Cutter, ChunkedRevision as Cut};
+}
+
+pub(crate) mod drain {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::drain::{DrainOutcome as Fate, drain_outcomes as leavers};
+}
+
+pub(crate) mod health {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::health::{ProbeResult as Answer, ProbeTarget as Followed};
+}
+
+pub(crate) mod host {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::host::KnownApp as Known;
+}
+
+pub(crate) mod host_autoscaler {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::host_autoscaler::{
+        FleetAction as Follow, HostAutoscaler as Keeper, ProviderRequest as Ask,
+    };
+}
+
+pub(crate) mod locate {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::locate::{LocateError as Unplaced, LocateInput as Question};
+}
+
+pub(crate) mod operation {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::operation::StandbyPromotion as Continue;
+}
+
+pub(crate) mod restart {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::restart::{STABLE_PERIOD as STEADY, backoff as pause, stable_period as watch};
+}
+
+pub(crate) mod room {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::room::DiskPressure as Room;
+}
+
+pub(crate) mod standby {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::standby::TAKEOVER_DELAY as TAKE_OVER;
+}
+
+pub(crate) mod usage {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::usage::{AddressKind as Way, AddressOwners as Whose, ServiceEntrypoint as Door};
+}
+
+pub(crate) mod volume_backup_restore {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::volume_backup::restore::{RestoreError as NoRestore, SnapshotSelector as Wish};
+}
+
+pub(crate) mod volume_backup_together {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::volume_backup::together::Barriers as Meetings;
+}

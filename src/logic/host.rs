@@ -1,0 +1,917 @@
+//! Reconciles this host: compares the replicas assigned to it with the state of its engine, and returns the operations
+//! that resolve the differences.
+//!
+//! Handles restarts. Does not access the engine, and does not choose where a replica runs.
+
+mod by_hand;
+mod exit_reasons;
+mod hold;
+mod hooks;
+mod names;
+mod networks;
+mod pod;
+mod reload;
+mod size;
+mod status;
+mod volumes;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use self::exit_reasons::ExitStreak;
+use self::hooks::{InitAction, POST_START_EXIT_CODE, needs_post_start};
+pub use self::names::usual_name;
+use self::reload::ReloadFailure;
+use self::size::ResizeFailure;
+use self::volumes::VolumeRemovals;
+use super::Rng;
+use super::health::{HealthMachine, Probe, ProbeId, ProbeResult, ProbeTarget, Verdict};
+use super::operation::{Failure, Observation, Operation, OperationId, RunReplica};
+use super::restart::{STABLE_PERIOD, backoff};
+use super::volumes::removal::Order;
+pub use crate::deprecated::host::*;
+use muster_model::{
+    AppName, Assignment, Capacity, Container, ContainerRequest, ContainerState, Deployment,
+    Generation, Health, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
+    RestartPolicy, ServiceName, Size, Step, WallSeconds,
+};
+
+/// Maximum number of concurrent starts. More than four do not increase the throughput of `docker run`.
+const STARTS_MAX: usize = 4;
+/// Maximum number of other concurrent operations.
+const OTHER_OPERATIONS_MAX: usize = 16;
+/// How long a container keeps running after its endpoint was removed on all hosts, so that packets on their way still
+/// arrive.
+const GRACE_PERIOD: Duration = Duration::from_millis(700);
+/// Maximum time to wait until all live hosts confirm that they have removed its endpoint. A hanging or older host must
+/// not block an update.
+const ENDPOINT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between attempts of a start that waits, for example for a file server.
+const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between repeated requests for confirmation, as hosts may have restarted.
+pub(super) const ACK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A replica that should run on this host.
+#[derive(Debug, Clone)]
+pub struct Desired<'a> {
+    /// Its assignment in the plan.
+    pub assignment: &'a Assignment,
+    /// Its deployment.
+    pub deployment: Cow<'a, Deployment>,
+    /// Name of its container in Docker while it is the current one.
+    pub name: String,
+    /// Docker name of each of its networks.
+    pub networks: BTreeMap<String, NetworkName>,
+    /// Its share of the devices assigned to its pod; `None` if the plan contains a wrong number.
+    pub devices: Option<&'a [Vec<String>]>,
+    /// Limits that override those in its spec.
+    pub size: Size,
+    /// Resources of this host.
+    pub capacity: Capacity,
+    /// TCP ports on which it has to listen before it receives traffic, unless its container has a health check.
+    pub ports: BTreeSet<u16>,
+    /// It kept running during a partition, and the next plan decides whether it stays. Until then, it is neither
+    /// stopped nor started.
+    pub undecided: bool,
+    /// Set if a user has stopped or paused it.
+    pub hold: Option<Hold>,
+    /// The last request to its container, such as a restart.
+    pub request: Option<Due<'a>>,
+    /// Why it may not run on this host at the moment.
+    pub kept_out: Option<&'static str>,
+}
+
+impl Desired<'_> {
+    /// Stops it within `timeout` seconds, unless a user has already stopped or removed it.
+    pub(super) fn keep_stopped(&mut self, timeout: Option<u32>) {
+        let stopped = self.hold.filter(|hold| hold.state.is_stopped());
+        self.hold = Some(stopped.unwrap_or(Hold { state: Held::Stopped, timeout }));
+    }
+}
+
+/// A request to a container.
+#[derive(Debug, Clone, Copy)]
+pub struct Due<'a> {
+    /// The request.
+    pub request: &'a ContainerRequest,
+    /// Whether it is this replica's turn.
+    pub is_due: bool,
+}
+
+/// Data of an app for containers that are no longer wanted.
+#[derive(Debug, Clone, Default)]
+pub struct KnownApp {
+    /// Whether the app should run or be removed.
+    pub intent: Intent,
+    /// The highest generation of each replica in the plan.
+    pub generations: BTreeMap<ReplicaId, Generation>,
+    /// Number of the plan.
+    pub plan: u64,
+    /// The latest plan that all live hosts have confirmed to have applied.
+    pub applied: u64,
+    /// Connection draining time by service and spec, if configured.
+    pub drains: BTreeMap<(ServiceName, String), Duration>,
+    /// The order to remove its volumes, if it has any on this host.
+    pub removal: Option<Order>,
+}
+
+/// A container to stop.
+#[derive(Debug, Clone)]
+struct PendingStop {
+    since: Moment,
+    app: AppName,
+    /// The first plan that does not contain it.
+    plan: u64,
+    /// Since when its endpoint has been removed on all hosts.
+    gone: Option<Moment>,
+}
+
+/// Creates a complete [`RunReplica`] for a replica or one of its init containers when it is about to start.
+pub type Prepare<'p> =
+    dyn FnMut(&Desired<'_>, Option<(u32, &Step)>) -> Result<RunReplica, Failure> + 'p;
+
+/// All replicas with their generations that should run on this host.
+type DesiredSet<'a> = BTreeMap<(ReplicaId, Generation), &'a Assignment>;
+
+#[derive(Debug, Clone, Default)]
+struct Instance {
+    failures: u32,
+    restarts: u32,
+    /// Earliest time of the next attempt.
+    next_try: Moment,
+    /// Since when its container has been running.
+    running_since: Option<Moment>,
+    /// Whether the last exit of its container was counted as a failure.
+    end_counted: bool,
+    /// Whether its container was ever seen running or exited.
+    ran: bool,
+    /// Why the last attempt failed.
+    reason: Option<String>,
+    /// Progress reported by the current operation.
+    progress: Option<Phase>,
+    /// Details of the progress.
+    detail: Option<String>,
+    /// Whether the `post_start` hooks have run after the current start.
+    greeted: bool,
+    /// Whether they failed, so the container was stopped.
+    greeting_failed: bool,
+    /// Its exits since it was last stable.
+    streak: Option<ExitStreak>,
+    /// Time of the next attempt, on both clocks.
+    again: Option<(Moment, WallSeconds)>,
+    /// It was ready before this agent started, and has not been changed since.
+    was_ready: bool,
+    /// The init container whose failure was counted, by its id in the engine.
+    step_counted: Option<String>,
+    /// The hold that was last applied. Cleared when the replica runs again.
+    held: Option<Held>,
+    /// Number of the last completed request, or of the request that was current when its container was created.
+    request: u64,
+    /// Start of the drain time before a requested restart.
+    draining_since: Option<Moment>,
+    /// Exit code of the previous process.
+    last_exit: Option<i64>,
+    /// Start time of the process that a person has stopped with Docker.
+    stopped_by_hand: Option<i64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    Replica(ReplicaId, Generation),
+    Container(String),
+    Object(String),
+    /// Removes a volume for `down -v`.
+    Volume(String),
+    /// Changes the limits of a container.
+    Limits(String),
+    /// Updates the secrets and configs of a container.
+    Files(String),
+    /// Sends a signal to a container.
+    Signal(String),
+    /// Renames a container.
+    Name(String),
+}
+
+#[derive(Debug, Clone)]
+struct PendingOperation {
+    target: Target,
+    starts: bool,
+    /// It runs the `post_start` hooks.
+    greets: bool,
+    /// It starts an exited container.
+    restarts: bool,
+    /// If it succeeds, the replica is no longer stopped or paused.
+    releases: bool,
+}
+
+/// State of this host's containers and pending operations.
+#[derive(Debug, Clone)]
+pub struct HostMachine {
+    seen: Observation,
+    instances: BTreeMap<(ReplicaId, Generation), Instance>,
+    busy: BTreeMap<OperationId, PendingOperation>,
+    next_operation: u64,
+    /// Containers to stop.
+    leaving: BTreeMap<String, PendingStop>,
+    /// Containers with a higher generation than the plan's.
+    ahead: BTreeSet<String>,
+    /// Containers that muster has stopped or is stopping, with the start time of their process.
+    stopped_by_us: BTreeMap<String, i64>,
+    /// The highest generation of each replica that had a container here, even if it was removed.
+    newest: BTreeMap<ReplicaId, Generation>,
+    /// Failed removals: number of consecutive failures, and the earliest time of the next attempt.
+    refused: BTreeMap<Target, (u32, Moment)>,
+    /// Progress of `down -v`.
+    volume_removals: VolumeRemovals,
+    /// Containers whose limits could not be changed.
+    not_resized: BTreeMap<String, ResizeFailure>,
+    /// Containers that do not have the files of their spec yet.
+    not_reloaded: BTreeMap<String, ReloadFailure>,
+    phases: BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
+    /// The last reported status of replicas before this agent started, until they are observed.
+    recalled: BTreeMap<(ReplicaId, Generation), ReplicaStatus>,
+    /// Health checks.
+    health: HealthMachine,
+    /// Time of the last event.
+    now: Moment,
+    /// The earliest time at which a pending action is due.
+    deadline: Option<Moment>,
+    rng: Rng,
+}
+
+impl HostMachine {
+    /// Creates the state of a host whose engine has not been observed yet.
+    pub fn new(rng: Rng) -> Self {
+        // Only used for jitter of probes, so that other random numbers stay the same.
+        let health = HealthMachine::new(Rng::new(rng.clone().next_u64()));
+        Self {
+            health,
+            seen: Observation::default(),
+            instances: BTreeMap::new(),
+            busy: BTreeMap::new(),
+            next_operation: 0,
+            leaving: BTreeMap::new(),
+            ahead: BTreeSet::new(),
+            stopped_by_us: BTreeMap::new(),
+            newest: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            volume_removals: VolumeRemovals::default(),
+            not_resized: BTreeMap::new(),
+            not_reloaded: BTreeMap::new(),
+            phases: BTreeMap::new(),
+            recalled: BTreeMap::new(),
+            now: Moment(0),
+            deadline: None,
+            rng,
+        }
+    }
+
+    /// Restores the status reported before this agent started.
+    pub fn restore_status<'s>(&mut self, said: impl Iterator<Item = &'s [ReplicaStatus]>) {
+        let said = said.flatten();
+        self.recalled =
+            said.map(|one| ((one.replica.clone(), one.generation), one.clone())).collect();
+    }
+
+    /// Returns the health probes that are due.
+    pub fn probes(&mut self, now: Moment) -> Vec<Probe> {
+        self.health.due(now)
+    }
+
+    /// Returns the time of the next [`HostMachine::probes`], unless something else happens first.
+    pub fn next_probe(&self) -> Option<Moment> {
+        self.health.next_deadline()
+    }
+
+    /// Processes the result of a probe. Returns whether it has any effect.
+    pub fn handle_answer(&mut self, now: Moment, probe: ProbeId, answer: ProbeResult) -> bool {
+        self.health.handle_answer(now, probe, answer)
+    }
+
+    /// Returns the time of the next [`HostMachine::reconcile`], unless something else happens first.
+    pub fn next_deadline(&self) -> Option<Moment> {
+        self.deadline
+    }
+
+    /// Returns the last observed state of the engine.
+    pub fn seen(&self) -> &Observation {
+        &self.seen
+    }
+
+    /// Returns the apps whose stopping containers wait until their endpoints are removed on all hosts, with the
+    /// required plan.
+    pub fn leaving(&self) -> BTreeMap<AppName, u64> {
+        let mut plans = BTreeMap::new();
+        for leaving in self.leaving.values().filter(|leaving| leaving.gone.is_none()) {
+            let plan = plans.entry(leaving.app.clone()).or_insert(leaving.plan);
+            *plan = leaving.plan.max(*plan);
+        }
+        plans
+    }
+
+    /// Processes an observation of the engine.
+    pub fn handle_observed(&mut self, seen: Observation) {
+        let all = seen.containers.iter().chain(&seen.steps);
+        let ids: BTreeSet<&String> = all.map(|c| &c.id).collect();
+        self.leaving.retain(|id, _| ids.contains(id));
+        self.refused.retain(|target, _| match target {
+            Target::Container(id) | Target::Name(id) => ids.contains(id),
+            Target::Object(_)
+            | Target::Volume(_)
+            | Target::Replica(..)
+            | Target::Limits(_)
+            | Target::Files(_)
+            | Target::Signal(_) => true,
+        });
+        self.stopped_by_us.retain(|id, _| ids.contains(id));
+        self.not_resized.retain(|id, _| ids.contains(id));
+        self.not_reloaded.retain(|id, _| ids.contains(id));
+        for container in &seen.containers {
+            Generation::raise(&mut self.newest, container.replica.clone(), container.generation);
+        }
+        self.seen = seen;
+    }
+
+    /// Processes the progress of an operation.
+    pub fn handle_progress(
+        &mut self,
+        operation: OperationId,
+        phase: Phase,
+        detail: Option<String>,
+    ) {
+        let target = self.busy.get(&operation).map(|busy| busy.target.clone());
+        if let Some(Target::Replica(replica, generation)) = target {
+            let instance = self.instances.entry((replica, generation)).or_default();
+            (instance.progress, instance.detail) = (Some(phase), detail);
+        }
+    }
+
+    /// Processes the result of an operation. The engine's state must have been observed afterwards.
+    pub fn handle_finished(
+        &mut self,
+        now: Moment,
+        operation: OperationId,
+        result: Result<(), Failure>,
+    ) {
+        let Some(busy) = self.busy.remove(&operation) else { return };
+        let (replica, generation) = match busy.target {
+            Target::Replica(replica, generation) => (replica, generation),
+            Target::Limits(container) => {
+                self.handle_resized(&container, result);
+                return;
+            }
+            Target::Files(container) => {
+                self.handle_reloaded(&container, result);
+                return;
+            }
+            Target::Volume(name) => {
+                self.volume_removals.failed.extend(result.is_err().then_some(name));
+                return;
+            }
+            // Not retried: the program may have received the signal.
+            Target::Signal(_) => return,
+            target @ (Target::Container(_) | Target::Object(_) | Target::Name(_)) => {
+                if result.is_err() {
+                    let failures = self.refused.get(&target).map_or(0, |(failures, _)| *failures);
+                    let next_try = now + backoff(failures + 1, &mut self.rng);
+                    self.refused.insert(target, (failures + 1, next_try));
+                } else {
+                    self.refused.remove(&target);
+                }
+                return;
+            }
+        };
+        let instance = self.instances.entry((replica, generation)).or_default();
+        instance.progress = None;
+        match result {
+            Ok(()) => {
+                instance.reason = None;
+                instance.held = instance.held.filter(|_| !busy.releases);
+            }
+            Err(failure) => {
+                instance.reason = Some(failure.reason);
+                instance.failures += u32::from(!failure.waits);
+                instance.next_try = now
+                    + if failure.waits {
+                        START_RETRY_INTERVAL
+                    } else {
+                        backoff(instance.failures, &mut self.rng)
+                    };
+                // Stopping it is intentional, so its exit does not count as another failure.
+                instance.end_counted |= busy.greets || busy.restarts;
+                // It never started, which does not use up an attempt of its restart policy.
+                instance.restarts = instance.restarts.saturating_sub(u32::from(busy.restarts));
+                if busy.greets {
+                    instance.record_exit(now, instance.reason.clone().unwrap_or_default());
+                }
+                instance.greeting_failed = busy.greets;
+            }
+        }
+        instance.greeted |= busy.greets && !instance.greeting_failed;
+    }
+
+    /// Returns the operations to run now.
+    pub fn reconcile(
+        &mut self,
+        now: Moment,
+        desired: &[Desired<'_>],
+        known: &BTreeMap<AppName, KnownApp>,
+        prepare: &mut Prepare<'_>,
+    ) -> Vec<(OperationId, Operation)> {
+        self.deadline = None;
+        self.now = now;
+        let mut operations = Vec::new();
+        let wanted: DesiredSet<'_> =
+            desired.iter().map(|d| (key(d.assignment), d.assignment)).collect();
+        self.instances.retain(|place, _| wanted.contains_key(place));
+        self.recalled.retain(|place, _| wanted.contains_key(place));
+        // A plan that removes an app prevents its old generations from returning.
+        let runs = |app: &AppName| known.get(app).is_none_or(|known| known.intent == Intent::Run);
+        self.newest.retain(|replica, _| runs(&replica.app));
+        self.adopt_existing(desired);
+        self.remove_orphans(now, &wanted, known, &mut operations);
+        // Keep objects that will be removed together with their app once other containers are gone.
+        let decided = desired.iter().filter(|item| !item.undecided);
+        for item in decided.filter(|item| runs(&item.assignment.replica.app)) {
+            self.advance(now, item, &wanted, prepare, &mut operations);
+        }
+        self.sync_checks(now, desired);
+        self.remove_anonymous_volumes(now, desired, known, &mut operations);
+        self.remove_app_volumes(known, &mut operations);
+        self.remove_networks(now, known, &mut operations);
+        operations
+    }
+
+    /// Returns the next operation that brings a replica closer to its desired state.
+    fn advance(
+        &mut self,
+        now: Moment,
+        desired: &Desired<'_>,
+        wanted: &DesiredSet<'_>,
+        prepare: &mut Prepare<'_>,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        let place = key(desired.assignment);
+        if self.is_busy(&Target::Replica(place.0.clone(), place.1)) {
+            self.escalate_to_kill(desired, out);
+            return;
+        }
+        let container = self.container(desired.assignment).cloned();
+        if let Some(container) = &container {
+            self.rename(now, desired, container, wanted, out);
+        }
+        if self.hold(now, desired, container.as_ref(), out) {
+            return;
+        }
+        let has_network = self.network_exists(desired);
+        let is_cut_off = container.as_ref().is_some_and(|own| self.has_lost_network(desired, own));
+        let is_recreated = self.must_recreate(desired);
+        let instance = self.instances.entry(place.clone()).or_default();
+        instance.ran |= container.is_some();
+        let Some(container) = container else {
+            // The container was removed on request, not because it had exited.
+            instance.ran &= instance.held.is_none() && !is_recreated;
+            let over = desired.assignment.is_over();
+            if over || !may_rerun(desired.deployment.restart, instance) {
+                return;
+            }
+            if has_network {
+                self.run(now, desired, wanted, prepare, out);
+            }
+            return;
+        };
+        if self.reload(now, desired, &container, out) {
+            return;
+        }
+        self.resize(now, desired, &container, out);
+        if self.release(now, desired, &container, out)
+            || self.execute_request(now, desired, &container, out)
+            || self.was_stopped_manually(desired, &container)
+        {
+            return;
+        }
+        if has_network && self.has_stale_network(desired, &container) {
+            self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
+            return;
+        }
+        let instance = self.instances.entry(place.clone()).or_default();
+        match &container.state {
+            ContainerState::Running if is_cut_off => {
+                let operation = restart(&container);
+                self.begin(Target::Replica(place.0, place.1), true, operation, out);
+            }
+            ContainerState::Running if needs_post_start(desired, instance) => {
+                self.run_post_start(now, desired, &container, out);
+            }
+            ContainerState::Running => {
+                let since = *instance.running_since.get_or_insert(now);
+                // A replica that is unhealthy or was never healthy does not count as stable, however long it runs.
+                let is_well = matches!(container.health, Health::None | Health::Healthy)
+                    && matches!(self.health.live(&container.id), None | Some(Verdict::Passing));
+                if now.since(since) < STABLE_PERIOD {
+                    self.wake_at(since + STABLE_PERIOD);
+                } else {
+                    // An earlier operation would have stopped it by now.
+                    self.stopped_by_us.remove(&container.id);
+                    if is_well {
+                        instance.record_stable();
+                    }
+                }
+                self.restart_unhealthy(now, desired, &container, out);
+            }
+            ContainerState::Exited { code, .. } => {
+                let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { *code };
+                let restarts = instance.restarts;
+                instance.last_exit = Some(code);
+                if !instance.end_counted {
+                    instance.end_counted = true;
+                    instance.running_since = None;
+                    instance.failures += 1;
+                    instance.next_try = now + backoff(instance.failures, &mut self.rng);
+                    let limit = desired.deployment.container.resources.memory_limit;
+                    let why = exit_reasons::exit_reason(&container.state, limit);
+                    let why = instance.reason.clone().or(why).unwrap_or_default();
+                    instance.record_exit(now, why);
+                }
+                if !desired.assignment.is_over()
+                    && has_network
+                    && should_restart(desired.deployment.restart, code, restarts)
+                {
+                    self.start(now, desired, &container, 1, out);
+                }
+            }
+            ContainerState::Created if has_network => {
+                self.start(now, desired, &container, 0, out);
+            }
+            ContainerState::Dead => {
+                let next_try = instance.next_try;
+                if next_try > now {
+                    self.wake_at(next_try);
+                    return;
+                }
+                self.begin(Target::Replica(place.0, place.1), false, remove(&container), out);
+            }
+            ContainerState::Created
+            | ContainerState::Paused
+            | ContainerState::Changing
+            | ContainerState::Lost => {}
+        }
+    }
+
+    fn run(
+        &mut self,
+        now: Moment,
+        desired: &Desired<'_>,
+        wanted: &DesiredSet<'_>,
+        prepare: &mut Prepare<'_>,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        let place = key(desired.assignment);
+        // First remove an obsolete generation, as there may only be one writer at a time. A later generation is kept,
+        // so that it is never followed by an older one. If it no longer exists, the coordinator learns about it and
+        // assigns a higher one.
+        let mut containers = self.seen.containers.iter().chain(&self.seen.steps);
+        // One that is still being created has no container yet.
+        let is_coming = desired.deployment.mounts().next().is_some()
+            && self.starting(&place.0).any(|old| !wanted.contains_key(&(place.0.clone(), old)));
+        let predecessor =
+            is_coming || containers.any(|c| c.replica == place.0 && !is_desired(wanted, c));
+        if predecessor || self.newer_than(&place).is_some() || self.lacks_devices(desired) {
+            return;
+        }
+        let step = match self.next_step(now, desired, out) {
+            InitAction::Wait => return,
+            InitAction::Step(number, step) => Some((number, step)),
+            InitAction::Container => None,
+        };
+        let next_try = self.instances.get(&place).map(|instance| instance.next_try);
+        if let Some(next_try) = next_try.filter(|next_try| *next_try > now) {
+            self.wake_at(next_try);
+            return;
+        }
+        if self.starts_in_flight() >= STARTS_MAX {
+            return;
+        }
+        let free_name = self.free_name(desired).filter(|_| step.is_none());
+        let leader = desired.deployment.joins.as_ref();
+        let leader = leader.and_then(|leader| self.joined(desired, leader));
+        let joins = leader.map(|leader| leader.id.clone());
+        match prepare(desired, step) {
+            Ok(run) => {
+                let run = RunReplica { usual_name: free_name, joins, ..run };
+                let instance = self.instances.entry(place.clone()).or_default();
+                // Earlier requests do not apply to a new container.
+                instance.held = None;
+                instance.request = desired.request.map_or(0, |due| due.request.number);
+                let target = Target::Replica(place.0, place.1);
+                self.begin(target, true, Operation::Run(Box::new(run)), out);
+            }
+            Err(failure) => {
+                let instance = self.instances.entry(place).or_default();
+                instance.failures += 1;
+                instance.reason = Some(failure.reason);
+                instance.next_try = now + backoff(instance.failures, &mut self.rng);
+                let next_try = instance.next_try;
+                self.wake_at(next_try);
+            }
+        }
+    }
+
+    /// Returns true if another container still has a device assigned to this one. It is stopping, and this host reacts
+    /// once it has exited.
+    fn lacks_devices(&self, desired: &Desired<'_>) -> bool {
+        let wanted = desired.devices.iter().copied().flatten().flatten();
+        let wanted: BTreeSet<&String> = wanted.collect();
+        self.seen.containers.iter().any(|container| {
+            let ended = matches!(container.state, ContainerState::Exited { .. });
+            !ended && container.devices.iter().any(|id| wanted.contains(id))
+        })
+    }
+
+    /// Returns a higher generation that ran here before.
+    fn newer_than(&self, place: &(ReplicaId, Generation)) -> Option<Generation> {
+        self.newest.get(&place.0).copied().filter(|newest| *newest > place.1)
+    }
+
+    /// Starts an existing container. `restarts` is 1 if it ran before. Returns false if it has to wait.
+    fn start(
+        &mut self,
+        now: Moment,
+        desired: &Desired<'_>,
+        container: &Container,
+        restarts: u32,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) -> bool {
+        let place = key(desired.assignment);
+        let instance = self.instances.entry(place.clone()).or_default();
+        if instance.next_try > now {
+            let next_try = instance.next_try;
+            self.wake_at(next_try);
+            return false;
+        }
+        if self.starts_in_flight() >= STARTS_MAX {
+            return false;
+        }
+        let instance = self.instances.entry(place.clone()).or_default();
+        instance.restarts += restarts;
+        let secrets = desired.deployment.container.files.iter().filter(|file| file.secret);
+        let (container, secrets) = (container.id.clone(), secrets.cloned().collect());
+        let target = Target::Replica(place.0, place.1);
+        self.begin(target, true, Operation::Start { container, secrets }, out);
+        true
+    }
+
+    fn restart_unhealthy(
+        &mut self,
+        now: Moment,
+        desired: &Desired<'_>,
+        container: &Container,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        let is_alive = self.health.live(&container.id) != Some(Verdict::Failing);
+        if container.health != Health::Unhealthy && is_alive
+            || desired.deployment.restart == RestartPolicy::Never
+        {
+            return;
+        }
+        let place = key(desired.assignment);
+        let instance = self.instances.entry(place.clone()).or_default();
+        if instance.next_try > now {
+            let next_try = instance.next_try;
+            self.wake_at(next_try);
+            return;
+        }
+        instance.restarts += 1;
+        instance.failures += 1;
+        instance.running_since = None;
+        instance.next_try = now + backoff(instance.failures, &mut self.rng);
+        let operation = restart(container);
+        self.begin(Target::Replica(place.0, place.1), true, operation, out);
+    }
+
+    /// Removes containers of known apps that no plan assigns to this host.
+    fn remove_orphans(
+        &mut self,
+        now: Moment,
+        wanted: &DesiredSet<'_>,
+        known: &BTreeMap<AppName, KnownApp>,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        self.ahead.clear();
+        for container in self.seen.containers.clone() {
+            let place = (container.replica.clone(), container.generation);
+            if is_desired(wanted, &container) {
+                self.leaving.remove(&container.id);
+                continue;
+            }
+            // Keep containers of an unknown app, whose state may not have arrived yet, and those with a higher
+            // generation than the plan's, which belong to a plan that has not arrived.
+            let Some(app) = known.get(&container.replica.app) else { continue };
+            let planned = app.generations.get(&container.replica);
+            if planned.is_some_and(|planned| *planned < container.generation) {
+                self.ahead.insert(container.id.clone());
+                continue;
+            }
+            let target = Target::Container(container.id.clone());
+            let own = Target::Replica(place.0.clone(), place.1);
+            if self.is_busy(&target) || self.is_busy(&own) || self.in_removal_backoff(now, &target)
+            {
+                continue;
+            }
+            if !self.may_stop(now, &container, app) {
+                continue;
+            }
+            if self.busy.len() >= OTHER_OPERATIONS_MAX {
+                continue;
+            }
+            self.begin(target, false, remove(&container), out);
+        }
+        self.remove_steps(now, wanted, known, out);
+    }
+
+    /// Returns true if a container can be stopped because no host sends traffic to it any more.
+    fn may_stop(&mut self, now: Moment, container: &Container, app: &KnownApp) -> bool {
+        let serves = container.state == ContainerState::Running && app.intent == Intent::Run;
+        let leaving = self.leaving.entry(container.id.clone()).or_insert_with(|| PendingStop {
+            since: now,
+            app: container.replica.app.clone(),
+            plan: app.plan,
+            gone: None,
+        });
+        let limit = leaving.since + ENDPOINT_REMOVAL_TIMEOUT;
+        if leaving.gone.is_none() && (!serves || app.applied >= leaving.plan || now >= limit) {
+            leaving.gone = Some(now);
+        }
+        let spec = (container.replica.service.clone(), container.spec_hash.clone());
+        let grace = app.drains.get(&spec).copied().unwrap_or_default().max(GRACE_PERIOD);
+        let until = leaving.gone.map(|gone| gone + grace);
+        if !serves || until.is_some_and(|until| until <= now) {
+            return true;
+        }
+        // Repeat the request to hosts that have not responded.
+        self.wake_at(until.unwrap_or(limit.min(now + ACK_RETRY_INTERVAL)));
+        false
+    }
+
+    /// Sets up the health checks of running containers.
+    fn sync_checks(&mut self, now: Moment, desired: &[Desired<'_>]) {
+        let mut all = Vec::new();
+        let is_asked =
+            |item: &&Desired<'_>| !item.deployment.checks.is_empty() || !item.ports.is_empty();
+        let none = BTreeSet::new();
+        for item in desired.iter().filter(is_asked) {
+            let place = key(item.assignment);
+            let Some(container) = self.container(item.assignment) else { continue };
+            let ports = if container.health == Health::None { &item.ports } else { &none };
+            let instance = self.instances.get(&place).cloned().unwrap_or_default();
+            let runs =
+                container.state == ContainerState::Running && !needs_post_start(item, &instance);
+            if runs && !self.is_busy(&Target::Replica(place.0, place.1)) {
+                all.push(ProbeTarget {
+                    container: container.id.clone(),
+                    start: instance.restarts,
+                    checks: &item.deployment.checks,
+                    ports,
+                    address: self.probe_address(item, container, desired),
+                    was_ready: instance.was_ready,
+                });
+            }
+        }
+        self.health.follow(now, &all);
+    }
+
+    fn has_containers(&self, app: &AppName) -> bool {
+        self.seen.containers.iter().chain(&self.seen.steps).any(|one| one.replica.app == *app)
+    }
+
+    /// Starts to remove an object, unless this is already in progress or has just failed.
+    fn remove_object(
+        &mut self,
+        now: Moment,
+        target: String,
+        operation: Operation,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        let target = Target::Object(target);
+        if !self.is_busy(&target) && !self.in_removal_backoff(now, &target) {
+            self.begin(target, false, operation, out);
+        }
+    }
+
+    /// Returns true if the engine recently failed to remove it; the removal is retried later.
+    fn in_removal_backoff(&mut self, now: Moment, target: &Target) -> bool {
+        let next_try = self.refused.get(target).map(|(_, next_try)| *next_try);
+        let Some(next_try) = next_try.filter(|next_try| *next_try > now) else { return false };
+        self.wake_at(next_try);
+        true
+    }
+
+    fn container(&self, assignment: &Assignment) -> Option<&Container> {
+        self.seen.containers.iter().find(|container| {
+            container.replica == assignment.replica
+                && container.generation == assignment.generation
+                && matches_spec(assignment, container)
+        })
+    }
+
+    fn is_busy(&self, target: &Target) -> bool {
+        self.busy.values().any(|busy| busy.target == *target)
+    }
+
+    fn starts_in_flight(&self) -> usize {
+        self.busy.values().filter(|busy| busy.starts).count()
+    }
+
+    fn begin(
+        &mut self,
+        target: Target,
+        starts: bool,
+        operation: Operation,
+        out: &mut Vec<(OperationId, Operation)>,
+    ) {
+        self.next_operation += 1;
+        let id = OperationId(self.next_operation);
+        // Pausing does not reset the state of a container.
+        let is_pause = matches!(operation, Operation::Pause { .. });
+        if let Target::Replica(replica, generation) = &target
+            && !is_pause
+        {
+            Generation::raise(&mut self.newest, replica.clone(), *generation);
+            // The status from before the restart no longer applies.
+            self.recalled.remove(&(replica.clone(), *generation));
+            let instance = self.instances.entry((replica.clone(), *generation)).or_default();
+            let stops = matches!(operation, Operation::Stop { .. } | Operation::Signal { .. });
+            instance.progress = Some(if stops { Phase::Stopping } else { Phase::Starting });
+            instance.end_counted = false;
+            instance.greeted = false;
+            instance.greeting_failed = false;
+            instance.was_ready = false;
+            if starts {
+                instance.step_counted = None;
+            }
+        }
+        self.record_agent_stop(&target, &operation);
+        let greets = matches!(operation, Operation::Greet { .. });
+        let ended = |id: &String| {
+            let mut all = self.seen.containers.iter();
+            all.any(|one| one.id == *id && matches!(one.state, ContainerState::Exited { .. }))
+        };
+        let restarts = matches!(&operation, Operation::Start { container, .. } if ended(container));
+        self.busy
+            .insert(id, PendingOperation { target, starts, greets, restarts, releases: false });
+        out.push((id, operation));
+    }
+
+    fn wake_at(&mut self, at: Moment) {
+        self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
+    }
+}
+
+fn restart(container: &Container) -> Operation {
+    Operation::Restart {
+        container: container.id.clone(),
+        farewell: container.farewell.clone(),
+        timeout: None,
+    }
+}
+
+/// Runs `pre_stop` hooks only in running containers.
+fn remove(container: &Container) -> Operation {
+    let runs = container.state == ContainerState::Running;
+    let farewell = container.farewell.clone().filter(|_| runs);
+    Operation::Remove { container: container.id.clone(), farewell }
+}
+
+fn is_desired(wanted: &DesiredSet<'_>, container: &Container) -> bool {
+    let place = (container.replica.clone(), container.generation);
+    wanted.get(&place).is_some_and(|assignment| matches_spec(assignment, container))
+}
+
+/// Returns true if a container has the spec of an assignment, except for its files.
+fn matches_spec(assignment: &Assignment, container: &Container) -> bool {
+    let made_from = assignment.reload.as_ref().map(|reload| &reload.made_from);
+    container.files_of() == assignment.spec_hash || made_from == Some(&container.spec_hash)
+}
+
+fn key(assignment: &Assignment) -> (ReplicaId, Generation) {
+    (assignment.replica.clone(), assignment.generation)
+}
+
+/// A one-shot replica whose container was removed manually after it ran is not run again.
+fn may_rerun(policy: RestartPolicy, instance: &Instance) -> bool {
+    policy != RestartPolicy::Never || !instance.ran
+}
+
+fn should_restart(policy: RestartPolicy, code: i64, restarts: u32) -> bool {
+    match policy {
+        RestartPolicy::Always => true,
+        RestartPolicy::OnFailure { max_attempts } => {
+            code != 0 && max_attempts.is_none_or(|most| restarts < most)
+        }
+        RestartPolicy::Never => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;

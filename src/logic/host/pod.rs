@@ -1,0 +1,80 @@
+//! Containers that share the network of another one: they start after it, and restart whenever it was restarted,
+//! because a container gets a new network with each start.
+
+use std::net::Ipv4Addr;
+
+use super::{Desired, HostMachine};
+use muster_model::{Container, ContainerState, ReplicaId, RestartPolicy, ServiceName};
+
+impl HostMachine {
+    /// Returns true if the network that a container needs exists.
+    pub(super) fn network_exists(&self, desired: &Desired<'_>) -> bool {
+        self.awaited_leader(desired).is_none()
+    }
+
+    /// Returns the service that has to be running first.
+    pub(super) fn awaited_leader<'d>(&self, desired: &'d Desired<'_>) -> Option<&'d ServiceName> {
+        let leader = desired.deployment.joins.as_ref()?;
+        let runs = self.joined(desired, leader).is_some_and(|joined| {
+            matches!(joined.state, ContainerState::Running | ContainerState::Paused)
+        });
+        (!runs).then_some(leader)
+    }
+
+    /// Returns true if a running container's shared network no longer exists. One that runs to completion is not
+    /// restarted because of this.
+    pub(super) fn has_lost_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
+        let joins = desired.deployment.joins.as_ref();
+        let joined = joins.and_then(|leader| self.joined(desired, leader));
+        desired.deployment.restart != RestartPolicy::Never
+            && joined.is_some_and(|joined| {
+                joined.state == ContainerState::Running && joined.started > own.started
+            })
+    }
+
+    /// Returns the container that owns the network of a container: itself, or its leader.
+    pub(super) fn network_owner<'s>(
+        &'s self,
+        desired: &Desired<'_>,
+        own: &'s Container,
+    ) -> &'s Container {
+        let leader = desired.deployment.joins.as_ref();
+        leader.and_then(|leader| self.joined(desired, leader)).unwrap_or(own)
+    }
+
+    /// Returns the address at which a container is probed. That is the host's loopback only with the host's network.
+    pub(super) fn probe_address(
+        &self,
+        desired: &Desired<'_>,
+        own: &Container,
+        all: &[Desired<'_>],
+    ) -> Option<Ipv4Addr> {
+        let address = self.network_owner(desired, own).addresses.values().next().copied();
+        address.or_else(|| {
+            let own = &desired.assignment.replica;
+            let service = desired.deployment.joins.as_ref().unwrap_or(&own.service);
+            let leader = ReplicaId { service: service.clone(), ..own.clone() };
+            let leader = all.iter().find(|one| one.assignment.replica == leader)?;
+            let mode = leader.deployment.container.network_mode.as_deref();
+            (mode == Some("host")).then_some(Ipv4Addr::LOCALHOST)
+        })
+    }
+
+    /// Returns true if a container refers to the network of a container that was replaced. It cannot start again, and has
+    /// to be replaced too, unless it runs to completion.
+    pub(super) fn has_stale_network(&self, desired: &Desired<'_>, own: &Container) -> bool {
+        let leader = desired.deployment.joins.as_ref();
+        let leader = leader.and_then(|leader| self.joined(desired, leader));
+        let is_former =
+            |(joins, leader): (&String, &Container)| *joins != leader.id && *joins != leader.name;
+        desired.deployment.restart != RestartPolicy::Never
+            && own.joins.as_ref().zip(leader).is_some_and(is_former)
+    }
+
+    pub(super) fn joined(&self, desired: &Desired<'_>, leader: &ServiceName) -> Option<&Container> {
+        let own = desired.assignment;
+        let replica = ReplicaId { service: leader.clone(), ..own.replica.clone() };
+        let is_it = |c: &&Container| c.replica == replica && c.generation == own.generation;
+        self.seen.containers.iter().find(is_it)
+    }
+}

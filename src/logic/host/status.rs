@@ -1,0 +1,420 @@
+//! The status of replicas that a host reports to others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use muster_model::{
+    AppName, Container, ContainerState, Generation, Health, Held, NetworkName, Past, Phase,
+    ReplicaId, ReplicaStatus, WallSeconds,
+};
+
+use super::super::health::Verdict;
+use super::exit_reasons;
+use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
+use super::{Desired, HostMachine, Instance, Target, key, may_rerun, should_restart};
+
+impl HostMachine {
+    /// Returns the status of an app's replicas on this host.
+    pub fn statuses(
+        &mut self,
+        wall: WallSeconds,
+        desired: &[Desired<'_>],
+    ) -> BTreeMap<AppName, Vec<ReplicaStatus>> {
+        self.adopt_existing(desired);
+        // Removed replicas are irrelevant for decisions.
+        let is_told =
+            |item: &&Desired<'_>| !item.undecided || self.container(item.assignment).is_some();
+        let desired: Vec<&Desired<'_>> = desired.iter().filter(is_told).collect();
+        let mut all: BTreeMap<AppName, Vec<ReplicaStatus>> = BTreeMap::new();
+        let mut present = BTreeSet::new();
+        for item in &desired {
+            let place = key(item.assignment);
+            present.insert(place.clone());
+            let status = self.status(item, &place, wall);
+            all.entry(place.0.app.clone()).or_default().push(status);
+        }
+        for container in &self.seen.containers {
+            let place = (container.replica.clone(), container.generation);
+            let (phase, reason) = if self.leaving.contains_key(&container.id) {
+                if container.state == ContainerState::Lost {
+                    // It cannot be removed while the engine is down, and its successor need not wait for that.
+                    continue;
+                }
+                (Phase::Stopping, None)
+            } else if self.ahead.contains(&container.id) {
+                (Phase::Running, Some("created for a newer plan than the current one".to_owned()))
+            } else if self.recalled.contains_key(&place) {
+                // The status from before this agent started still applies until the first observation.
+                (Phase::Stopping, None)
+            } else {
+                continue;
+            };
+            if present.insert(place.clone()) {
+                let since = phase_since(&mut self.phases, &place, phase, wall);
+                let status = unplanned_status(container, phase, reason, since);
+                // It may still finish pending work, and uses DNS with its addresses.
+                let of_app = desired.iter().find(|d| d.assignment.replica.app == place.0.app);
+                let known = of_app.map(|of_app| addresses(container, &of_app.networks));
+                let (addresses, ipv6) = (known.unwrap_or_default(), container.ipv6.clone());
+                let status = ReplicaStatus { addresses, ipv6, ..status };
+                all.entry(place.0.app.clone()).or_default().push(status);
+            }
+        }
+        // The coordinator may not know that a later generation ran here. It learns this from the status, and assigns a
+        // higher one.
+        for item in &desired {
+            let place = key(item.assignment);
+            let Some(newer) = self.blocked_by(item) else { continue };
+            let told = all.entry(place.0.app.clone()).or_default();
+            let Some(refused) = told.iter_mut().find(|told| key_of(told) == place) else {
+                continue;
+            };
+            let reason = format!("generation {newer} ran here before: waiting for a newer plan");
+            refused.reason = Some(reason);
+            if present.insert((place.0, newer)) {
+                let refused = refused.clone();
+                told.push(ReplicaStatus { generation: newer, phase: Phase::Stopping, ..refused });
+            }
+        }
+        self.phases.retain(|place, _| present.contains(place));
+        all
+    }
+
+    /// Returns the generations of a replica for which an operation is about to start a container.
+    pub fn starting(&self, replica: &ReplicaId) -> impl Iterator<Item = Generation> {
+        self.all_starting().filter(move |(own, _)| *own == replica).map(|(_, one)| one)
+    }
+
+    /// Returns all replicas that are being started, with their generations.
+    pub(crate) fn all_starting(&self) -> impl Iterator<Item = (&ReplicaId, Generation)> {
+        self.busy.values().filter_map(|busy| match &busy.target {
+            Target::Replica(replica, generation) if busy.starts => Some((replica, *generation)),
+            _ => None,
+        })
+    }
+
+    /// Returns a later generation that prevents an assigned one from running.
+    fn blocked_by(&self, desired: &Desired<'_>) -> Option<Generation> {
+        let waits = !desired.assignment.is_over() && self.container(desired.assignment).is_none();
+        self.newer_than(&key(desired.assignment)).filter(|_| waits)
+    }
+
+    fn status(
+        &mut self,
+        desired: &Desired<'_>,
+        place: &(ReplicaId, Generation),
+        wall: WallSeconds,
+    ) -> ReplicaStatus {
+        let container = self.container(desired.assignment).cloned();
+        let instance = self.instances.get(place).cloned().unwrap_or_default();
+        let step = self.init_state(desired).filter(|_| container.is_none());
+        let by_hand = container.as_ref().is_some_and(|own| is_stopped_manually(own, &instance));
+        let held = self.current_hold(desired, container.as_ref());
+        let held = held.or(by_hand.then_some(Held::Stopped));
+        let phase = match held {
+            Some(held) if held.is_stopped() => Phase::Pending,
+            Some(_) | None => phase(desired, container.as_ref(), &instance, step.as_ref()),
+        };
+        let runs = container.as_ref().is_some_and(|c| c.state == ContainerState::Running);
+        let runs = runs && phase == Phase::Running;
+        let health = match &container {
+            Some(container) if runs => self.health_of(desired, container, &instance),
+            Some(container) => container.health,
+            None => Health::None,
+        };
+        let ready = runs
+            && instance.draining_since.is_none()
+            && matches!(health, Health::None | Health::Healthy);
+        let answers = container.as_ref().filter(|_| runs && !ready);
+        let answers = answers.and_then(|container| self.health.reason(&container.id));
+        let addresses = container.as_ref().map(|container| addresses(container, &desired.networks));
+        let waits = match phase {
+            Phase::Backoff => true,
+            Phase::Failed => will_retry(desired, container.as_ref(), &instance, step.as_ref()),
+            Phase::Pending
+            | Phase::Pulling
+            | Phase::Starting
+            | Phase::Running
+            | Phase::Stopping
+            | Phase::Completed => false,
+        };
+        let limit = desired.deployment.container.resources.memory_limit;
+        let former = container.as_ref().and_then(|own| self.stale_files(desired, own));
+        let not_reloaded = former.as_ref().and_then(|former| former.reason.clone());
+        let again = self.instances.get_mut(place).filter(|_| waits);
+        let again = again.and_then(|instance| instance.retry_time(self.now, wall));
+        ReplicaStatus {
+            replica: place.0.clone(),
+            generation: place.1,
+            spec_hash: match &former {
+                Some(former) => former.spec_hash.clone(),
+                None => desired.assignment.spec_hash.clone(),
+            },
+            phase,
+            health,
+            ready,
+            addresses: addresses.unwrap_or_default(),
+            ipv6: container.as_ref().map(|container| container.ipv6.clone()).unwrap_or_default(),
+            restarts: instance.restarts,
+            failures: former.map_or(0, |former| former.failures).max(instance.failures),
+            reason: match &step {
+                _ if desired.kept_out.is_some() => desired.kept_out.map(str::to_owned),
+                _ if held.is_some() => None,
+                Some(InitState::Runs(message)) => Some(message.clone()),
+                Some(InitState::Failed { .. }) | None => not_reloaded
+                    .or(answers)
+                    .or_else(|| reason(phase, container.as_ref(), &instance, limit))
+                    .or_else(|| {
+                        let leader = self.awaited_leader(desired);
+                        let leader = leader.filter(|_| !runs && !is_terminal(phase))?;
+                        Some(format!("waiting for `{leader}`, whose network it shares"))
+                    }),
+            },
+            container: match &step {
+                Some(InitState::Failed { container, .. }) => Some(container.clone()),
+                Some(InitState::Runs(_)) | None => container.as_ref().map(|c| c.name.clone()),
+            },
+            since: {
+                let since = phase_since(&mut self.phases, place, phase, wall);
+                let started = container.as_ref().and_then(started).filter(|_| runs);
+                // It may have been started before this agent.
+                started.map_or(since, |started| started.min(since))
+            },
+            again,
+            not_resized: container.as_ref().and_then(|container| self.resize_error(container)),
+            exit_code: match &step {
+                Some(InitState::Failed { exit_code, .. }) => *exit_code,
+                Some(InitState::Runs(_)) | None => {
+                    container.as_ref().and_then(|c| c.state.exit_code())
+                }
+            },
+            began: container.as_ref().and_then(last_start_time),
+            held,
+            request: instance.request,
+            own_data: container.is_some() && self.has_anonymous_volumes(&place.0),
+            past: {
+                let past = container.as_ref().map(|own| container_history(own, &instance, by_hand));
+                let has_check = desired.deployment.checks.ready.is_some()
+                    || container.as_ref().is_none_or(|own| own.health != Health::None);
+                let awaits_ports = health == Health::Starting && !has_check;
+                Past { awaits_ports, ..past.unwrap_or_default() }
+            },
+        }
+    }
+}
+
+impl HostMachine {
+    /// Combines the container's own health check with those of the agent; the worse result counts. Without a readiness
+    /// check, a replica is ready once it listens.
+    pub(super) fn health_of(
+        &self,
+        desired: &Desired<'_>,
+        container: &Container,
+        instance: &Instance,
+    ) -> Health {
+        if self.health.live(&container.id) == Some(Verdict::Failing) {
+            return Health::Unhealthy;
+        }
+        if desired.deployment.checks.ready.is_none() {
+            let is_awaited = container.health == Health::None && !desired.ports.is_empty();
+            let listens = || self.health.listens(&container.id).unwrap_or(instance.was_ready);
+            return if is_awaited && !listens() { Health::Starting } else { container.health };
+        }
+        // Until the first probe, the status from before the restart applies.
+        let first = if instance.was_ready { Verdict::Passing } else { Verdict::Open };
+        match (self.health.ready(&container.id).unwrap_or(first), container.health) {
+            (Verdict::Failing, _) | (_, Health::Unhealthy) => Health::Unhealthy,
+            (Verdict::Open, _) | (_, Health::Starting) => Health::Starting,
+            (Verdict::Passing, Health::None | Health::Healthy) => Health::Healthy,
+        }
+    }
+}
+
+/// Returns true if a failed replica is retried automatically: not if it has exited permanently.
+fn will_retry(
+    desired: &Desired<'_>,
+    container: Option<&Container>,
+    instance: &Instance,
+    step: Option<&InitState>,
+) -> bool {
+    let has_ended = container.is_some_and(|own| matches!(own.state, ContainerState::Exited { .. }))
+        || matches!(step, Some(InitState::Failed { .. }));
+    let may_run = may_rerun(desired.deployment.restart, instance);
+    !has_ended && !desired.assignment.is_over() && may_run
+}
+
+/// Returns true if the replica will not run again.
+fn is_terminal(phase: Phase) -> bool {
+    match phase {
+        Phase::Completed | Phase::Failed | Phase::Stopping => true,
+        Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Running | Phase::Backoff => {
+            false
+        }
+    }
+}
+
+fn key_of(status: &ReplicaStatus) -> (ReplicaId, Generation) {
+    (status.replica.clone(), status.generation)
+}
+
+fn phase_since(
+    phases: &mut BTreeMap<(ReplicaId, Generation), (Phase, WallSeconds)>,
+    place: &(ReplicaId, Generation),
+    phase: Phase,
+    wall: WallSeconds,
+) -> WallSeconds {
+    let entry = phases.entry(place.clone()).or_insert((phase, wall));
+    if entry.0 != phase {
+        *entry = (phase, wall);
+    }
+    entry.1
+}
+
+fn phase(
+    desired: &Desired<'_>,
+    container: Option<&Container>,
+    instance: &Instance,
+    step: Option<&InitState>,
+) -> Phase {
+    if let Some(progress) = instance.progress {
+        return progress;
+    }
+    match step {
+        Some(InitState::Runs(_)) => return Phase::Starting,
+        Some(InitState::Failed { .. }) => return Phase::Failed,
+        None => {}
+    }
+    let Some(container) = container else {
+        if desired.assignment.done {
+            return Phase::Completed;
+        }
+        return if instance.failures > 0 || desired.assignment.failed {
+            Phase::Failed
+        } else {
+            Phase::Pending
+        };
+    };
+    match container.state {
+        ContainerState::Running if needs_post_start(desired, instance) => Phase::Starting,
+        ContainerState::Running | ContainerState::Paused => Phase::Running,
+        ContainerState::Created | ContainerState::Changing => Phase::Starting,
+        ContainerState::Dead => Phase::Failed,
+        ContainerState::Lost => Phase::Backoff,
+        ContainerState::Exited { code, .. } => {
+            let code = if instance.greeting_failed { POST_START_EXIT_CODE } else { code };
+            if desired.assignment.done {
+                Phase::Completed
+            } else if desired.assignment.failed {
+                Phase::Failed
+            } else if should_restart(desired.deployment.restart, code, instance.restarts) {
+                Phase::Backoff
+            } else if code == 0 {
+                Phase::Completed
+            } else {
+                Phase::Failed
+            }
+        }
+    }
+}
+
+fn reason(
+    phase: Phase,
+    container: Option<&Container>,
+    instance: &Instance,
+    limit: Option<u64>,
+) -> Option<String> {
+    let ended = container.and_then(|container| exit_reasons::exit_reason(&container.state, limit));
+    let unhealthy = container.is_some_and(|container| container.health == Health::Unhealthy);
+    let failed = instance.reason.as_ref();
+    // Events after the last exit are more informative.
+    let is_latest = |told: &String| failed.is_none_or(|failed| told.ends_with(failed));
+    let crash_loop = instance.crash_loop().filter(is_latest);
+    match phase {
+        Phase::Running if unhealthy => Some("its health check fails".to_owned()),
+        // It is running now, but users should know about the crash loop.
+        Phase::Running => ended.or(crash_loop),
+        Phase::Completed => None,
+        Phase::Failed | Phase::Backoff => crash_loop.or_else(|| failed.cloned()).or(ended),
+        Phase::Pulling if instance.detail.is_some() => instance.detail.clone(),
+        Phase::Pending | Phase::Pulling | Phase::Starting | Phase::Stopping => {
+            crash_loop.or_else(|| failed.cloned())
+        }
+    }
+}
+
+/// Returns a container's addresses by network. Ignores networks with unknown Docker names.
+fn addresses(
+    container: &Container,
+    networks: &BTreeMap<String, NetworkName>,
+) -> BTreeMap<NetworkName, Ipv4Addr> {
+    let known = container
+        .addresses
+        .iter()
+        .filter_map(|(name, address)| Some((networks.get(name)?.clone(), *address)));
+    known.collect()
+}
+
+/// Returns the start time of an exited process. For a running one, the phase already implies it.
+fn last_start_time(container: &Container) -> Option<WallSeconds> {
+    container.state.exit_code()?;
+    started(container)
+}
+
+fn started(container: &Container) -> Option<WallSeconds> {
+    seconds(container.started)
+}
+
+/// Converts the engine's time. It returns 0 for events that have not happened.
+fn seconds(nanos: i64) -> Option<WallSeconds> {
+    let seconds = u64::try_from(nanos).ok()? / 1_000_000_000;
+    (seconds > 0).then_some(WallSeconds(seconds))
+}
+
+fn is_stopped_manually(container: &Container, instance: &Instance) -> bool {
+    let has_ended = matches!(container.state, ContainerState::Exited { .. });
+    has_ended && instance.stopped_by_hand == Some(container.started)
+}
+
+fn container_history(container: &Container, instance: &Instance, stopped_by_hand: bool) -> Past {
+    let has_ended = container.state.exit_code().is_some();
+    Past {
+        id: Some(container.id.clone()),
+        created: seconds(container.created),
+        ended: seconds(container.ended).filter(|_| has_ended),
+        last_exit: instance.last_exit.filter(|_| !has_ended),
+        stopped_by_hand,
+        awaits_ports: false,
+        exposes: container.exposes,
+    }
+}
+
+fn unplanned_status(
+    container: &Container,
+    phase: Phase,
+    reason: Option<String>,
+    since: WallSeconds,
+) -> ReplicaStatus {
+    ReplicaStatus {
+        replica: container.replica.clone(),
+        generation: container.generation,
+        spec_hash: container.spec_hash.clone(),
+        phase,
+        health: container.health,
+        ready: false,
+        addresses: BTreeMap::new(),
+        ipv6: BTreeMap::new(),
+        restarts: 0,
+        failures: 0,
+        reason,
+        container: Some(container.name.clone()),
+        since,
+        again: None,
+        not_resized: None,
+        exit_code: container.state.exit_code(),
+        began: last_start_time(container),
+        held: None,
+        request: 0,
+        own_data: false,
+        past: container_history(container, &Instance::default(), false),
+    }
+}

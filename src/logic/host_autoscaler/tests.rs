@@ -1,0 +1,643 @@
+//! Requests to a provider, and reactions to its responses.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::testing::{Cluster, bind, deployment, host, revision, volume};
+use muster_model::{
+    Constraint, Deployment, HostFacts, HostWanted, PROVIDER_LABEL, PortMode, Protocol,
+    PublishedPort, Replicas,
+};
+
+const PROGRAM: &str = "/etc/muster/provider";
+
+/// A cluster with a provider, and the state that its hosts keep between decisions.
+struct Harness {
+    cluster: Cluster,
+    provider: Provider,
+    fleet: Option<Fleet>,
+    keeper: HostAutoscaler,
+    now: Moment,
+    /// Number of hosts.
+    n: usize,
+}
+
+impl Harness {
+    /// Creates a cluster with this many hosts, all of which have the program.
+    fn new(n: usize) -> Self {
+        let mut cluster = Cluster::new(n);
+        for index in 1..=n {
+            cluster.change(index, |facts| facts.inventory.provider = Some(PROGRAM.to_owned()));
+        }
+        let provider = Provider {
+            number: 1,
+            command: Some(PROGRAM.to_owned()),
+            hosts_max: 5,
+            ..Provider::default()
+        };
+        // Host 1 makes the decisions, because it is called first.
+        let fleet = Some(Fleet { number: 1, by: Some(host(1)), setting: 1, ..Fleet::default() });
+        let (keeper, now) = (HostAutoscaler::default(), Moment(1_000));
+        Self { cluster, provider, fleet, keeper, now, n }
+    }
+
+    /// Like `new`, with a running app of one service.
+    fn with(n: usize, service: Deployment) -> Self {
+        let mut field = Self::new(n);
+        field.up(1, service);
+        field
+    }
+
+    fn up(&mut self, sequence: u64, service: Deployment) {
+        self.cluster.submit(revision(sequence, &[("web", service)]));
+        self.cluster.settle();
+    }
+
+    /// Makes a decision, and applies the resulting state.
+    fn tick(&mut self) -> Vec<FleetAction> {
+        let (now, fleet) = ((self.now, WallSeconds(7)), self.fleet.clone());
+        let (keeper, provider) = (&mut self.keeper, &self.provider);
+        let outcome = self.cluster.look(|view| keeper.look(view, provider, fleet.as_ref(), now));
+        if let Some(fleet) = outcome.fleet {
+            self.fleet = Some(fleet);
+        }
+        for one in &outcome.follow {
+            match one {
+                FleetAction::Want(of, availability) => {
+                    let index = of.as_str()[1..].parse().unwrap();
+                    let number = self.now.0;
+                    let wanted = HostWanted { number, availability: *availability, labels: None };
+                    self.cluster.want(1, index, wanted);
+                }
+                FleetAction::Remove(of) => self.cluster.remove(of.as_str()[1..].parse().unwrap()),
+                FleetAction::Ask(_) => {}
+            }
+        }
+        outcome.follow
+    }
+
+    /// Makes a decision every second for this duration, without responses of the provider. Returns the results.
+    fn wait(&mut self, seconds: u64) -> Vec<FleetAction> {
+        let mut all = Vec::new();
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            all.extend(self.tick());
+        }
+        all
+    }
+
+    /// Makes a decision every second until a host is to be drained.
+    fn until_drained(&mut self) -> HostId {
+        for _ in 0..1000 {
+            if let Some(FleetAction::Want(host, Availability::Drain)) =
+                self.wait(1).into_iter().next()
+            {
+                assert_eq!(self.stage(), Some(FleetStage::Drain));
+                return host;
+            }
+        }
+        panic!("nobody is drained: {:?}", self.fleet());
+    }
+
+    /// Returns the replicas that users see as waiting for a new host.
+    fn awaited(&self) -> Vec<String> {
+        let awaited =
+            |view: &ClusterView<'_>| awaited(view, Some(&self.provider), self.fleet.as_ref());
+        self.cluster.look(awaited).into_iter().collect()
+    }
+
+    fn answer(&mut self, ask: &ProviderRequest, reply: Reply) -> Vec<FleetAction> {
+        self.keeper.answered(ask, reply);
+        self.tick()
+    }
+
+    /// Adds a host that joined as this machine.
+    fn join(&mut self, machine: u64, change: impl FnOnce(&mut HostFacts)) -> usize {
+        self.n += 1;
+        let n = self.n;
+        self.cluster.add(n, |facts| {
+            facts.labels.insert(PROVIDER_LABEL.to_owned(), machine.to_string());
+            facts.inventory.provider = Some(PROGRAM.to_owned());
+            change(facts);
+        });
+        n
+    }
+
+    fn fleet(&self) -> &Fleet {
+        self.fleet.as_ref().unwrap()
+    }
+
+    fn problem(&self) -> &str {
+        self.fleet().problem.as_deref().unwrap_or_default()
+    }
+
+    fn stage(&self) -> Option<FleetStage> {
+        self.fleet().step.as_ref().map(|step| step.stage)
+    }
+
+    /// Requests a machine, which the provider accepts.
+    fn provision(&mut self) -> ProviderRequest {
+        let ask = only_request(self.wait(90));
+        assert_eq!(ask.verb, Verb::Add);
+        self.answer(&ask, accepted());
+        assert_eq!(self.stage(), Some(FleetStage::Join));
+        ask
+    }
+
+    /// A third host, added by the provider, runs some replicas of `web`, which is then scaled down to this number.
+    fn grow_then_scale(replicas: u32) -> Self {
+        let mut field = Self::with(2, large_replicas(5));
+        let ask = field.provision();
+        field.join(ask.machine.unwrap(), |_| {});
+        field.wait(5);
+        field.cluster.settle();
+        field.wait(90);
+        assert_eq!(field.fleet().step, None);
+        field.up(2, large_replicas(replicas));
+        field
+    }
+}
+
+fn accepted() -> Reply {
+    Reply::Accepted(BTreeSet::new())
+}
+
+fn refused(reason: &str) -> Reply {
+    Reply::Refused { reason: reason.to_owned(), retry_after: None }
+}
+
+#[track_caller]
+fn requests(follow: Vec<FleetAction>) -> Vec<ProviderRequest> {
+    let asks = follow.into_iter().filter_map(|one| match one {
+        FleetAction::Ask(ask) => Some(*ask),
+        FleetAction::Want(..) | FleetAction::Remove(_) => None,
+    });
+    asks.collect()
+}
+
+#[track_caller]
+fn only_request(follow: Vec<FleetAction>) -> ProviderRequest {
+    let asks = requests(follow);
+    let [ask] = asks.as_slice() else { panic!("one question: {asks:?}") };
+    ask.clone()
+}
+
+/// Returns replicas of which two fit onto a host.
+fn large_replicas(replicas: u32) -> Deployment {
+    let mut deployment = deployment("web", replicas);
+    deployment.container.resources.cpu_reserved_millis = 2000;
+    deployment
+}
+
+#[test]
+fn sustained_lack_of_capacity_requests_one_machine() {
+    let mut field = Harness::with(2, large_replicas(5));
+    assert_eq!(field.awaited(), ["shop/web/5"]);
+    assert_eq!(requests(field.wait(60)), []);
+    let ask = only_request(field.wait(600));
+    assert_eq!((ask.verb, ask.machine), (Verb::Add, Some(1)));
+    let need = ask.need.clone().unwrap();
+    assert_eq!((need.replicas, need.largest.cpu_millis), (1, 2000));
+    assert!(
+        ask.reason
+            .starts_with("`shop/web/5` cannot be scheduled: no suitable host: not enough free CPU"),
+        "{}",
+        ask.reason
+    );
+    // The provider accepted the request, so nothing more is requested until the machine joins.
+    field.answer(&ask, accepted());
+    assert_eq!(requests(field.wait(500)), []);
+    field.join(1, |_| {});
+    field.tick();
+    assert_eq!(field.stage(), None);
+    field.cluster.settle();
+    assert_eq!(requests(field.wait(600)), []);
+    assert!(field.fleet().unused.is_empty(), "it is in use");
+}
+
+#[test]
+fn no_machine_is_requested_if_it_would_not_help() {
+    #[track_caller]
+    fn check(what: &str, change: impl FnOnce(&mut Deployment)) {
+        let mut service = large_replicas(1);
+        change(&mut service);
+        let mut field = Harness::with(2, service);
+        assert!(!field.cluster.current().waiting.is_empty(), "{what}: nothing waits");
+        assert_eq!(field.awaited(), [""; 0], "{what}");
+        assert_eq!(requests(field.wait(3600)), [], "{what}");
+        assert_eq!(field.problem(), "");
+    }
+    let demand = |attribute: &str, value: &str| Constraint {
+        attribute: attribute.to_owned(),
+        equal: true,
+        value: value.to_owned(),
+    };
+    check("no host has the label", |one| {
+        one.placement.constraints.push(demand("node.labels.disk", "ssd"));
+    });
+    check("a host that there is not", |one| {
+        one.placement.constraints.push(demand("node.hostname", "elsewhere"));
+    });
+    check("another platform", |one| one.placement.platform = Some("linux/arm64".to_owned()));
+    check("a generic resource", |one| {
+        one.placement.resources.insert("zigbee".to_owned(), 1);
+    });
+    check("data on one host, which is full", |one| {
+        one.replicas = Replicas::Count(3);
+        one.container.mounts.push(volume("data"));
+    });
+    check("a file of one host, which is full", |one| {
+        one.replicas = Replicas::Count(3);
+        one.container.mounts.push(bind("/srv"));
+    });
+}
+
+#[test]
+fn replica_pinned_to_a_full_host_requests_no_machine() {
+    // All rejections are caused by missing resources, but another host would not help, either.
+    let mut service = large_replicas(3);
+    service.placement.constraints.push(Constraint {
+        attribute: "node.hostname".to_owned(),
+        equal: true,
+        value: "name1".to_owned(),
+    });
+    let mut field = Harness::with(1, service);
+    assert!(!field.cluster.current().waiting.is_empty());
+    assert_eq!(requests(field.wait(600)), []);
+}
+
+#[test]
+fn request_includes_required_labels() {
+    let mut service = large_replicas(5);
+    service.placement.constraints.push(Constraint {
+        attribute: "node.labels.disk".to_owned(),
+        equal: true,
+        value: "ssd".to_owned(),
+    });
+    let mut field = Harness::new(2);
+    for index in 1..=2 {
+        field.cluster.change(index, |facts| {
+            facts.labels.insert("disk".to_owned(), "ssd".to_owned());
+        });
+    }
+    field.up(1, service);
+    let ask = only_request(field.wait(90));
+    assert_eq!(ask.need.unwrap().labels["disk"], "ssd");
+}
+
+#[test]
+fn refusals_double_the_backoff_up_to_30_minutes() {
+    let mut field = Harness::with(2, large_replicas(5));
+    let mut ask = only_request(field.wait(90));
+    let mut pauses = Vec::new();
+    for _ in 0..9 {
+        let began = field.now;
+        field.answer(&ask, refused("no machines left"));
+        assert_eq!(field.problem(), "the provider refused: no machines left");
+        ask = loop {
+            let mut next = requests(field.wait(1));
+            if let Some(next) = next.pop() {
+                break next;
+            }
+            assert!(field.now.since(began) < Duration::from_secs(4000));
+        };
+        pauses.push(field.now.since(began).as_secs());
+        assert_eq!(ask.machine, Some(1), "nothing was made under that number");
+    }
+    assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 1800, 1800, 1800]);
+    assert!(field.fleet().decisions.len() <= FLEET_DECISIONS);
+    // After a change of the settings, it is tried immediately.
+    field.answer(&ask, refused("no machines left"));
+    field.provider.number += 1;
+    assert_eq!(only_request(field.wait(2)).verb, Verb::Add);
+}
+
+#[test]
+fn retry_after_is_capped_at_30_minutes() {
+    let mut field = Harness::with(2, large_replicas(5));
+    let ask = only_request(field.wait(90));
+    let retry_after = Some(Duration::from_secs(u64::MAX / 2));
+    field.answer(&ask, Reply::Refused { reason: "later".to_owned(), retry_after });
+    assert_eq!(requests(field.wait(1799)), []);
+    assert_eq!(only_request(field.wait(2)).verb, Verb::Add);
+}
+
+#[test]
+fn machine_that_never_joins_is_released_and_replaced() {
+    let mut field = Harness::with(2, large_replicas(5));
+    field.provision();
+    let follow = field.wait(600);
+    assert_eq!(requests(follow), []);
+    assert_eq!(field.problem(), "machine 1 did not join within 600 s");
+    let back = only_request(field.wait(31));
+    assert_eq!((back.verb, back.machine, &back.host), (Verb::Remove, Some(1), &None));
+    field.answer(&back, accepted());
+    assert!(field.fleet().open.is_empty());
+    let again = only_request(field.wait(120));
+    assert_eq!((again.verb, again.machine), (Verb::Add, Some(2)));
+}
+
+#[test]
+fn ambiguous_reply_counts_as_a_machine_until_released() {
+    let mut field = Harness::with(2, large_replicas(5));
+    let ask = only_request(field.wait(90));
+    field.answer(&ask, Reply::Unclear("no answer".to_owned()));
+    assert_eq!(field.fleet().open, BTreeSet::from([1]));
+    let back = only_request(field.wait(31));
+    assert_eq!((back.verb, back.machine), (Verb::Remove, Some(1)));
+}
+
+#[test]
+fn dead_host_blocks_releases_and_pending_machines_cap_at_three() {
+    let mut field = Harness::with(4, large_replicas(9));
+    field.provider.hosts_max = 100;
+    field.cluster.kill(4);
+    for machine in 1..=3 {
+        let ask = only_request(field.wait(3600));
+        assert_eq!((ask.verb, ask.machine), (Verb::Add, Some(machine)));
+        field.answer(&ask, Reply::Unclear("no answer".to_owned()));
+    }
+    assert_eq!(requests(field.wait(7200)), []);
+    assert!(field.problem().contains("3 machines have not joined"), "{}", field.problem());
+    field.cluster.revive(4);
+    assert_eq!(only_request(field.wait(10)).verb, Verb::Remove);
+}
+
+#[test]
+fn no_scale_up_when_half_the_hosts_are_dead() {
+    let mut field = Harness::with(2, large_replicas(5));
+    field.cluster.kill(2);
+    assert_eq!(requests(field.wait(3600)), []);
+    let message = "1 of 2 hosts do not respond, possibly because of a network failure";
+    assert!(field.problem().contains(message), "{}", field.problem());
+}
+
+#[test]
+fn host_count_never_exceeds_the_maximum() {
+    let mut field = Harness::with(2, large_replicas(5));
+    field.provider.hosts_max = 2;
+    assert_eq!(requests(field.wait(3600)), []);
+    assert!(
+        field.problem().contains("there are already 2 hosts, and the maximum is 2"),
+        "{}",
+        field.problem()
+    );
+    // There are enough resources now, so the problem is resolved.
+    field.up(2, large_replicas(4));
+    field.tick();
+    assert_eq!(field.problem(), "");
+}
+
+#[test]
+fn host_count_below_the_minimum_scales_up() {
+    let mut field = Harness::new(2);
+    field.provider.hosts_min = 3;
+    let ask = only_request(field.wait(90));
+    assert_eq!(ask.reason, "2 hosts are alive, but at least 3 are required");
+    field.answer(&ask, accepted());
+    field.join(1, |_| {});
+    field.tick();
+    // It is empty but still needed.
+    assert_eq!(field.wait(3600), []);
+}
+
+#[test]
+fn undersized_machine_is_not_requested_twice() {
+    let mut field = Harness::new(2);
+    field.up(1, large_replicas(4));
+    let mut large = deployment("web", 1);
+    large.container.resources.cpu_reserved_millis = 8000;
+    field.up(2, large);
+    field.provision();
+    let small = field.join(1, |_| {});
+    field.tick();
+    let message = "does not have enough resources for shop/web: not adding another machine";
+    assert!(field.problem().contains(message), "{}", field.problem());
+    field.cluster.settle();
+    // It is useless and is removed.
+    let follow = field.wait(900);
+    let ask = only_request(follow);
+    assert_eq!((ask.verb, ask.host.unwrap().0), (Verb::Remove, host(small)));
+    // Another revision is tried again.
+    let mut larger = deployment("web", 1);
+    larger.container.resources.cpu_reserved_millis = 6000;
+    field.answer(&field.keeper.asked.clone().unwrap(), accepted());
+    field.up(3, larger);
+    assert_eq!(only_request(field.wait(200)).verb, Verb::Add);
+}
+
+#[test]
+fn port_conflict_on_every_machine_does_not_loop() {
+    let mut service = deployment("web", 3);
+    let (protocol, mode) = (Protocol::Tcp, PortMode::Host);
+    service.ports.push(PublishedPort { host_ip: None, published: 22, target: 22, protocol, mode });
+    let mut field = Harness::with(2, service);
+    field.provision();
+    let taken = |facts: &mut HostFacts| {
+        facts.inventory.taken_ports.insert((22, Protocol::Tcp));
+    };
+    field.join(1, taken);
+    field.tick();
+    field.cluster.settle();
+    let ask = only_request(field.wait(1200));
+    assert_eq!(ask.verb, Verb::Remove, "{:?}", field.fleet());
+    assert!(field.fleet().futile.contains_key("shop/web"));
+    field.answer(&ask, accepted());
+    assert_eq!(requests(field.wait(7200)), []);
+}
+
+#[test]
+fn empty_host_is_drained_released_and_removed() {
+    let mut field = Harness::grow_then_scale(2);
+    let follow = field.wait(599);
+    assert_eq!(follow, [], "it may be of use yet");
+    let mut follow = field.wait(5);
+    assert_eq!(follow.remove(0), FleetAction::Want(host(3), Availability::Drain));
+    let ask = only_request(follow);
+    assert_eq!((ask.verb, ask.machine), (Verb::Remove, Some(1)));
+    assert_eq!(ask.host, Some((host(3), "name3".to_owned())));
+    assert_eq!(field.answer(&ask, accepted()), [FleetAction::Remove(host(3))]);
+    assert_eq!(field.fleet().step, None);
+    // Existing hosts do not belong to the provider.
+    assert_eq!(field.wait(3600), []);
+}
+
+#[test]
+fn manually_added_hosts_are_removed_only_if_allowed() {
+    let mut field = Harness::with(3, large_replicas(1));
+    let used = field.cluster.current().assignments[0].host.clone();
+    assert_eq!(field.wait(3600), []);
+    field.provider.any_host = true;
+    let follow = field.wait(700);
+    let ask = only_request(follow);
+    let (gone, _) = ask.host.clone().unwrap();
+    assert!(gone != used && gone != host(1), "not one that is in use, nor the one that decides");
+    assert_eq!(ask.machine, None);
+}
+
+#[test]
+fn host_with_data_is_never_released() {
+    let mut field = Harness::grow_then_scale(2);
+    field.cluster.change(3, |facts| {
+        facts.volumes.insert("shop_data".to_owned());
+    });
+    assert_eq!(field.wait(3600), []);
+}
+
+#[test]
+fn drain_is_cancelled_if_the_host_is_needed() {
+    let mut field = Harness::grow_then_scale(2);
+    assert_eq!(field.until_drained(), host(3));
+    field.up(3, large_replicas(5));
+    assert_eq!(field.wait(1), [FleetAction::Want(host(3), Availability::Active)]);
+    assert_eq!(field.stage(), None);
+}
+
+#[test]
+fn manual_host_settings_take_precedence() {
+    let mut field = Harness::grow_then_scale(2);
+    field.until_drained();
+    let number = field.now.0 + 1;
+    let availability = Availability::Active;
+    field.cluster.want(2, 3, HostWanted { number, availability, labels: None });
+    assert_eq!(field.tick(), []);
+    assert_eq!(field.stage(), None);
+    let last = &field.fleet().decisions.last().unwrap().what;
+    assert_eq!(last, "`name3` was reactivated by a user and stays");
+}
+
+#[test]
+fn new_decider_retries_with_the_same_key() {
+    let mut field = Harness::with(2, large_replicas(5));
+    let ask = only_request(field.wait(90));
+    // The other host made decisions before, and died after writing this.
+    let fleet = Fleet { number: 40, by: Some(host(2)), ..field.fleet().clone() };
+    field.fleet = Some(fleet);
+    assert_eq!(field.wait(10), [], "it lives");
+    field.cluster.change(2, |facts| facts.inventory.provider = None);
+    let again = only_request(field.wait(120));
+    assert_eq!((again.verb, again.machine), (ask.verb, ask.machine));
+    // A response to an earlier request is ignored after another host takes over.
+    field.keeper.answered(&ProviderRequest { reason: "another".to_owned(), ..again }, accepted());
+    field.tick();
+    assert_eq!(field.stage(), Some(FleetStage::Add));
+}
+
+#[test]
+fn joined_machine_is_not_requested_again() {
+    let mut field = Harness::with(2, large_replicas(5));
+    only_request(field.wait(90));
+    field.join(1, |_| {});
+    field.fleet.as_mut().unwrap().number = 40;
+    field.fleet.as_mut().unwrap().by = Some(host(1));
+    assert_eq!(requests(field.wait(1)), []);
+    assert_eq!(field.stage(), None);
+    assert_eq!(field.fleet().machines, 1);
+}
+
+#[test]
+fn host_without_the_provider_program_does_not_decide() {
+    let mut field = Harness::with(2, large_replicas(5));
+    field.cluster.change(1, |facts| facts.inventory.provider = None);
+    let who =
+        field.cluster.look(|view| decider(view, &field.provider, field.fleet.as_ref()).cloned());
+    assert_eq!(who, Some(host(2)));
+    assert_eq!(field.wait(600), []);
+    field.cluster.change(2, |facts| facts.inventory.provider = Some("/bin/other".to_owned()));
+    let who =
+        field.cluster.look(|view| decider(view, &field.provider, field.fleet.as_ref()).cloned());
+    assert_eq!(who, None);
+}
+
+#[test]
+fn provisioned_decider_hands_over_to_a_permanent_host_when_idle() {
+    let mut field = Harness::grow_then_scale(2);
+    let step = FleetStep {
+        stage: FleetStage::Join,
+        machine: Some(2),
+        host: None,
+        need: None,
+        reason: String::new(),
+    };
+    let mut fleet = Fleet { by: Some(host(3)), step: Some(step), ..field.fleet().clone() };
+    let who = |field: &Harness, fleet: &Fleet| {
+        field.cluster.look(|view| decider(view, &field.provider, Some(fleet)).cloned())
+    };
+    assert_eq!(who(&field, &fleet), Some(host(3)));
+    fleet.step = None;
+    let next = who(&field, &fleet);
+    assert!(next == Some(host(1)) || next == Some(host(2)), "{next:?}");
+    fleet.by = Some(host(2));
+    assert_eq!(who(&field, &fleet), Some(host(2)));
+    field.cluster.change(1, |facts| facts.inventory.provider = None);
+    field.cluster.kill(2);
+    assert_eq!(who(&field, &fleet), Some(host(3)), "there is no other");
+}
+
+#[test]
+fn dead_host_unknown_to_the_provider_is_removed() {
+    let mut field = Harness::grow_then_scale(2);
+    field.cluster.kill(3);
+    let ask = only_request(field.wait(302));
+    assert_eq!(ask.verb, Verb::List);
+    assert_eq!(field.answer(&ask, Reply::Accepted(BTreeSet::from([1]))), [], "it still has it");
+    let ask = only_request(field.wait(601));
+    let follow = field.answer(&ask, accepted());
+    assert_eq!(follow, [FleetAction::Remove(host(3))]);
+}
+
+#[test]
+fn refused_removal_is_retried_and_the_host_stays_drained() {
+    let mut field = Harness::grow_then_scale(2);
+    field.cluster.report(|_| {});
+    let ask = only_request(field.wait(604));
+    assert_eq!(ask.verb, Verb::Remove);
+    field.answer(&ask, refused("busy"));
+    assert_eq!(field.stage(), Some(FleetStage::Remove));
+    assert_eq!(requests(field.wait(29)), []);
+    assert_eq!(only_request(field.wait(2)), ask);
+}
+
+#[test]
+fn unreleased_host_takes_unschedulable_replicas() {
+    let mut field = Harness::grow_then_scale(2);
+    field.cluster.report(|_| {});
+    let ask = only_request(field.wait(604));
+    field.answer(&ask, refused("busy"));
+    field.up(3, large_replicas(5));
+    assert_eq!(field.wait(1), [FleetAction::Want(host(3), Availability::Active)]);
+    assert_eq!(field.stage(), None);
+}
+
+#[test]
+fn host_stays_drained_during_removal() {
+    let mut field = Harness::grow_then_scale(2);
+    field.cluster.report(|_| {});
+    let ask = only_request(field.wait(604));
+    field.up(3, large_replicas(5));
+    assert_eq!(field.wait(20), []);
+    field.answer(&ask, Reply::Unclear("no answer".to_owned()));
+    assert_eq!(only_request(field.wait(40)), ask, "it may be half gone");
+}
+
+#[test]
+fn failed_release_does_not_block_scale_up() {
+    let mut field = Harness::with(2, large_replicas(5));
+    field.provision();
+    let back = only_request(field.wait(631));
+    assert_eq!((back.verb, back.machine), (Verb::Remove, Some(1)));
+    field.answer(&back, refused("busy"));
+    assert_eq!(field.problem(), "the provider refused: busy");
+    let add = only_request(field.wait(130));
+    assert_eq!((add.verb, add.machine), (Verb::Add, Some(2)));
+    field.answer(&add, refused("none left"));
+    let again = only_request(field.wait(250));
+    assert_eq!((again.verb, again.machine), (Verb::Remove, Some(1)));
+}
+
+#[test]
+fn older_fleet_format_deserializes() {
+    let fleet: Fleet =
+        serde_json::from_str("{\"number\": 3, \"by\": \"h1\", \"news\": 1}").unwrap();
+    assert_eq!((fleet.number, fleet.by), (3, Some(host(1))));
+}

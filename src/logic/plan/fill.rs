@@ -1,0 +1,110 @@
+//! Places missing replicas in the order of their dependencies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Planner;
+use super::brake::mass_failure;
+use super::first::{self, OneTimeInit};
+use super::gang::gang_of;
+use crate::schedule::{self, Request};
+use crate::targets::Target;
+use muster_model::{HostId, Liveness, ReplicaId, Replicas, RevisionId, ServiceName, Waiting};
+
+/// Cache by revision of the first unmet condition for a spec.
+type Unmet = BTreeMap<RevisionId, Option<Waiting>>;
+
+impl<'a> Planner<'a> {
+    /// Places missing replicas.
+    pub(super) fn fill(&mut self) {
+        for (service, target) in self.targets {
+            if let Some((_, size)) = gang_of(&target.deployment) {
+                self.fill_gang(service, target, size);
+                continue;
+            }
+            match target.deployment.replicas {
+                Replicas::Count(count) => {
+                    let there: BTreeSet<u32> =
+                        self.of_service(service).map(|a| a.replica.index).collect();
+                    let missing = (1..=count).filter(|index| !there.contains(index));
+                    let mut unmet = Unmet::default();
+                    for index in missing {
+                        let replica = self.replica(service, index);
+                        let target = self.target_for(&replica).unwrap_or(target);
+                        self.place_when_allowed(&replica, target, &mut unmet);
+                    }
+                }
+                Replicas::Global => self.fill_global(service),
+            }
+        }
+    }
+
+    fn place_when_allowed(
+        &mut self,
+        replica: &ReplicaId,
+        target: &'a Target<'a>,
+        unmet: &mut Unmet,
+    ) {
+        // Replicas that ran before do not wait again: their dependency may have died with its host.
+        let ran_before = self.highest.contains_key(replica);
+        // A stopped service waits for its dependencies when it is started.
+        let is_held = self.revision.deployments[&replica.service].held.is_some();
+        if !ran_before && !is_held {
+            // The result is the same for all replicas of a spec, of which there may be thousands.
+            let unmet = unmet.entry(target.revision.id().clone());
+            if let Some(waiting) =
+                unmet.or_insert_with(|| self.unmet(&target.deployment.depends_on, None))
+            {
+                self.waiting.insert(replica.to_string(), waiting.clone());
+                return;
+            }
+        }
+        if let Some(left) = self.brake {
+            let braked = self.previous.and_then(|plan| plan.waiting.get(&replica.to_string()));
+            let braked = matches!(braked, Some(Waiting::MassFailure { .. }));
+            if left == 0 && (ran_before || braked) {
+                self.waiting.insert(replica.to_string(), mass_failure(self.view));
+                return;
+            }
+            self.brake = Some(left.saturating_sub(1));
+        }
+        self.assign(replica, target, None);
+    }
+
+    fn fill_global(&mut self, service: &ServiceName) {
+        let covered: BTreeSet<HostId> =
+            self.of_service(service).map(|assignment| assignment.host.clone()).collect();
+        let away = self.away.iter().filter(|away| away.replica.service == *service);
+        let mut taken: BTreeSet<u32> =
+            self.of_service(service).chain(away).map(|a| a.replica.index).collect();
+        let mut indices = 1..;
+        let hosts: Vec<HostId> = self.view.hosts.keys().map(|host| (*host).clone()).collect();
+        for host in hosts.iter().filter(|host| !covered.contains(*host)) {
+            if self.view.liveness(host) != Liveness::Alive {
+                continue;
+            }
+            let index = indices.find(|index| !taken.contains(index)).unwrap_or(1);
+            let replica = self.replica(service, index);
+            let Some(target) = self.target_for(&replica) else { return };
+            let deployment = &target.deployment;
+            let view = &self.view.hosts[host];
+            let request =
+                Request { replica: &replica, deployment, pinned: None, current: Some(host) };
+            if !schedule::fits(request, host, view, &self.load) {
+                indices = index..;
+                continue;
+            }
+            let unmet = self.unmet(&deployment.depends_on, None);
+            let over_limit = || self.over_limit(std::slice::from_ref(&replica), target);
+            if let Some(waiting) = unmet.or_else(over_limit) {
+                self.waiting.insert(replica.to_string(), waiting);
+                return;
+            }
+            if self.one_time_init(&replica, target) == OneTimeInit::Wait {
+                self.waiting.insert(replica.to_string(), first::waiting(service));
+                return;
+            }
+            taken.insert(index);
+            self.assign_to(&replica, target, host.clone());
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Updates in small clusters that fail, wait, or are rolled back.
+
+use crate::testing::{Cluster, deployment, host, revision, short};
+use muster_model::{
+    Availability, Canary, FailureAction, Generation, Health, Phase, Plan, ReplicaStatus, Revision,
+    RolloutOrder, Stage, UpdatePolicy,
+};
+
+fn web(sequence: u64, replicas: u32, image: &str, policy: UpdatePolicy) -> Revision {
+    let mut web = deployment(image, replicas);
+    web.update = policy;
+    revision(sequence, &[("web", web)])
+}
+
+fn stage(plan: &Plan) -> Option<Stage> {
+    plan.rollouts.get(&"web".into()).map(|rollout| rollout.stage)
+}
+
+/// Reports every replica with this spec as unhealthy, and all others as ready.
+fn report_unhealthy(hash: &str) -> impl Fn(&mut ReplicaStatus) + '_ {
+    move |status| {
+        if status.spec_hash == hash {
+            (status.health, status.ready) = (Health::Unhealthy, false);
+        }
+    }
+}
+
+/// Returns the number of replicas with the given spec, and with others.
+fn count(plan: &Plan, hash: &str) -> (usize, usize) {
+    let current = plan.assignments.iter().filter(|a| !a.outgoing);
+    let (old, new): (Vec<_>, Vec<_>) = current.partition(|a| a.spec_hash == hash);
+    (old.len(), new.len())
+}
+
+/// Returns a cluster that runs four replicas of `a`, with the hash of its spec and that of `b`, which was submitted.
+fn updating(policy: UpdatePolicy) -> (Cluster, String, String) {
+    let mut cluster = Cluster::new(2);
+    cluster.submit(web(1, 4, "a", policy));
+    let old = cluster.settle().assignments[0].spec_hash.clone();
+    cluster.submit(web(2, 4, "b", policy));
+    let plan = cluster.plan().expect("it is another spec");
+    assert_eq!(stage(&plan), Some(Stage::Rolling));
+    let new = plan.assignments.iter().find(|a| a.spec_hash != old).expect("one is replaced");
+    let new = new.spec_hash.clone();
+    (cluster, old, new)
+}
+
+/// Plans until nothing changes while all replicas with the spec `bad` are unhealthy.
+fn settle_unhealthy(cluster: &mut Cluster, bad: &str) -> Plan {
+    for _ in 0..50 {
+        cluster.report(report_unhealthy(bad));
+        if cluster.plan().is_none() {
+            return cluster.current();
+        }
+    }
+    panic!("never settles: {:?}", short(&cluster.current()));
+}
+
+#[test]
+fn row_31_never_healthy_spec_stays_rolled_back() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    let plan = settle_unhealthy(&mut cluster, &new);
+    assert_eq!(stage(&plan), Some(Stage::RolledBack));
+    assert_eq!(count(&plan, &old), (4, 0), "{:?}", short(&plan));
+    assert_eq!(plan.revision, *cluster.state.winner(&plan.app).unwrap().id());
+    let message = "replica `web/1` is not healthy: its health check fails";
+    assert_eq!(plan.rollouts[&"web".into()].reason.as_deref(), Some(message));
+    assert_eq!(plan.undone[&plan.revision], format!("`web`: {message}"));
+    // Additional replicas get the spec that is running.
+    cluster.submit(web(3, 6, "b", UpdatePolicy::default()));
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (6, 0)));
+    // Another spec starts another update, but a rollback still restores the last healthy one.
+    cluster.submit(web(4, 6, "c", UpdatePolicy::default()));
+    let plan = cluster.plan().unwrap();
+    assert_eq!(stage(&plan), Some(Stage::Rolling));
+    assert_eq!(plan.rollouts[&"web".into()].from.spec_hash, old);
+    assert_eq!(stage(&cluster.settle()), None);
+}
+
+#[test]
+fn rollout_is_retried_on_request() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    settle_unhealthy(&mut cluster, &new);
+    let mut again = web(3, 4, "b", UpdatePolicy::default());
+    again.deployments.get_mut(&"web".into()).unwrap().attempt = 1;
+    cluster.submit(again);
+    assert_eq!(stage(&cluster.plan().unwrap()), Some(Stage::Rolling));
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old)), (None, (0, 4)), "it is healthy now");
+}
+
+#[test]
+fn row_28_29_rollout_tolerates_one_exit_but_not_two() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    let ended = |restarts, failures| {
+        let new = new.clone();
+        move |status: &mut ReplicaStatus| {
+            if status.spec_hash == new {
+                (status.phase, status.ready) = (Phase::Backoff, false);
+                (status.restarts, status.failures) = (restarts, failures);
+                status.reason = Some("killed: out of memory (limit 64M)".to_owned());
+                status.container = Some("web".to_owned());
+            }
+        }
+    };
+    cluster.report(ended(0, 1));
+    assert_eq!(cluster.plan(), None, "once is forgiven");
+    cluster.report(ended(1, 2));
+    let plan = cluster.plan().unwrap();
+    assert_eq!(stage(&plan), Some(Stage::RollingBack));
+    let reason = plan.rollouts[&"web".into()].reason.clone().unwrap();
+    assert!(reason.ends_with("(it exited 2 times): killed: out of memory (limit 64M)"), "{reason}");
+    assert_eq!(count(&cluster.settle(), &old), (4, 0));
+}
+
+#[test]
+fn row_30_missing_image_fails_the_rollout_after_retries() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    let refused = |failures| {
+        let new = new.clone();
+        move |status: &mut ReplicaStatus| {
+            if status.spec_hash == new {
+                (status.phase, status.ready, status.failures) = (Phase::Failed, false, failures);
+                status.reason = Some("no such image".to_owned());
+            }
+        }
+    };
+    cluster.report(refused(4));
+    assert_eq!(cluster.plan(), None, "a host that has it may not have said so");
+    // A host without a working Docker says nothing about an image.
+    for n in 1..=2 {
+        cluster.change(n, |facts| facts.engine_version.clear());
+    }
+    cluster.report(refused(9));
+    assert_eq!(stage(&cluster.current()), Some(Stage::Rolling));
+    cluster.plan();
+    assert_eq!(stage(&cluster.current()), Some(Stage::Rolling));
+    for n in 1..=2 {
+        cluster.change(n, |facts| facts.engine_version = "20.10".to_owned());
+    }
+    cluster.report(refused(9));
+    let plan = cluster.plan().unwrap();
+    assert_eq!(stage(&plan), Some(Stage::RollingBack));
+    assert_eq!(count(&cluster.settle(), &old), (4, 0));
+}
+
+#[test]
+fn paused_rollout_waits_for_a_user_decision() {
+    let policy = UpdatePolicy { failure_action: FailureAction::Pause, ..UpdatePolicy::default() };
+    let decide = |order: RolloutOrder| {
+        let (mut cluster, old, new) = updating(policy);
+        let plan = settle_unhealthy(&mut cluster, &new);
+        assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Paused), (3, 1)));
+        assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 1, "its old copy runs");
+        let mut decided = web(3, 4, "b", policy);
+        decided.deployments.get_mut(&"web".into()).unwrap().order = Some(order);
+        cluster.submit(decided);
+        (cluster, old, new)
+    };
+    let (mut cluster, old, _) = decide(RolloutOrder::Abort);
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RolledBack), (4, 0)));
+    let (mut cluster, old, new) = decide(RolloutOrder::Force);
+    let plan = settle_unhealthy(&mut cluster, &new);
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Rolling), (0, 4)));
+    assert_eq!(plan.assignments.iter().filter(|a| a.outgoing).count(), 4, "nothing is lost");
+    assert_eq!(stage(&cluster.settle()), None, "they became healthy");
+}
+
+#[test]
+fn rollout_honors_max_failure_ratio() {
+    let policy = |max_failure_ratio| UpdatePolicy { max_failure_ratio, ..UpdatePolicy::default() };
+    for (ratio, ends) in [(0.0, Some(Stage::RolledBack)), (0.25, Some(Stage::Rolling))] {
+        let (mut cluster, _, new) = updating(policy(ratio));
+        for _ in 0..50 {
+            cluster.report(|status| {
+                if status.spec_hash == new && status.replica.index == 1 {
+                    (status.health, status.ready) = (Health::Unhealthy, false);
+                }
+            });
+            if cluster.plan().is_none() {
+                break;
+            }
+        }
+        let plan = cluster.current();
+        assert_eq!(stage(&plan), ends, "{ratio}: {:?}", short(&plan));
+        if ratio > 0.0 {
+            assert_eq!(count(&plan, &new), (4, 0), "the others were replaced all the same");
+        }
+    }
+}
+
+#[test]
+fn canary_count_holds_when_replicas_move() {
+    let policy =
+        UpdatePolicy { canary: Some(Canary::Count(1)), parallelism: 3, ..UpdatePolicy::default() };
+    let (mut cluster, old, _) = updating(policy);
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Canary), (3, 1)));
+    cluster.change(2, |facts| facts.availability = Availability::Drain);
+    let plan = cluster.settle();
+    assert!(plan.assignments.iter().all(|a| a.host == host(1)), "{:?}", short(&plan));
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::Canary), (3, 1)));
+    // Additional replicas get the old spec.
+    cluster.submit(web(3, 6, "b", policy));
+    assert_eq!(count(&cluster.settle(), &old), (5, 1));
+    let mut promoted = web(4, 6, "b", policy);
+    promoted.deployments.get_mut(&"web".into()).unwrap().order = Some(RolloutOrder::Promote);
+    cluster.submit(promoted);
+    let plan = cluster.settle();
+    assert_eq!((stage(&plan), count(&plan, &old)), (None, (0, 6)));
+}
+
+#[test]
+fn failing_rollback_is_not_retried_forever() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    let all_ill = |status: &mut ReplicaStatus| {
+        if status.spec_hash == new || status.generation > Generation(1) {
+            (status.health, status.ready) = (Health::Unhealthy, false);
+        }
+    };
+    for _ in 0..50 {
+        cluster.report(all_ill);
+        if cluster.plan().is_none() {
+            break;
+        }
+    }
+    let plan = cluster.current();
+    assert_eq!((stage(&plan), count(&plan, &old)), (Some(Stage::RollbackPaused), (4, 0)));
+    let outgoing = plan.assignments.iter().filter(|a| a.outgoing && a.spec_hash == old).count();
+    assert_eq!(outgoing, 1, "the copy that ran before runs on: {:?}", short(&plan));
+}
+
+#[test]
+fn rollback_revision_is_retained_while_needed() {
+    let (mut cluster, old, new) = updating(UpdatePolicy::default());
+    let first = cluster.current().rollouts[&"web".into()].from.revision.clone();
+    settle_unhealthy(&mut cluster, &new);
+    for sequence in 3..30 {
+        cluster.submit(web(
+            sequence,
+            4 + u32::try_from(sequence % 2).unwrap(),
+            "b",
+            Default::default(),
+        ));
+        cluster.settle();
+    }
+    assert!(cluster.state.revision(&"shop".into(), &first).is_some());
+    assert_eq!(count(&cluster.current(), &old), (5, 0));
+    // Afterwards, it is part of the history like any other.
+    cluster.submit(web(30, 4, "c", UpdatePolicy::default()));
+    cluster.settle();
+    assert!(cluster.state.revision(&"shop".into(), &first).is_none());
+}
+
+#[test]
+fn replica_with_anonymous_volumes_is_replaced_on_the_same_host() {
+    for (own_data, expected) in [(true, 0), (false, 1)] {
+        let mut cluster = Cluster::new(2);
+        cluster.submit(web(1, 1, "a", UpdatePolicy::default()));
+        let before = cluster.settle().assignments[0].host.clone();
+        // The other host has more room now.
+        cluster.report(|status| status.own_data = own_data);
+        cluster.submit(web(2, 1, "b", UpdatePolicy::default()));
+        let plan = cluster.plan().expect("it is another spec");
+        let outgoing = plan.assignments.iter().filter(|one| one.outgoing).count();
+        assert_eq!(outgoing, expected, "copies that still run: {:?}", short(&plan));
+        if own_data {
+            assert_eq!(plan.assignments[0].host, before);
+        }
+    }
+}

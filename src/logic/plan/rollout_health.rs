@@ -1,0 +1,369 @@
+//! Evaluates rollouts: which new replicas are healthy, which have failed, and whether to continue, pause or roll back.
+//! Does not replace replicas; [`super::rollout`] implements the decisions.
+//!
+//! The [`Rollout`] in the plan contains everything that the next coordinator needs. Only the time for which replicas
+//! have been ready starts again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::reload::{has_current_files, reload_monitor_period};
+use crate::restart::stable_period;
+use crate::view::ClusterView;
+use muster_model::{
+    Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, ReplicaStatus,
+    Rollout, RolloutOrder, SealedRevision, ServiceName, Stage, UpdatePolicy,
+};
+
+/// Number of exits before a stable run after which a replica counts as failed. A single exit may be caused by a power
+/// failure or an unavailable database.
+const EXIT_THRESHOLD: u32 = 2;
+/// Number of failed attempts to create a container after which it counts as failed: its image does not exist, or the
+/// host rejects it. The first attempts may fail because the hosts with the image are not known yet.
+const CREATE_ATTEMPTS_MAX: u32 = 5;
+
+/// The results.
+#[derive(Debug, Default)]
+pub(super) struct Evaluation {
+    /// State of each rollout in progress.
+    pub(super) rollouts: BTreeMap<ServiceName, Rollout>,
+    /// Time after which the result may change without any other event.
+    pub(super) again: Option<Duration>,
+}
+
+/// Evaluates every rollout for `revision`, and starts the necessary ones.
+pub(super) fn evaluate(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    previous: Option<&Plan>,
+    rivals: &[&Plan],
+) -> Evaluation {
+    let mut judge = Evaluator { view, revision, again: None };
+    let mut rollouts = BTreeMap::new();
+    let Some(previous) = previous else { return Evaluation::default() };
+    for (service, deployment) in &revision.deployments {
+        // Companions are updated and rolled back with their leader.
+        if revision.leader(service) != service {
+            continue;
+        }
+        let Some(wanted) = revision.container_hash(service) else { continue };
+        let mut known = previous.rollouts.get(service).cloned();
+        for rival in rivals.iter().filter_map(|plan| plan.rollouts.get(service)) {
+            known = known.map(|known| merge_rollouts(known, rival));
+        }
+        let scene = RolloutContext { deployment, wanted, service, plan: previous };
+        let is_known = |r: &Rollout| r.spec_hash == *wanted && r.attempt == deployment.attempt;
+        let rollout = match known {
+            // Stopped replicas say nothing about the new spec.
+            known if deployment.held.is_some() => {
+                rollouts.extend(known.filter(is_known).map(|known| (service.clone(), known)));
+                continue;
+            }
+            Some(known) if is_known(&known) => Some(known),
+            before => scene.start_rollout(before),
+        };
+        let rollout = rollout.and_then(|rollout| judge.next(&scene, rollout));
+        rollouts.extend(rollout.map(|rollout| (service.clone(), rollout)));
+    }
+    Evaluation { rollouts, again: judge.again }
+}
+
+/// Merges the results of two coordinators that did not know about each other.
+fn merge_rollouts(ours: Rollout, theirs: &Rollout) -> Rollout {
+    let same = ours.spec_hash == theirs.spec_hash && ours.attempt == theirs.attempt;
+    if !same || ours.stage > theirs.stage {
+        return ours;
+    }
+    if ours.stage < theirs.stage {
+        return theirs.clone();
+    }
+    let mut both = ours;
+    both.passed.extend(&theirs.passed);
+    for (index, reason) in &theirs.failed {
+        both.failed.entry(*index).or_insert_with(|| reason.clone());
+    }
+    both
+}
+
+/// A deployment and its part of the last plan.
+struct RolloutContext<'a> {
+    service: &'a ServiceName,
+    deployment: &'a Deployment,
+    /// Hash of the desired spec.
+    wanted: &'a String,
+    plan: &'a Plan,
+}
+
+impl<'a> RolloutContext<'a> {
+    fn all(&self) -> impl Iterator<Item = &'a Assignment> {
+        self.plan.of_service(self.service).iter()
+    }
+
+    /// Returns its assignments, except for outgoing ones.
+    fn assignments(&self) -> impl Iterator<Item = &'a Assignment> {
+        self.all().filter(|assignment| !assignment.outgoing)
+    }
+
+    /// Returns the rollout for a new spec, or `None` if all replicas already have it. If another rollout was in
+    /// progress, its spec is not proven, so a rollback restores the one before it.
+    fn start_rollout(&self, before: Option<Rollout>) -> Option<Rollout> {
+        // A completed one-shot cannot be restored, as it would run again.
+        if self.deployment.is_one_shot() {
+            return None;
+        }
+        let mut old = self.assignments().filter(|a| a.spec_hash != *self.wanted && !a.done);
+        let oldest = old.next()?;
+        let from = before.map(|before| before.from).unwrap_or_else(|| Former {
+            revision: oldest.revision.clone(),
+            spec_hash: oldest.spec_hash.clone(),
+        });
+        Some(Rollout {
+            spec_hash: self.wanted.clone(),
+            attempt: self.deployment.attempt,
+            from,
+            stage: Stage::Rolling,
+            passed: Default::default(),
+            failed: BTreeMap::new(),
+            reason: None,
+        })
+    }
+
+    /// Returns how many replicas may have the new spec; `None` means all.
+    fn cap(&self) -> Option<usize> {
+        cap(self.deployment, self.assignments().count())
+    }
+}
+
+/// Returns the hash of the spec that all replicas should have.
+fn target_hash(rollout: &Rollout) -> &str {
+    if rollout.stage.is_back() { &rollout.from.spec_hash } else { &rollout.spec_hash }
+}
+
+/// Returns how many of `total` replicas may have a new spec before it is promoted; `None` means all.
+pub(super) fn cap(deployment: &Deployment, total: usize) -> Option<usize> {
+    let canary = deployment.update.canary.filter(|_| deployment.order.is_none())?;
+    Some(canary.of(total)).filter(|cap| *cap < total)
+}
+
+enum Verdict {
+    Passed,
+    Failed(String),
+    /// No result yet.
+    Open,
+}
+
+struct Evaluator<'a> {
+    view: &'a ClusterView<'a>,
+    revision: &'a SealedRevision,
+    again: Option<Duration>,
+}
+
+impl Evaluator<'_> {
+    /// Returns the next state, or `None` if the rollout is complete.
+    fn next(&mut self, scene: &RolloutContext<'_>, mut rollout: Rollout) -> Option<Rollout> {
+        self.apply_command(scene, &mut rollout);
+        let policy = match rollout.stage {
+            Stage::Rolling | Stage::Canary => scene.deployment.update,
+            Stage::RollingBack => scene.deployment.rollback_policy(),
+            Stage::Paused | Stage::RollbackPaused | Stage::RolledBack => return Some(rollout),
+        };
+        let aim = target_hash(&rollout).to_owned();
+        for assignment in scene.assignments().filter(|a| a.spec_hash == aim) {
+            let index = assignment.replica.index;
+            if rollout.passed.contains(&index) {
+                continue;
+            }
+            match self.verdict(assignment, policy.monitor()) {
+                Verdict::Passed => {
+                    rollout.failed.remove(&index);
+                    rollout.passed.insert(index);
+                }
+                Verdict::Failed(reason) => {
+                    rollout.failed.entry(index).or_insert(reason);
+                }
+                Verdict::Open => {}
+            }
+        }
+        let total = scene.assignments().count().max(1);
+        if rollout.failed.len() as f64 / total as f64 > policy.max_failure_ratio {
+            self.handle_failure(scene, &policy, &mut rollout);
+        }
+        self.check_completion(scene, rollout)
+    }
+
+    /// Applies a decision by a user.
+    fn apply_command(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout) {
+        let order = scene.deployment.order;
+        let waits = matches!(rollout.stage, Stage::Canary | Stage::Paused);
+        match order {
+            Some(RolloutOrder::Abort) if !rollout.stage.is_back() => {
+                let message = "it was aborted with `muster rollout abort`";
+                self.roll_back(scene, rollout, message.to_owned());
+            }
+            Some(RolloutOrder::Promote) if rollout.stage == Stage::Canary => {
+                rollout.stage = Stage::Rolling;
+            }
+            Some(RolloutOrder::Force) if waits => {
+                rollout.stage = Stage::Rolling;
+                rollout.reason = None;
+            }
+            None if rollout.stage == Stage::Canary && scene.cap().is_none() => {
+                rollout.stage = Stage::Rolling;
+            }
+            Some(RolloutOrder::Abort | RolloutOrder::Promote | RolloutOrder::Force) | None => {}
+        }
+    }
+
+    /// Handles more failures than allowed.
+    fn handle_failure(
+        &self,
+        scene: &RolloutContext<'_>,
+        policy: &UpdatePolicy,
+        rollout: &mut Rollout,
+    ) {
+        let failed = rollout.failed.iter().next();
+        let Some((index, reason)) = failed else { return };
+        let others = match rollout.failed.len() {
+            1 => String::new(),
+            count => format!(" ({} more failed)", count - 1),
+        };
+        let message = format!("replica `{}/{index}` {reason}{others}", scene.service);
+        let forced = scene.deployment.order == Some(RolloutOrder::Force);
+        match (rollout.stage.is_back(), policy.failure_action) {
+            (_, FailureAction::Continue) => {}
+            (false, _) if forced => {}
+            (false, FailureAction::Rollback) => self.roll_back(scene, rollout, message),
+            (false, FailureAction::Pause) => {
+                rollout.stage = Stage::Paused;
+                rollout.reason = Some(message);
+            }
+            (true, FailureAction::Rollback | FailureAction::Pause) => {
+                let why = rollout.reason.take().unwrap_or_default();
+                rollout.stage = Stage::RollbackPaused;
+                rollout.reason = Some(format!("{message}; rolled back as {why}"));
+            }
+        }
+    }
+
+    fn roll_back(&self, scene: &RolloutContext<'_>, rollout: &mut Rollout, reason: String) {
+        let from = self.view.state.revision(&self.revision.app, &rollout.from.revision);
+        let is_there = from.is_some_and(|from| from.deployments.contains_key(scene.service));
+        // There is nothing to roll back to if the desired spec is the last healthy one.
+        let is_other = rollout.from.spec_hash != *scene.wanted;
+        rollout.stage = if is_there && is_other { Stage::RollingBack } else { Stage::Paused };
+        rollout.reason = Some(reason);
+        if rollout.stage.is_back() {
+            rollout.passed.clear();
+            rollout.failed.clear();
+        }
+    }
+
+    /// Checks whether the rollout is complete, or needs a decision by a user.
+    fn check_completion(
+        &self,
+        scene: &RolloutContext<'_>,
+        mut rollout: Rollout,
+    ) -> Option<Rollout> {
+        let aim = target_hash(&rollout).to_owned();
+        let has_passed = |a: &&Assignment| {
+            rollout.passed.contains(&a.replica.index)
+                || self.view.liveness(&a.host) == Liveness::Dead
+        };
+        let at_aim: Vec<&Assignment> = scene.assignments().filter(|a| a.spec_hash == aim).collect();
+        let all_passed = at_aim.iter().all(has_passed);
+        let is_left = scene.all().any(|a| a.outgoing || a.spec_hash != aim);
+        match rollout.stage {
+            Stage::Rolling if all_passed && !is_left => return None,
+            Stage::Rolling if all_passed && scene.cap().is_some_and(|cap| at_aim.len() >= cap) => {
+                rollout.stage = Stage::Canary;
+            }
+            Stage::RollingBack if all_passed && !is_left => {
+                rollout.stage = Stage::RolledBack;
+                rollout.passed.clear();
+                rollout.failed.clear();
+            }
+            Stage::Rolling
+            | Stage::Canary
+            | Stage::Paused
+            | Stage::RollingBack
+            | Stage::RollbackPaused
+            | Stage::RolledBack => {}
+        }
+        Some(rollout)
+    }
+
+    /// Returns the combined result of a replica and its companions.
+    fn verdict(&mut self, assignment: &Assignment, monitor: Duration) -> Verdict {
+        let mut verdict = self.replica_verdict(assignment, monitor);
+        for companion in self.view.companions(assignment) {
+            verdict = match (verdict, self.replica_verdict(&companion, monitor)) {
+                (Verdict::Failed(reason), _) => Verdict::Failed(reason),
+                (_, Verdict::Failed(reason)) => {
+                    let service = &companion.replica.service;
+                    Verdict::Failed(format!("has a failed companion: `{service}` {reason}"))
+                }
+                (Verdict::Passed, Verdict::Passed) => Verdict::Passed,
+                (Verdict::Open, _) | (_, Verdict::Open) => Verdict::Open,
+            };
+        }
+        verdict
+    }
+
+    fn replica_verdict(&mut self, assignment: &Assignment, monitor: Duration) -> Verdict {
+        if assignment.done {
+            return Verdict::Passed;
+        }
+        // Problems of a host or its Docker say nothing about the spec.
+        let host = self.view.hosts.get(&assignment.host);
+        let can = host.is_some_and(|host| {
+            host.liveness == Liveness::Alive && !host.facts.engine_version.is_empty()
+        });
+        let Some(status) = self.view.status(assignment).filter(|_| can) else {
+            return Verdict::Open;
+        };
+        if status.phase == Phase::Completed {
+            return Verdict::Passed;
+        }
+        if !has_current_files(assignment, status) {
+            return match &status.reason {
+                Some(reason) if status.failures >= EXIT_THRESHOLD => {
+                    Verdict::Failed(reason.clone())
+                }
+                Some(_) | None => Verdict::Open,
+            };
+        }
+        if let Some(reason) = failure(status) {
+            return Verdict::Failed(reason);
+        }
+        if !status.ready {
+            return Verdict::Open;
+        }
+        let needed = stable_period(monitor, status.restarts);
+        let needed = needed.max(reload_monitor_period(self.view, assignment, status));
+        let left = needed.saturating_sub(self.view.ready_for(assignment));
+        if left.is_zero() {
+            return Verdict::Passed;
+        }
+        self.again = Some(self.again.map_or(left, |again| again.min(left)));
+        Verdict::Open
+    }
+}
+
+/// Returns why a new replica has failed, if it has.
+pub(super) fn failure(status: &ReplicaStatus) -> Option<String> {
+    let reason = |message: &str| match &status.reason {
+        Some(reason) => format!("{message}: {reason}"),
+        None => message.to_owned(),
+    };
+    if status.health == Health::Unhealthy && status.phase != Phase::Stopping {
+        let why = status.reason.as_deref().unwrap_or("its health check fails");
+        return Some(format!("is not healthy: {why}"));
+    }
+    if status.phase == Phase::Failed && status.container.is_some() {
+        return Some(reason("failed"));
+    }
+    if status.restarts > 0 && status.failures >= EXIT_THRESHOLD {
+        return Some(reason(&format!("keeps crashing (it exited {} times)", status.failures)));
+    }
+    (status.failures >= CREATE_ATTEMPTS_MAX).then(|| reason("cannot start"))
+}

@@ -1,0 +1,171 @@
+//! Lets services continue from standby copies of their volumes when the host of these has failed: on request, or by
+//! itself if more than half of the members are sure of the failure.
+//!
+//! Of two plans that were made during a partition, the one with the last takeover of a volume knows where it is.
+
+use std::collections::BTreeSet;
+
+use super::Planner;
+use crate::shares::time_until_fenced;
+use crate::standby::{Group, groups, successor};
+use crate::targets::Target;
+use crate::volumes::handover::{
+    Handover, has_acted_on, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived,
+    outdated,
+};
+use crate::volumes::may_mount;
+use crate::volumes::moves::ordered;
+use muster_model::{Assignment, HostId, Liveness, Takeover};
+
+impl<'a> Planner<'a> {
+    /// Loads the takeovers of all plans, and the location of each volume after the last one.
+    pub(super) fn load_takeovers(&mut self) {
+        let plans = self.previous.into_iter().chain(self.rivals.iter().copied());
+        for (plan, (volume, takeover)) in
+            plans.flat_map(|plan| plan.takeovers.iter().map(move |one| (plan, one)))
+        {
+            let order = |one: &Takeover| (one.number, one.host.clone());
+            let known = self.takeovers.get(volume);
+            if known.is_some_and(|known| order(known) >= order(takeover)) {
+                continue;
+            }
+            self.takeovers.insert(volume.clone(), takeover.clone());
+            let host = plan.pins.get(volume);
+            match host.filter(|host| !self.view.state.is_removed(host)) {
+                Some(host) => _ = self.pins.insert(volume.clone(), host.clone()),
+                // The user has given up its data.
+                None => _ = self.pins.remove(volume),
+            }
+        }
+    }
+
+    /// Moves volumes of failed hosts to their copies.
+    pub(super) fn take_over(&mut self) {
+        for group in groups(self.revision) {
+            let Some(from) = group.host(&self.pins).cloned() else { continue };
+            if self.view.liveness(&from) != Liveness::Dead {
+                continue;
+            }
+            let promoted = self.view.promoted;
+            let asked = group.volumes.keys().find_map(|volume| promoted?.get(volume));
+            let asked = asked.map(|(host, _)| host);
+            if asked.is_none() && !(group.rules.auto && self.is_lost(&from)) {
+                continue;
+            }
+            let number = group.number(&self.takeovers);
+            let of = (&**self.revision, &group);
+            if let Some((host, copy)) = successor(self.view, of, (&from, number), asked) {
+                let takeover = Takeover {
+                    number: number + 1,
+                    host: host.clone(),
+                    from,
+                    copied: copy.at,
+                    at: self.view.wall().unwrap_or_default(),
+                    sequence: self.revision.sequence,
+                    moved: false,
+                    earlier: BTreeSet::new(),
+                };
+                self.fail_over(&group, &takeover);
+            }
+        }
+    }
+
+    fn fail_over(&mut self, group: &Group, takeover: &Takeover) {
+        for volume in group.volumes.keys() {
+            let earlier = self.takeovers.get(volume).into_iter().flat_map(|last| {
+                let hosts = last.earlier.iter().chain([&last.from]);
+                hosts.filter(|host| !has_acted_on(self.view, volume, host, last))
+            });
+            let earlier = earlier.filter(|host| **host != takeover.host).cloned().collect();
+            self.takeovers.insert(volume.clone(), Takeover { earlier, ..takeover.clone() });
+            self.pins.insert(volume.clone(), takeover.host.clone());
+        }
+    }
+
+    /// Returns true if a host has been silent for so long that its services no longer write, and this side of a possible
+    /// partition may decide.
+    fn is_lost(&mut self, host: &HostId) -> bool {
+        let Some(left) = time_until_fenced(self.view, host) else { return false };
+        if !left.is_zero() {
+            self.replan_after(left);
+        }
+        left.is_zero()
+    }
+
+    /// Returns true if a replica is on a host whose data continues elsewhere.
+    pub(super) fn is_superseded(&self, assignment: &Assignment, target: &Target<'_>) -> bool {
+        if self.takeovers.is_empty() && !may_be_outdated(self.view, &assignment.host) {
+            return false;
+        }
+        let is_left = |(data, host): &(String, HostId)| {
+            let takeover = self.takeovers.get(data);
+            *host != assignment.host && takeover.is_some_and(|one| one.supersedes(&assignment.host))
+                || self.moved_to(data, &assignment.host).is_some()
+        };
+        let pins = self.pins_for(&assignment.replica, target);
+        pins.iter().any(|pin| is_left(pin) && may_mount(self.view, assignment, &pin.0))
+    }
+
+    /// Returns the host with the current copy of a volume, if a host has handed it over or never got all of it.
+    fn moved_to(&self, volume: &str, host: &HostId) -> Option<&'a HostId> {
+        // The view does not have this plan's takeover yet.
+        let known = self.view.plans.get(self.app).and_then(|plan| plan.takeovers.get(volume));
+        let takeover = self
+            .takeovers
+            .get(volume)
+            .filter(|one| Some(one.number) != known.map(|one| one.number));
+        if takeover.is_some_and(|one| one.host == *host) {
+            return None;
+        }
+        let moves = || ordered(self.revision);
+        match outdated(self.view, volume, host, moves) {
+            Some(Handover::Done(to)) => Some(to),
+            Some(Handover::Pending(_)) => None,
+            None => never_arrived(self.view, volume, host, moves),
+        }
+    }
+
+    /// Corrects locations that a move has outdated, such as those from the other side of a partition.
+    pub(super) fn follow_handovers(&mut self) {
+        let mut places = self.pins.clone();
+        // An external volume has no pin while it is where `up` was run.
+        for spec in self.revision.volumes.values().filter(|spec| spec.external) {
+            places.entry(spec.name.clone()).or_insert_with(|| self.revision.origin.host.clone());
+        }
+        for (volume, host) in places {
+            if let Some(to) = self.moved_to(&volume, &host) {
+                self.pins.insert(volume, to.clone());
+            }
+        }
+    }
+
+    /// Returns the replica that continues with the data of an overtaken one, if another plan already has it.
+    pub(super) fn successor_of(
+        &self,
+        assignment: &Assignment,
+        target: &Target<'_>,
+    ) -> Option<&'a Assignment> {
+        let theirs = self.rivals.iter().flat_map(|plan| plan.of_replica(&assignment.replica));
+        let theirs = theirs.filter(|one| !one.outgoing && one.spec_hash == target.spec_hash);
+        let theirs = theirs.filter(|one| !self.is_superseded(one, target));
+        theirs.max_by_key(|one| one.generation)
+    }
+
+    /// Returns true if a revision can change the location of data. One that was accepted before a takeover cannot. Nor
+    /// can a later one that orders no move, since its author may have missed the takeover, unless the promoted copy has
+    /// been deleted. A move waits for the takeover to complete.
+    pub(super) fn may_move(&mut self, data: &str, host: &HostId, is_order: bool) -> bool {
+        let Some(takeover) = self.takeovers.get_mut(data) else { return true };
+        let may_leave = is_order && is_taken_over(self.view, data, takeover)
+            || is_only_copy_left(self.view, data, host, takeover);
+        let stays = !may_leave && !takeover.moved && self.pins.get(data) == Some(&takeover.host);
+        if stays || self.revision.sequence <= takeover.sequence {
+            return false;
+        }
+        takeover.moved |= takeover.host != *host;
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Plans after the host of a volume has failed.
+
+use std::collections::BTreeMap;
+
+use crate::plan::plan;
+use crate::testing::{Cluster, app, deployment, host, revision, volume};
+use crate::view::Promotion;
+use muster_model::{
+    HostId, HostStandbys, Moment, Plan, Revision, StandbyCopy, StandbyRules, WallSeconds,
+};
+
+fn shop(sequence: u64) -> Revision {
+    let mut db = deployment("db", 1);
+    db.container.mounts = vec![volume("data")];
+    let mut shop = revision(sequence, &[("db", db)]);
+    shop.volumes.get_mut("data").unwrap().standby = Some(StandbyRules::default());
+    shop
+}
+
+/// Returns the next plan, in which the volume continues on a host if a user wants it to.
+fn next(cluster: &Cluster, on: Option<&HostId>) -> Option<Plan> {
+    let promoted = on.map(|on| ("shop_data".to_owned(), (on.clone(), Moment(u64::MAX))));
+    let promoted: BTreeMap<String, Promotion> = promoted.into_iter().collect();
+    cluster.look(|view| {
+        let mut view = view.clone();
+        view.promoted = Some(&promoted);
+        plan(&view, &app(), view.state.winner(&app()).unwrap())
+    })
+}
+
+/// A cluster in which the volume was on the last host, and host 1 has a copy. Returns the plan before the failure.
+fn failed() -> (Cluster, Plan) {
+    let mut cluster = Cluster::new(3);
+    let mut shop = shop(1);
+    let db = shop.deployments.values_mut().next().unwrap();
+    db.placement.data_host = Some(host(3));
+    cluster.submit(shop);
+    let before = cluster.settle();
+    assert_eq!(before.assignments[0].host, host(3));
+    let copy = StandbyCopy {
+        volumes: ["shop_data".to_owned()].into(),
+        from: host(3),
+        at: WallSeconds(100),
+        number: 0,
+        size: 0,
+        sent: 0,
+        paused_ms: 0,
+    };
+    let copies = [("shop_data".to_owned(), copy)].into();
+    cluster.report_standbys(1, &HostStandbys { copies, ..HostStandbys::default() });
+    cluster.kill(3);
+    (cluster, before)
+}
+
+#[test]
+fn service_fails_over_to_the_promoted_copy() {
+    let (mut cluster, before) = failed();
+    assert!(next(&cluster, Some(&host(2))).is_none_or(|plan| plan.takeovers.is_empty()));
+    let plan = next(&cluster, Some(&host(1))).unwrap();
+    let takeover = &plan.takeovers["shop_data"];
+    assert_eq!((takeover.number, takeover.copied), (1, WallSeconds(100)));
+    assert_eq!(plan.pins["shop_data"], host(1));
+    let [db] = plan.assignments.as_slice() else { panic!("{plan:?}") };
+    assert_eq!(db.host, host(1));
+    assert!(db.generation > before.assignments[0].generation);
+    let generation = db.generation;
+    cluster.planned_by(1, plan);
+    cluster.settle();
+    // The former host returns with a later plan of its own.
+    cluster.revive(3);
+    cluster.planned_by(3, Plan { number: 50, ..before });
+    let healed = cluster.settle();
+    assert_eq!(healed.pins["shop_data"], host(1));
+    let db = &healed.assignments[0];
+    assert_eq!((&db.host, db.generation), (&host(1), generation), "it runs on");
+}
+
+#[test]
+fn later_revision_can_move_the_volume_again() {
+    let (mut cluster, _) = failed();
+    let plan = next(&cluster, Some(&host(1))).unwrap();
+    cluster.planned_by(1, plan);
+    cluster.settle();
+    let mut moved = shop(2);
+    let db = moved.deployments.values_mut().next().unwrap();
+    (db.placement.data_host, db.placement.data_from) = (Some(host(2)), Some(host(1)));
+    cluster.submit(moved);
+    assert_eq!(cluster.settle().pins["shop_data"], host(1), "the copy is not the volume yet");
+    let done = [("shop_data".to_owned(), 1)].into();
+    cluster.report_standbys(1, &HostStandbys { done, ..HostStandbys::default() });
+    let plan = cluster.settle();
+    assert_eq!(plan.assignments[0].host, host(2));
+    assert!(plan.takeovers["shop_data"].moved);
+}

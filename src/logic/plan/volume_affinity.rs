@@ -1,0 +1,346 @@
+//! Keeps replicas with their data: each volume and path is on one host, and replicas that mount it only start there.
+//! Never moves data. See [`super::replica_data`] for data that belongs to a single replica.
+//!
+//! The host of a volume is part of the plan before anything starts. As the plan is sent together with its revision,
+//! every host that knows the revision also knows where its data is, even during a partition. Services that share data
+//! are assigned to one host that has enough resources for all of them, or to none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Planner;
+use super::gang::gang_of;
+use super::runs::run_name;
+use crate::groups::groups;
+use crate::schedule::{self, Part, Refusal, Rejections, Request, place_together};
+use crate::targets::Target;
+use crate::view::HostView;
+use crate::volumes::may_mount;
+use crate::volumes::uses::common_host;
+use muster_model::{
+    Assignment, Availability, DataOrigin, Deployment, Filter, HostId, Liveness, LocalData,
+    ReplicaId, Replicas, Revision, ServiceName,
+};
+
+/// A service that data ties to a host.
+struct Member<'t> {
+    target: &'t Target<'t>,
+    data: BTreeSet<LocalData>,
+    is_job: bool,
+}
+
+type Members<'t> = BTreeMap<&'t ServiceName, Member<'t>>;
+
+/// The host of each volume and path, if it has one.
+type Locations = BTreeMap<String, HostId>;
+
+impl Planner<'_> {
+    /// Decides where new data will be, and reserves resources there for the replicas that need it. Global deployments
+    /// have separate data on each host.
+    pub(super) fn pin_volumes(&mut self) {
+        self.follow_data();
+        let jobs = self.job_targets();
+        let services = self.targets.iter().map(|one| (one, false));
+        let services = services.chain(jobs.iter().map(|one| (one, true)));
+        let mut members = Members::new();
+        let mut places = Locations::new();
+        for ((service, target), is_job) in services {
+            let data = target.revision.local_data(&target.deployment);
+            if target.deployment.replicas == Replicas::Global || data.is_empty() {
+                continue;
+            }
+            for one in &data {
+                if let Some(host) = self.current_location(one, target.revision) {
+                    places.entry(one.name.clone()).or_insert(host);
+                }
+            }
+            members.insert(service, Member { target, data, is_job });
+        }
+        self.place_groups(&members, &mut places);
+        for data in members.values().flat_map(|member| &member.data) {
+            let Some(host) = places.get(&data.name) else { continue };
+            // Data that existed before the app has a known location.
+            if data.begins != DataOrigin::Before {
+                self.pins.insert(data.name.clone(), host.clone());
+            }
+        }
+        self.reserve_for_missing(&members, &places);
+        self.pin_replicas();
+    }
+
+    /// Returns the host that has the data now, or has to.
+    fn current_location(&self, data: &LocalData, revision: &Revision) -> Option<HostId> {
+        let known = location_of(data, &self.pins, &revision.origin.host);
+        let known =
+            known.filter(|host| data.begins != DataOrigin::InMemory || self.keeps_memory(host));
+        known.or_else(|| match data.begins {
+            DataOrigin::Anywhere => {
+                let existing = self.view.volume_host(&data.name);
+                existing.or_else(|| common_host(self.view, self.app, &data.name)).cloned()
+            }
+            DataOrigin::InMemory | DataOrigin::Before => None,
+        })
+    }
+
+    /// Applies the locations that were determined when the revision was accepted. Existing replicas move to their data.
+    fn follow_data(&mut self) {
+        for (_, deployment) in self.revision.all_deployments() {
+            let host = deployment.placement.data_host.as_ref();
+            if let Some(host) = host.filter(|host| !self.view.state.is_removed(host)) {
+                for data in self.revision.local_data(deployment) {
+                    let from = deployment.placement.data_from.as_ref();
+                    let is_order = from.is_some() && from == self.pins.get(&data.name);
+                    if self.may_move(&data.name, host, is_order) {
+                        self.pins.insert(data.name, host.clone());
+                    }
+                }
+            }
+            let places = deployment.placement.replica_data.iter();
+            let places = places.filter(|(_, place)| !self.view.state.is_removed(&place.host));
+            self.pins.extend(places.map(|(name, place)| (name.clone(), place.host.clone())));
+        }
+        self.follow_handovers();
+        for (service, target) in self.targets {
+            let data = match target.deployment.replicas {
+                Replicas::Count(_) if gang_of(&target.deployment).is_none() => self.pins_of(target),
+                Replicas::Count(_) | Replicas::Global => continue,
+            };
+            let is_elsewhere = |one: &Assignment| {
+                let own = self.pins_of_replica(one.replica.index, target);
+                let mut data = data.iter().chain(&own).peekable();
+                !one.is_over() && data.peek().is_some() && data.all(|(_, host)| *host != one.host)
+            };
+            let strays: Vec<Assignment> =
+                self.of_service(service).filter(|one| is_elsewhere(one)).cloned().collect();
+            for stray in strays {
+                self.move_with_data(stray, target);
+            }
+        }
+    }
+
+    /// Moves a replica if its host had its data when it was placed, or is the source of a move. Data that is elsewhere for other reasons, such as
+    /// two plans during a partition, moves no replica.
+    fn move_with_data(&mut self, mut stray: Assignment, target: &Target<'_>) {
+        let before = self.previous.into_iter().flat_map(|plan| plan.of_replica(&stray.replica));
+        let mut before = before.filter(|one| one.generation == stray.generation);
+        let placed_by = before.next().map(|one| one.revision.clone());
+        // After a rollback, the target is from a revision before the move.
+        let current = self.revision.pod(&stray.replica.service);
+        let placement = &current.as_ref().unwrap_or(&target.deployment).placement;
+        let own = self.pins_of_replica(stray.replica.index, target);
+        let own = own.iter().filter_map(|(name, _)| placement.replica_data.get(name));
+        let mut sources = own.map(|place| &place.from).chain([&placement.data_from]);
+        // A move only completes once all replicas have left, so they cannot take turns.
+        let data = self.pins_for(&stray.replica, target);
+        let is_ordered = sources.any(|from| from.as_ref() == Some(&stray.host))
+            && data.iter().any(|(name, _)| may_mount(self.view, &stray, name));
+        let placed_by = placed_by.filter(|by| is_ordered || by != target.revision.id());
+        let Some(placed_by) = placed_by else { return };
+        if is_ordered || self.view.is_gone(&stray.host) {
+            self.assignments.remove(&stray.replica);
+            self.waiting.remove(&stray.replica.to_string());
+            self.load.remove(&stray.host, &stray.replica, &target.deployment, &stray.devices);
+        } else if stray.spec_hash == target.spec_hash {
+            // Remembered until the replica has left.
+            stray.revision = placed_by;
+            self.stale.insert(stray.replica.clone());
+            self.assignments.insert(stray.replica.clone(), stray);
+        }
+    }
+
+    /// Returns true if in-memory data on a host is still useful. Services that share it have to leave a dead or drained
+    /// host, and start with empty data elsewhere.
+    fn keeps_memory(&self, host: &HostId) -> bool {
+        let view = self.view.hosts.get(host);
+        view.is_some_and(|view| {
+            view.liveness != Liveness::Dead && view.availability() != Availability::Drain
+        })
+    }
+
+    /// Assigns a host to the data of each group that has none yet.
+    fn place_groups(&mut self, members: &Members<'_>, places: &mut Locations) {
+        let is_open = |data: &BTreeSet<LocalData>, places: &Locations| {
+            data.iter().any(|one| !places.contains_key(&one.name))
+        };
+        if !members.values().any(|member| is_open(&member.data, places)) {
+            return;
+        }
+        for group in groups(&mounted(members, members.keys().copied(), |_| true)) {
+            if !is_open(&group.data, places) {
+                continue;
+            }
+            let hosts: BTreeSet<&HostId> =
+                group.data.iter().filter_map(|one| places.get(&one.name)).collect();
+            // Data that already exists on several hosts does not tie services together; only those that share new data
+            // are placed as a group.
+            let parts = if hosts.len() < 2 {
+                vec![group]
+            } else {
+                let is_open = |one: &LocalData| !places.contains_key(&one.name);
+                groups(&mounted(members, group.services, is_open))
+            };
+            for group in parts {
+                let open = group.data.iter().filter(|one| !places.contains_key(&one.name));
+                let open: BTreeSet<String> = open.map(|one| one.name.clone()).collect();
+                match self.place_group(&group.services, members, places) {
+                    Ok(host) => places.extend(open.into_iter().map(|name| (name, host.clone()))),
+                    Err(rejections) => {
+                        for service in group.services {
+                            // Running replicas are still updated if they do not need new data.
+                            let mut data = members[service].data.iter();
+                            let updates = data.any(|one| open.contains(&one.name));
+                            let refusal = Refusal { updates, rejections: rejections.clone() };
+                            for name in [service.clone(), run_name(service)] {
+                                self.load.refuse(&self.replica(&name, 1), refusal.clone());
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns one host for a group of services.
+    fn place_group(
+        &mut self,
+        services: &[&ServiceName],
+        members: &Members<'_>,
+        places: &Locations,
+    ) -> Result<HostId, Rejections> {
+        let data = services.iter().flat_map(|service| &members[*service].data);
+        let hosts: BTreeSet<&HostId> = data.filter_map(|one| places.get(&one.name)).collect();
+        let bound = match hosts.into_iter().collect::<Vec<_>>().as_slice() {
+            [] => None,
+            // The host may return soon.
+            [host] if self.view.liveness(host) != Liveness::Alive => return Ok((*host).clone()),
+            [host] => Some(*host),
+            [..] => return Err(Rejections::everywhere(Filter::Data, self.view)),
+        };
+        let replicas: Vec<ReplicaId> =
+            services.iter().map(|service| self.replica(service, 1)).collect();
+        let parts = replicas.iter().map(|replica| {
+            let Member { target, is_job, .. } = &members[&replica.service];
+            let count = match target.deployment.replicas {
+                Replicas::Count(count) if !is_job => count,
+                Replicas::Count(_) | Replicas::Global => 0,
+            };
+            Part { replica, deployment: &target.deployment, count }
+        });
+        let parts: Vec<Part<'_>> = parts.collect();
+        // Running replicas would be replaced.
+        let mine = services.iter().flat_map(|service| self.of_service(service));
+        let running: Vec<Assignment> = mine.cloned().collect();
+        let spec = |one: &Assignment| &*members[&one.replica.service].target.deployment;
+        let mut on: BTreeMap<&HostId, u32> = BTreeMap::new();
+        for one in &running {
+            self.load.remove(&one.host, &one.replica, spec(one), &one.devices);
+            *on.entry(&one.host).or_default() += 1;
+        }
+        let placed = place_together(&parts, bound, &on, self.view, &self.load).cloned();
+        for one in &running {
+            self.load.add(&one.host, &one.replica, spec(one), &one.devices);
+        }
+        placed
+    }
+
+    /// Reserves resources on the host of their data for missing replicas, which are placed later because they wait for
+    /// dependencies.
+    fn reserve_for_missing(&mut self, members: &Members<'_>, places: &Locations) {
+        for (service, member) in members.iter().filter(|(_, member)| !member.is_job) {
+            let deployment = &*member.target.deployment;
+            let hosts = member.data.iter().map(|one| places.get(&one.name));
+            let Some(hosts) = hosts.collect::<Option<BTreeSet<&HostId>>>() else { continue };
+            let (Replicas::Count(count), Some(host), 1) =
+                (deployment.replicas, hosts.first().copied(), hosts.len())
+            else {
+                continue;
+            };
+            let Some(view) = self.view.hosts.get(host) else { continue };
+            // Devices are assigned when it is placed.
+            let has_devices = !deployment.container.device_requests.is_empty();
+            if view.liveness != Liveness::Alive || gang_of(deployment).is_some() || has_devices {
+                continue;
+            }
+            let mut promised: Option<Arc<Deployment>> = None;
+            for index in 1..=count {
+                let replica = self.replica(service, index);
+                if !self.reserve(&replica, (host, view), deployment, &mut promised) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Reserves resources on a host for a replica, unless it runs there. Returns false if there are not enough.
+    pub(super) fn reserve(
+        &mut self,
+        replica: &ReplicaId,
+        (host, view): (&HostId, &HostView<'_>),
+        deployment: &Deployment,
+        promised: &mut Option<Arc<Deployment>>,
+    ) -> bool {
+        let there = self.assignments.get(replica);
+        if there.is_some_and(|there| there.host == *host || there.is_over()) {
+            return true;
+        }
+        let request = Request { replica, deployment, pinned: Some(host), current: None };
+        if !schedule::fits(request, host, view, &self.load) {
+            return false;
+        }
+        let promised = promised.get_or_insert_with(|| Arc::new(deployment.clone()));
+        self.load.promise(host, replica, promised);
+        true
+    }
+
+    /// Returns the data that all replicas of a deployment share, with the host of each volume and path.
+    pub(super) fn pins_of(&self, target: &Target<'_>) -> Vec<(String, HostId)> {
+        let Target { revision, deployment, .. } = target;
+        let data = revision.local_data(deployment).into_iter().filter_map(|data| {
+            let host = location_of(&data, &self.pins, &revision.origin.host)?;
+            let is_there = data.begins != DataOrigin::InMemory || self.keeps_memory(&host);
+            is_there.then_some((data.name, host))
+        });
+        data.collect()
+    }
+}
+
+/// Returns the relevant local data that these services mount.
+fn mounted<'m>(
+    members: &Members<'m>,
+    services: impl IntoIterator<Item = &'m ServiceName>,
+    counts: impl Fn(&LocalData) -> bool,
+) -> BTreeMap<&'m ServiceName, BTreeSet<LocalData>> {
+    let one = |service: &'m ServiceName| {
+        let data = members[service].data.iter().filter(|one| counts(one));
+        (service, data.cloned().collect())
+    };
+    services.into_iter().map(one).collect()
+}
+
+/// Returns the persistent data that all replicas of a deployment share, with the host of each volume and path in the
+/// plan.
+pub(crate) fn data_of(
+    revision: &Revision,
+    pins: &BTreeMap<String, HostId>,
+    deployment: &Deployment,
+) -> Vec<(String, HostId)> {
+    let data = revision.local_data(deployment).into_iter();
+    let data = data.filter(|data| data.begins != DataOrigin::InMemory).filter_map(|data| {
+        let host = location_of(&data, pins, &revision.origin.host)?;
+        Some((data.name, host))
+    });
+    data.collect()
+}
+
+/// Returns the host of data in the plan. Data that existed before the app is where `up` was run.
+fn location_of(
+    data: &LocalData,
+    pins: &BTreeMap<String, HostId>,
+    origin: &HostId,
+) -> Option<HostId> {
+    let pinned = pins.get(&data.name);
+    pinned.or((data.begins == DataOrigin::Before).then_some(origin)).cloned()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,289 @@
+//! Small clusters for tests: hosts, an app, and the reported status of its replicas.
+
+#![allow(clippy::unwrap_used, reason = "these are fixtures of tests")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::membership::{Membership, Timing};
+use super::plan::plan;
+use super::state::State;
+use super::view::ClusterView;
+use super::{Delta, MemberUpdate, Rng};
+pub use muster_model::testing::*;
+use muster_model::{
+    AppName, Fact, Health, HostBackups, HostFacts, HostId, HostStandbys, HostWanted, Liveness,
+    Measured, Moment, NetworkName, Past, Phase, Plan, Record, RecordBody, RecordKey, ReplicaStatus,
+    Revision, RunRequest, SealedRevision, Version, WallSeconds,
+};
+
+/// A cluster as seen by host 1.
+pub struct Cluster {
+    /// State shared by its hosts.
+    pub state: State,
+    /// Liveness of each host.
+    pub liveness: BTreeMap<HostId, Liveness>,
+    /// Hosts that have been dead for long.
+    pub gone: BTreeSet<HostId>,
+    facts: BTreeMap<HostId, HostFacts>,
+    counter: u64,
+    me: HostId,
+    /// Wall clock of host 1, if jobs may start.
+    pub wall: Option<WallSeconds>,
+}
+
+impl Cluster {
+    /// Creates a cluster with live hosts 1 to `n`.
+    pub fn new(n: usize) -> Self {
+        let mut cluster = Self {
+            state: State::new(host(1), 1, Vec::new(), Vec::new()),
+            liveness: (1..=n).map(|n| (host(n), Liveness::Alive)).collect(),
+            gone: BTreeSet::new(),
+            facts: BTreeMap::new(),
+            counter: 0,
+            me: host(1),
+            wall: None,
+        };
+        for index in 1..=n {
+            cluster.facts.insert(host(index), facts(index));
+            cluster.change(index, |_| {});
+        }
+        cluster
+    }
+
+    /// Changes the properties reported by a host.
+    pub fn change(&mut self, index: usize, change: impl FnOnce(&mut HostFacts)) {
+        let id = host(index);
+        let mut facts = self.facts[&id].clone();
+        change(&mut facts);
+        self.facts.insert(id.clone(), facts.clone());
+        self.put_record(&id, RecordKey::Host, RecordBody::of(&facts));
+    }
+
+    /// Adds a host with modified properties.
+    pub fn add(&mut self, index: usize, change: impl FnOnce(&mut HostFacts)) {
+        self.facts.insert(host(index), facts(index));
+        self.liveness.insert(host(index), Liveness::Alive);
+        self.change(index, change);
+    }
+
+    /// Sets the desired state of host `of` through host `by`.
+    pub fn want(&mut self, by: usize, of: usize, wanted: HostWanted) {
+        self.put_record(&host(by), RecordKey::Wanted(host(of)), RecordBody::of(&wanted));
+    }
+
+    /// Sets the measurements reported by a host.
+    pub fn measured(&mut self, index: usize, measured: &Measured) {
+        self.put_record(&host(index), RecordKey::Measured(app()), RecordBody::of(measured));
+    }
+
+    /// Sets what a host reports about its backups.
+    pub fn report_backups(&mut self, index: usize, report: &HostBackups) {
+        self.put_record(&host(index), RecordKey::Backups, RecordBody::of(report));
+    }
+
+    /// Sets what a host reports about standby copies.
+    pub fn report_standbys(&mut self, index: usize, report: &HostStandbys) {
+        self.put_record(&host(index), RecordKey::Standbys, RecordBody::of(report));
+    }
+
+    /// Permanently removes a host through host 1.
+    pub fn remove(&mut self, index: usize) {
+        self.put_record(&host(1), RecordKey::Removed(host(index)), RecordBody::of(&true));
+        self.facts.remove(&host(index));
+        self.liveness.remove(&host(index));
+    }
+
+    /// Kills a host for long enough that its replicas move.
+    pub fn kill(&mut self, index: usize) {
+        self.liveness.insert(host(index), Liveness::Dead);
+        self.gone.insert(host(index));
+    }
+
+    /// Revives a host.
+    pub fn revive(&mut self, index: usize) {
+        self.liveness.insert(host(index), Liveness::Alive);
+        self.gone.remove(&host(index));
+    }
+
+    fn put_record(&mut self, owner: &HostId, key: RecordKey, body: RecordBody) {
+        self.counter += 1;
+        let version = Version { epoch: 1, counter: self.counter };
+        if *owner == self.me {
+            // Records of host 1 are written, not merged.
+            let fact = match &key {
+                RecordKey::Host => Fact::Host(body.read().unwrap()),
+                RecordKey::Replicas(_) => Fact::Replicas(body.read().unwrap()),
+                RecordKey::Plan(_) => Fact::Plan(body.read().unwrap()),
+                RecordKey::Removed(_) => Fact::Removed,
+                RecordKey::Wanted(_) => Fact::Wanted(body.read().unwrap()),
+                RecordKey::Operator(_) => Fact::Operator(body.read().unwrap()),
+                RecordKey::Measured(_) => Fact::Measured(body.read().unwrap()),
+                RecordKey::Asked(_) => Fact::Asked(body.read().unwrap()),
+                RecordKey::Provider => Fact::Provider(body.read().unwrap()),
+                RecordKey::Fleet => Fact::Fleet(body.read().unwrap()),
+                RecordKey::Stored(_) => Fact::Stored(body.read().unwrap()),
+                RecordKey::Backups => Fact::Backups(body.read().unwrap()),
+                RecordKey::Standbys => Fact::Standbys(body.read().unwrap()),
+                RecordKey::Other(_) => unreachable!("this version says what it knows"),
+            };
+            self.state.write(key, &fact);
+            return;
+        }
+        let record = Record { owner: owner.clone(), key, version, body };
+        self.state.merge(Delta { records: vec![record], revisions: Vec::new() });
+    }
+
+    /// Returns the membership as known to host 1.
+    pub fn membership(&self) -> Membership {
+        let address = self.facts[&self.me].address;
+        let timing = Timing::default();
+        let mut membership = Membership::new(self.me.clone(), address, timing, Rng::new(1));
+        let mut now = Moment(0);
+        let others = || self.facts.iter().filter(|(id, _)| **id != self.me);
+        for (id, facts) in others().filter(|(id, _)| self.gone.contains(*id)) {
+            membership.introduce(now, id.clone(), facts.address);
+        }
+        now = now + timing.first_eviction + Duration::from_secs(1);
+        membership.handle_timer(now, &mut Vec::new());
+        for (id, facts) in others().filter(|(id, _)| !self.gone.contains(*id)) {
+            membership.introduce(now, id.clone(), facts.address);
+            let liveness = self.liveness[id];
+            if liveness != Liveness::Dead {
+                let news = MemberUpdate {
+                    host: id.clone(),
+                    address: facts.address,
+                    incarnation: 1,
+                    liveness,
+                };
+                let out = &mut Vec::new();
+                membership.handle_members(now, &self.me, facts.address, &[news], out);
+            }
+        }
+        membership
+    }
+
+    /// Calls a function with the current view.
+    pub fn look<T>(&self, look: impl FnOnce(&ClusterView<'_>) -> T) -> T {
+        let membership = self.membership();
+        let pool = "10.208.0.0/12".parse().unwrap();
+        let (view, announced) =
+            (ClusterView::new(pool, &self.me, &self.state, &membership), Default::default());
+        match self.wall {
+            Some(wall) => look(&view.with_clock(wall, &announced)),
+            None => look(&view),
+        }
+    }
+
+    /// Requests a run through host `on`.
+    pub fn ask(&mut self, on: usize, requests: &[RunRequest]) {
+        self.put_record(&host(on), RecordKey::Asked(app()), RecordBody::of(&requests));
+    }
+
+    /// Merges a revision.
+    pub fn submit(&mut self, revision: Revision) {
+        self.state.add_revision(revision);
+    }
+
+    /// Returns the next plan of host 1, and stores it.
+    pub fn plan(&mut self) -> Option<Plan> {
+        let next = self.look(|view| {
+            let revision = self.state.winner(&app()).expect("something was submitted");
+            plan(view, &app(), revision)
+        })?;
+        self.planned_by(1, next.clone());
+        Some(next)
+    }
+
+    /// Merges a plan of another host.
+    pub fn planned_by(&mut self, index: usize, plan: Plan) {
+        let plan = Plan { coordinator: host(index), ..plan };
+        self.put_record(&host(index), RecordKey::Plan(app()), RecordBody::of(&plan));
+    }
+
+    /// Merges a modified plan of host 2 for another app.
+    pub fn planned_for(&mut self, other: &str, mut plan: Plan, change: impl FnOnce(&mut Revision)) {
+        let ours = self.state.revision(&app(), &plan.revision).expect("it was submitted");
+        let mut revision = Revision { app: AppName::from(other), ..(**ours).clone() };
+        change(&mut revision);
+        let revision = SealedRevision::new(revision);
+        plan.app = revision.app.clone();
+        plan.revision = revision.id().clone();
+        for assignment in &mut plan.assignments {
+            assignment.revision = revision.id().clone();
+        }
+        self.state.add_revision(revision);
+        let key = RecordKey::Plan(AppName::from(other));
+        self.put_record(&host(2), key, RecordBody::of(&plan));
+    }
+
+    /// Returns the current plan.
+    pub fn current(&self) -> Plan {
+        self.state.plan(&app()).expect("something was planned").clone()
+    }
+
+    /// Reports the status of each planned replica on live hosts: ready, modified by `say`.
+    pub fn report(&mut self, say: impl Fn(&mut ReplicaStatus)) {
+        let mut statuses: BTreeMap<HostId, Vec<ReplicaStatus>> = BTreeMap::new();
+        for (n, assignment) in self.current().assignments.into_iter().enumerate() {
+            let subnet = self.facts[&assignment.host].subnet;
+            let octet = u8::try_from(n).expect("tests are small") + 66;
+            let mut address = subnet.network().octets();
+            address[3] = octet;
+            let mut status = ReplicaStatus {
+                replica: assignment.replica,
+                generation: assignment.generation,
+                spec_hash: assignment.spec_hash,
+                phase: Phase::Running,
+                health: Health::None,
+                ready: true,
+                addresses: BTreeMap::from([(NetworkName::from("default"), address.into())]),
+                restarts: 0,
+                failures: 0,
+                reason: None,
+                container: None,
+                since: WallSeconds(0),
+                again: None,
+                not_resized: None,
+                exit_code: None,
+                began: None,
+                held: None,
+                request: 0,
+                own_data: false,
+                past: Past::default(),
+                ipv6: BTreeMap::new(),
+            };
+            say(&mut status);
+            statuses.entry(assignment.host).or_default().push(status);
+        }
+        let live = self.liveness.iter().filter(|(_, liveness)| **liveness != Liveness::Dead);
+        let live: Vec<HostId> = live.map(|(id, _)| id.clone()).collect();
+        for id in live {
+            let mine = statuses.remove(&id).unwrap_or_default();
+            self.put_record(&id, RecordKey::Replicas(app()), RecordBody::of(&mine));
+        }
+    }
+
+    /// Plans and reports everything as ready until nothing changes. Returns the plan.
+    pub fn settle(&mut self) -> Plan {
+        for _ in 0..50 {
+            if self.state.plan(&app()).is_some() {
+                self.report(|_| {});
+            }
+            if self.plan().is_none() {
+                return self.current();
+            }
+        }
+        panic!("never settles: {:?}", self.current());
+    }
+}
+
+/// Returns a short form of a plan, such as `web/1@h1.g1`, with `-` before outgoing replicas.
+pub fn short(plan: &Plan) -> Vec<String> {
+    let one = |a: &muster_model::Assignment| {
+        let sign = if a.outgoing { "-" } else { "" };
+        let replica = format!("{}/{}", a.replica.service, a.replica.index);
+        format!("{sign}{replica}@{}.g{}", a.host, a.generation)
+    };
+    plan.assignments.iter().map(one).collect()
+}

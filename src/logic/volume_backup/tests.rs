@@ -1,0 +1,319 @@
+//! Decisions about the volumes of small apps.
+
+use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
+use super::*;
+use crate::testing::{Cluster, app, bind, deployment, host, revision, volume};
+use muster_model::{
+    Constraint, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
+    ServiceRules, Snapshot, Templates, WallSeconds,
+};
+
+fn with(mounts: &[Mount]) -> Deployment {
+    let mut one = deployment("a", 1);
+    one.container.mounts = mounts.to_vec();
+    one
+}
+
+fn reads(name: &str) -> Mount {
+    Mount { read_only: true, ..volume(name) }
+}
+
+fn hook(command: &str) -> Hook {
+    Hook { command: vec![command.to_owned()], ..Hook::default() }
+}
+
+fn cluster(services: &[(&str, Deployment)], change: impl FnOnce(&mut Revision)) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    let mut revision = revision(1, services);
+    change(&mut revision);
+    cluster.submit(revision);
+    cluster.settle();
+    cluster
+}
+
+/// Describes groups, such as `shop_data! shop_logs`; `!` marks volumes for which services stop.
+fn groups(cluster: &Cluster) -> Vec<String> {
+    let work = cluster.look(|view| work(view, &BTreeSet::new()));
+    let one = |source: &Source| format!("{}{}", source.name, if source.stops { "!" } else { "" });
+    let group = |group: &Group| group.volumes.iter().map(one).collect::<Vec<_>>().join(" ");
+    work.groups.iter().map(group).collect()
+}
+
+#[track_caller]
+fn check(services: &[(&str, Deployment)], expected: &[&str]) {
+    assert_eq!(groups(&cluster(services, |_| {})), expected);
+}
+
+#[test]
+fn writers_stop_together_for_all_their_volumes() {
+    check(&[("db", with(&[volume("data")]))], &["shop_data!"]);
+    check(&[("web", with(&[reads("data")]))], &["shop_data"]);
+    let both = with(&[volume("data"), volume("logs")]);
+    let more = [("app", both), ("other", with(&[volume("more")])), ("web", with(&[reads("logs")]))];
+    check(&more, &["shop_data! shop_logs!", "shop_more!"]);
+}
+
+#[test]
+fn service_and_volume_rules_apply() {
+    let db = |rules: ServiceRules| {
+        let one = with(&[volume("data"), volume("dumps")]);
+        [("db", Deployment { backup: rules, ..one })]
+    };
+    let rules = |stop| VolumeRules { stop, ..VolumeRules::default() };
+    let dump = ServiceRules { before: vec![hook("pg_dumpall")], ..ServiceRules::default() };
+    check(&db(dump.clone()), &["shop_data shop_dumps"]);
+    let both = ServiceRules { volumes: rules(Some(true)), ..dump.clone() };
+    check(&db(both), &["shop_data! shop_dumps!"]);
+    let live = ServiceRules { volumes: rules(Some(false)), ..ServiceRules::default() };
+    check(&db(live), &["shop_data shop_dumps"]);
+    let changed = cluster(&db(dump), |revision| {
+        let volumes = &mut revision.volumes;
+        volumes.get_mut("data").unwrap().backup.skip = true;
+        volumes.get_mut("dumps").unwrap().backup.exclude = vec!["*.tmp".to_owned()];
+    });
+    let work = changed.look(|view| work(view, &BTreeSet::new()));
+    let [group] = &work.groups[..] else { panic!("{work:?}") };
+    assert_eq!(group.callers[0].before, [hook("pg_dumpall")]);
+    assert_eq!(group.volumes[0].exclude, ["*.tmp".to_owned()].into());
+    assert_eq!(group.volumes.len(), 1);
+}
+
+#[test]
+fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
+    let held = Some(Hold { state: Held::Stopped, timeout: None });
+    let stopped = Deployment { held, ..with(&[volume("data")]) };
+    check(&[("db", stopped)], &["shop_data"]);
+    let import = Deployment { restart: RestartPolicy::Never, ..with(&[volume("data")]) };
+    let running = cluster(&[("import", import)], |_| {});
+    let work = running.look(|view| work(view, &BTreeSet::new()));
+    let busy = work.groups[0].busy.as_ref().map(|replica| replica.service.as_str());
+    assert_eq!((busy, work.groups[0].volumes[0].stops), (Some("import"), false));
+}
+
+#[test]
+fn excluded_data_has_a_reason() {
+    let db = with(&[volume("nas"), bind("/srv/photos"), bind("/etc/localtime")]);
+    let cluster = cluster(&[("db", db)], |revision| {
+        let options = [("type", "nfs"), ("o", "addr=10.0.0.5")];
+        let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        revision.volumes.get_mut("nas").unwrap().driver_opts = options.into();
+    });
+    let work = cluster.look(|view| work(view, &BTreeSet::new()));
+    let data: Vec<&str> = work.left_out.iter().map(|one| one.data.as_str()).collect();
+    assert!(data.contains(&"volume `shop_nas`") && data.contains(&"`/srv/photos`"), "{data:?}");
+    assert_eq!(work.groups, []);
+    let other = cluster.look(|view| super::work(view, &[AppName::from("other")].into()));
+    assert_eq!(other, Work::default());
+}
+
+/// Returns a cluster with three replicas of `db` that have volumes of their own.
+fn members(hosts: usize, rules: ServiceRules) -> Cluster {
+    let mut db = with(&[volume("data")]);
+    db.replicas = Replicas::Count(3);
+    db.container.templates =
+        Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
+    db.backup = rules;
+    let mut cluster = Cluster::new(hosts);
+    let mut revision = revision(1, &[("db", db)]);
+    revision.volumes.get_mut("data").unwrap().name = "data-{{.Task.Slot}}".to_owned();
+    cluster.submit(revision);
+    cluster.settle();
+    cluster
+}
+
+#[test]
+fn replicas_with_separate_volumes_stop_together() {
+    let look = |cluster: &Cluster| cluster.look(|view| work(view, &BTreeSet::new())).groups;
+    let one_host = members(1, ServiceRules::default());
+    assert_eq!(groups(&one_host), ["data-1! data-2! data-3!"]);
+    assert_eq!(look(&one_host)[0].members.len(), 3);
+    let three_hosts = look(&members(3, ServiceRules::default()));
+    assert_eq!((three_hosts[0].volumes.len(), three_hosts[0].members.len()), (1, 1));
+    let dump = ServiceRules { before: vec![hook("dump")], ..ServiceRules::default() };
+    let group = look(&members(1, dump)).remove(0);
+    let callers: Vec<u32> = group.callers.iter().map(|one| one.replica.index).collect();
+    assert_eq!(callers, [1, 2, 3], "each has its own data");
+    assert!(group.members.is_empty(), "they do not stop");
+}
+
+#[test]
+fn each_replica_gets_the_snapshot_of_its_own_volume() {
+    let cluster = members(3, ServiceRules::default());
+    let all: Vec<Snapshot> = (1..=2)
+        .map(|n| Snapshot {
+            volume: format!("data-{n}"),
+            ..snapshot(&format!("{n}{n}{n}{n}"), 100, "lost")
+        })
+        .collect();
+    let choose = |wish: SnapshotSelector| {
+        cluster.look(|view| {
+            let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
+            choose(view, (revision.unwrap(), plan.unwrap()), &wish, &all)
+        })
+    };
+    let chosen = choose(SnapshotSelector::default()).unwrap();
+    let found: Vec<(&str, &str)> =
+        chosen.volumes.iter().map(|one| (&*one.volume, &*one.snapshot.id)).collect();
+    assert_eq!(found, [("data-1", "1111"), ("data-2", "2222")]);
+    assert_eq!(chosen.without, ["data-3".to_owned()].into());
+    for one in &chosen.volumes {
+        let plan = cluster.current();
+        let replica =
+            plan.assignments.iter().find(|it| one.volume.ends_with(&it.replica.index.to_string()));
+        assert_eq!(replica.map(|it| &it.host), Some(&one.host));
+    }
+    let only = |volume: &str| SnapshotSelector {
+        volume: Some(volume.to_owned()),
+        ..SnapshotSelector::default()
+    };
+    assert_eq!(choose(only("data-2")).unwrap().volumes.len(), 1);
+    assert_eq!(choose(only("data")).unwrap().volumes.len(), 2);
+    let refused = choose(only("data-4")).unwrap_err();
+    assert!(refused.hint().contains("`data-1`, `data-2`, `data-3`"), "{refused:?}");
+}
+
+fn snapshot(id: &str, at: u64, host: &str) -> Snapshot {
+    Snapshot {
+        id: id.to_owned(),
+        at: WallSeconds(at),
+        host: host.to_owned(),
+        volume: "shop_data".to_owned(),
+        apps: [app()].into(),
+        size: None,
+        path: "/shop_data".to_owned(),
+        cluster: String::new(),
+    }
+}
+
+/// Returns the chosen snapshots with their hosts.
+fn restored(
+    cluster: &Cluster,
+    wish: SnapshotSelector,
+) -> Result<Vec<(String, HostId)>, RestoreError> {
+    let all = [
+        snapshot("aaaa1", 100, "name1"),
+        snapshot("bbbb2", 200, "name2"),
+        snapshot("cccc3", 300, "name1"),
+    ];
+    let chosen = cluster.look(|view| {
+        let revision = view.state.winner(&app()).unwrap();
+        let plan = view.state.plan(&app()).unwrap();
+        choose(view, (revision, plan), &wish, &all)
+    })?;
+    Ok(chosen.volumes.into_iter().map(|one| (one.snapshot.id, one.host)).collect())
+}
+
+#[test]
+fn newest_matching_snapshot_is_restored_on_the_volume_host() {
+    let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
+    let text = |text: &str| Some(text.to_owned());
+    let none = SnapshotSelector::default;
+    for (wish, expected) in [
+        (none(), Some("cccc3")),
+        (
+            SnapshotSelector { until: Some(WallSeconds(250)), at: text("1d"), ..none() },
+            Some("bbbb2"),
+        ),
+        (
+            SnapshotSelector { at: text("aaaa"), until: Some(WallSeconds(250)), ..none() },
+            Some("aaaa1"),
+        ),
+        (SnapshotSelector { host: text("name2"), ..none() }, Some("bbbb2")),
+        (SnapshotSelector { volume: text("data"), ..none() }, Some("cccc3")),
+        (SnapshotSelector { volume: text("shop_data"), ..none() }, Some("cccc3")),
+        (SnapshotSelector { volume: text("other"), ..none() }, None),
+        (SnapshotSelector { at: text("dddd"), ..none() }, None),
+        (SnapshotSelector { until: Some(WallSeconds(50)), ..none() }, None),
+        (SnapshotSelector { host: text("name3"), ..none() }, None),
+    ] {
+        let found = restored(&cluster, wish.clone()).ok();
+        let expected = expected.map(|id| vec![(id.to_owned(), host(1))]);
+        assert_eq!(found, expected, "{wish:?}");
+    }
+}
+
+#[test]
+fn global_service_restores_each_hosts_volumes() {
+    let mut cluster = Cluster::new(3);
+    let global = Deployment { replicas: Replicas::Global, ..with(&[volume("data")]) };
+    cluster.submit(revision(1, &[("agent", global)]));
+    cluster.settle();
+    let all = restored(&cluster, SnapshotSelector::default()).unwrap();
+    assert_eq!(all, [("cccc3".to_owned(), host(1)), ("bbbb2".to_owned(), host(2))]);
+    let one = SnapshotSelector { host: Some("name2".to_owned()), ..SnapshotSelector::default() };
+    assert_eq!(restored(&cluster, one).unwrap(), [("bbbb2".to_owned(), host(2))]);
+}
+
+#[test]
+fn data_on_a_dead_host_is_not_restored_elsewhere() {
+    let mut cluster = Cluster::new(2);
+    let mut db = with(&[volume("data")]);
+    let (attribute, value) = ("node.hostname".to_owned(), "name2".to_owned());
+    db.placement.constraints = vec![Constraint { attribute, equal: true, value }];
+    cluster.submit(revision(1, &[("db", db)]));
+    cluster.settle();
+    assert_eq!(restored(&cluster, SnapshotSelector::default()).unwrap()[0].1, host(2));
+    cluster.kill(2);
+    let refused = restored(&cluster, SnapshotSelector::default()).unwrap_err();
+    assert!(matches!(refused, RestoreError::DeadHost { .. }), "{refused:?}");
+}
+
+#[test]
+fn volume_is_not_restored_during_a_move_or_a_takeover() {
+    let mut cluster = Cluster::new(2);
+    cluster.submit(revision(1, &[("db", with(&[volume("data")]))]));
+    let mut plan = cluster.settle();
+    let moves = |cluster: &Cluster, plan: &Plan| {
+        cluster.look(|view| {
+            is_moving(view, (view.state.winner(&app()).unwrap(), plan), ("data", "shop_data"))
+        })
+    };
+    plan.pins.insert("shop_data".to_owned(), host(2));
+    assert!(moves(&cluster, &plan), "it is leaving");
+    plan.pins.insert("shop_data".to_owned(), host(1));
+    assert!(!moves(&cluster, &plan), "it does not exist yet");
+    cluster.change(2, |facts| facts.volumes = ["shop_data".to_owned()].into());
+    assert!(moves(&cluster, &plan), "it has not arrived");
+    cluster.change(1, |facts| facts.volumes = ["shop_data".to_owned()].into());
+    assert!(!moves(&cluster, &plan), "the other host has an old copy");
+    let takeover = serde_json::json!({
+        "number": 1, "host": host(1), "from": host(2), "copied": 0, "at": 0, "sequence": 1
+    });
+    plan.takeovers.insert("shop_data".to_owned(), serde_json::from_value(takeover).unwrap());
+    plan.number += 1;
+    cluster.planned_by(1, plan.clone());
+    assert!(moves(&cluster, &plan), "its copy is about to take over");
+    let done = [("shop_data".to_owned(), 1)].into();
+    cluster.report_standbys(1, &HostStandbys { done, ..HostStandbys::default() });
+    assert!(!moves(&cluster, &plan));
+}
+
+#[test]
+fn cluster_prefers_its_own_snapshots() {
+    let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
+    let of = |id: &str, at, cluster: &str| Snapshot {
+        cluster: cluster.to_owned(),
+        ..snapshot(id, at, "name1")
+    };
+    let restored = |all: &[Snapshot]| {
+        let wish = SnapshotSelector { cluster: "mine".to_owned(), ..SnapshotSelector::default() };
+        let chosen = cluster.look(|view| {
+            let (revision, plan) = (view.state.winner(&app()), view.state.plan(&app()));
+            choose(view, (revision.unwrap(), plan.unwrap()), &wish, all)
+        });
+        chosen.unwrap().volumes[0].snapshot.id.clone()
+    };
+    let other = of("bbbb", 200, "other");
+    assert_eq!(restored(&[of("aaaa", 100, "mine"), other.clone()]), "aaaa");
+    assert_eq!(restored(&[other]), "bbbb", "a new cluster gets the data of a lost one");
+}
+
+#[test]
+fn restore_test_rotates_volumes_daily() {
+    let mut all = vec![snapshot("old", 1, "a"), snapshot("a", 3, "a"), snapshot("b", 2, "b")];
+    let on =
+        |all: &[Snapshot], day: u64| sample(all, WallSeconds(day * 86_400)).map(|it| it.id.clone());
+    assert_eq!([0, 1, 2].map(|day| on(&all, day).unwrap()), ["a", "b", "a"]);
+    all.clear();
+    assert_eq!(on(&all, 1), None);
+}

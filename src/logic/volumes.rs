@@ -1,0 +1,72 @@
+//! Decisions about volumes that no single revision can make: which apps use one ([`uses`]), what may be deleted
+//! ([`removal`]), how long replaced data is kept ([`aside`]), how far a move has come ([`moves`]), and which copy is
+//! the current one ([`handover`]). [`admission`] applies them to a submitted revision.
+
+pub mod admission;
+pub mod aside;
+pub mod handover;
+pub mod moves;
+pub mod removal;
+#[cfg(test)]
+mod tests;
+pub mod uses;
+
+use std::collections::BTreeSet;
+
+use super::view::ClusterView;
+use muster_model::{
+    AppName, Assignment, Intent, ReplicaId, Replicas, Revision, SealedRevision, ServiceName,
+};
+
+/// Returns the last revision in which an app ran, unless it was removed with its volumes.
+pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedRevision> {
+    let winner = view.state.winner(app)?;
+    match winner.intent {
+        Intent::Run => Some(winner),
+        Intent::Remove => running_revisions(view, app).max_by_key(|one| (one.sequence, one.id())),
+        Intent::RemoveWithVolumes => None,
+    }
+}
+
+/// Returns true if a revision runs a container of any of these services.
+pub fn has_container(revision: &Revision, services: &BTreeSet<ServiceName>) -> bool {
+    let mut all = services.iter().filter_map(|one| revision.deployments.get(one));
+    all.any(|one| {
+        one.replicas != Replicas::Count(0) && one.held.is_none_or(|hold| !hold.state.is_stopped())
+    })
+}
+
+/// Returns false if the revision of a replica is known, and does not give it this volume or path.
+pub fn may_mount(view: &ClusterView<'_>, assignment: &Assignment, data: &str) -> bool {
+    let ReplicaId { app, service, index } = &assignment.replica;
+    let own = view.state.revision(app, &assignment.revision);
+    own.and_then(|own| Some((own, own.pod(service)?))).is_none_or(|(own, pod)| {
+        let mut all = own.local_data(&pod).into_iter().chain(own.replica_data(&pod, *index));
+        all.any(|one| one.name == data)
+    })
+}
+
+/// Returns the stored revisions in which an app ran.
+fn running_revisions<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+) -> impl Iterator<Item = &'a SealedRevision> {
+    view.state.revisions(app).map(|(_, one)| one).filter(|one| one.intent == Intent::Run)
+}
+
+/// Returns the Docker names of the volumes that a revision mounts. Names that depend on the host are those of this one.
+pub fn mounted(view: &ClusterView<'_>, revision: &Revision) -> BTreeSet<String> {
+    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    revision.volumes.keys().flat_map(|key| revision.volume_names(key, 0, here)).collect()
+}
+
+/// Returns the other apps that mount volumes, with these volumes. An app that is down still counts.
+pub fn used_by_other_apps<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+) -> Vec<(&'a SealedRevision, BTreeSet<String>)> {
+    let others = view.state.apps().filter(|other| *other != app);
+    let others = others.filter_map(|other| last_run(view, other));
+    let all = others.map(|revision| (revision, mounted(view, revision)));
+    all.filter(|(_, volumes)| !volumes.is_empty()).collect()
+}

@@ -1,0 +1,137 @@
+//! Data that muster has set aside instead of deleting it: its name, and when it expires.
+//!
+//! Such a volume describes itself, with the time in its name and the reason in a label. So it needs no state.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+
+use muster_model::WallSeconds;
+
+/// The app in the labels of these volumes. No app can have this name.
+pub const APP: &str = "muster.former";
+/// How long data is kept.
+pub const RETENTION_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
+/// Separates the name of the original from the time.
+const INFIX: &str = ".old-";
+/// Format of the time, in UTC.
+const TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
+/// An earlier time comes from a clock that was not set yet, and says nothing about the age.
+const PLAUSIBLE_TIME_MIN: WallSeconds = WallSeconds(1_700_000_000);
+
+/// Why data was set aside.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reason {
+    /// A standby copy has taken over. The data has the writes that the copy missed.
+    Superseded,
+    /// Another copy has taken its place at a user's request.
+    Replaced,
+    /// A backup was restored over it.
+    Restored,
+    /// It is a standby copy, and the host of the original is lost.
+    HostLost,
+    /// It is the start of a move from a host that was then removed.
+    Incomplete,
+    /// It is an anonymous volume, and its replica has left the host.
+    ReplicaLeft,
+    /// The host learned of `down -v` too late to act on it.
+    Removed,
+}
+
+impl Reason {
+    const ALL: [Self; 7] = [
+        Self::Superseded,
+        Self::Replaced,
+        Self::Restored,
+        Self::HostLost,
+        Self::Incomplete,
+        Self::ReplicaLeft,
+        Self::Removed,
+    ];
+
+    /// Returns the key in the labels of the volume. No Compose file can have it.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Superseded => "muster:former",
+            Self::Replaced => "muster:replaced",
+            Self::Restored => "muster:restored",
+            Self::HostLost => "muster:host-lost",
+            Self::Incomplete => "muster:incomplete",
+            Self::ReplicaLeft => "muster:replica-left",
+            Self::Removed => "muster:removed",
+        }
+    }
+
+    /// Describes the data for users.
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Superseded => "old data, replaced by a standby copy",
+            Self::Replaced => "old data, replaced by another copy",
+            Self::Restored => "old data, replaced by a restore",
+            Self::HostLost => "standby copy from a lost host",
+            Self::Incomplete => "incomplete copy from a lost host",
+            Self::ReplicaLeft => "data of a replica that left this host",
+            Self::Removed => "data of an app that was removed while this host was away",
+        }
+    }
+
+    /// Returns true if this may be the newest remaining copy.
+    fn may_be_newest(self) -> bool {
+        match self {
+            Self::Superseded | Self::HostLost | Self::Incomplete => true,
+            Self::Replaced | Self::Restored | Self::ReplicaLeft | Self::Removed => false,
+        }
+    }
+}
+
+/// A volume with data that was set aside.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SetAsideVolume {
+    /// Docker name of the volume that had the data.
+    pub original: String,
+    /// Why it was set aside.
+    pub reason: Reason,
+    /// When it was set aside.
+    pub at: WallSeconds,
+}
+
+impl SetAsideVolume {
+    /// Recognises such a volume by its labels. Returns `None` for all others, whatever their name.
+    pub fn of(name: &str, app: &str, key: &str) -> Option<Self> {
+        let reason = Reason::ALL.into_iter().find(|reason| app == APP && reason.key() == key)?;
+        let (original, at) = split(name)?;
+        Some(Self { original: original.to_owned(), reason, at })
+    }
+
+    /// Returns its Docker name.
+    pub fn name(&self) -> String {
+        let at = i64::try_from(self.at.0).ok().and_then(|at| Timestamp::from_second(at).ok());
+        format!("{}{INFIX}{}", self.original, at.unwrap_or_default().strftime(TIME_FORMAT))
+    }
+
+    /// Returns when it is deleted, or `None` if only a user removes it.
+    pub fn expires(&self) -> Option<WallSeconds> {
+        let expires = self.reason != Reason::Superseded && self.at >= PLAUSIBLE_TIME_MIN;
+        expires.then(|| WallSeconds(self.at.0.saturating_add(RETENTION_PERIOD.as_secs())))
+    }
+}
+
+/// Returns the original and the time in a name such as `shop_data.old-20260621-143000`.
+pub fn split(name: &str) -> Option<(&str, WallSeconds)> {
+    let (original, time) = name.rsplit_once(INFIX)?;
+    let at = DateTime::strptime(TIME_FORMAT, time).ok()?.to_zoned(TimeZone::UTC).ok()?;
+    Some((original, WallSeconds(u64::try_from(at.timestamp().as_second()).ok()?)))
+}
+
+/// Returns the volumes to delete now: those that have expired, or else the oldest one if the disk is full.
+pub fn due(all: &[SetAsideVolume], now: WallSeconds, is_disk_full: bool) -> Vec<&SetAsideVolume> {
+    let expired = all.iter().filter(|one| one.expires().is_some_and(|at| at <= now));
+    let expired: Vec<&SetAsideVolume> = expired.collect();
+    if !expired.is_empty() || !is_disk_full {
+        return expired;
+    }
+    let dispensable = all.iter().filter(|one| !one.reason.may_be_newest());
+    dispensable.min_by_key(|one| one.at).into_iter().collect()
+}

@@ -1,0 +1,312 @@
+//! Volume moves: which revisions request one, which are in progress, and when they can complete.
+//!
+//! A revision requests a move but does not define the location, so copying or restoring it never repeats the move.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use super::handover::{awaits_takeover, moved_to};
+use crate::locate::{own_data_of, sharing};
+use crate::view::ClusterView;
+use muster_model::{
+    AppName, DataCopies, Deployment, HostId, Intent, Liveness, Placement, Reach, ReplicaData,
+    ReplicaId, Revision, SealedRevision, ServiceName, VolumeSpec,
+};
+
+/// Start of the command of a revision that moves a volume. The volume and the host follow.
+pub const COMMAND_PREFIX: &str = "volume mv ";
+/// Suffix for the name of the volume that receives a copy until it is complete.
+const INCOMING_SUFFIX: &str = ".incoming";
+
+/// Returns the name of the volume that receives a copy until it is complete.
+pub fn incoming(name: &str) -> String {
+    format!("{name}{INCOMING_SUFFIX}")
+}
+
+/// Returns the volume for which one with this name would receive a copy.
+pub fn destination(name: &str) -> Option<&str> {
+    name.strip_suffix(INCOMING_SUFFIX)
+}
+
+/// An order to move a volume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Move {
+    /// The app.
+    pub app: AppName,
+    /// Key of the volume in the Compose file.
+    pub key: String,
+    /// The volume.
+    pub spec: VolumeSpec,
+    /// The host that has the data.
+    pub from: HostId,
+    /// The new host.
+    pub to: HostId,
+    /// The services and jobs that mount it.
+    pub services: BTreeSet<ServiceName>,
+    /// The number of the replica, if the volume belongs to a single one.
+    pub replica: Option<u32>,
+}
+
+/// Makes a revision order the move of a volume and of everything that shares a service with it. With the same host for
+/// both, it cancels a move. `sealed` is the same revision.
+pub fn order(
+    revision: &mut Revision,
+    sealed: &SealedRevision,
+    volume: &str,
+    from: &HostId,
+    to: &HostId,
+) {
+    let from = Some(from.clone()).filter(|from| from != to);
+    let (group, own) = (sharing(sealed, volume), own_data_of(sealed, volume));
+    let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
+    for (service, Deployment { placement, .. }) in revision.deployments.iter_mut().chain(jobs) {
+        if group.as_ref().is_some_and(|group| group.services.contains(service)) {
+            (placement.data_host, placement.data_from) = (Some(to.clone()), from.clone());
+        } else if let Some(own) = own.as_ref().filter(|own| own.services.contains(service)) {
+            let place = ReplicaData { host: to.clone(), from: from.clone() };
+            placement
+                .replica_data
+                .extend(own.data.iter().map(|one| (one.name.clone(), place.clone())));
+        }
+    }
+}
+
+/// Returns the moves that a revision orders, whether or not they are complete.
+pub fn ordered(revision: &SealedRevision) -> Vec<Move> {
+    let mut moves: Vec<Move> = Vec::new();
+    for (service, deployment) in revision.all_deployments() {
+        let Placement { data_host, data_from, replica_data, .. } = &deployment.placement;
+        let mut places = Vec::new();
+        if let Some((to, from)) = data_host.as_ref().zip(data_from.as_ref()) {
+            let common = revision.local_data(deployment).into_iter();
+            places.extend(common.map(|data| (data.name, from, to, None)));
+        }
+        for (name, place) in replica_data {
+            let Some(from) = &place.from else { continue };
+            let index = own_data_of(revision, name).map(|own| own.replica.index);
+            places.push((name.clone(), from, &place.host, index));
+        }
+        for (name, from, to, replica) in places {
+            if let Some(known) = moves.iter_mut().find(|known| known.spec.name == name) {
+                known.services.insert(service.clone());
+            } else if let Some((key, spec)) = movable(revision, name) {
+                let (app, from, to) = (revision.app.clone(), from.clone(), to.clone());
+                moves.push(Move {
+                    app,
+                    key,
+                    spec,
+                    from,
+                    to,
+                    services: [service.clone()].into(),
+                    replica,
+                });
+            }
+        }
+    }
+    moves
+}
+
+/// Returns the key and spec of a volume whose files muster can copy.
+fn movable(revision: &Revision, name: String) -> Option<(String, VolumeSpec)> {
+    let mut all = revision.volumes.iter();
+    let (key, spec) = all.find(|(key, _)| revision.volume_names(key, 0, None).contains(&name))?;
+    let is_plain = !spec.external && spec.reach() == Reach::Host && spec.bound_path().is_none();
+    is_plain.then(|| (key.clone(), VolumeSpec { name, ..spec.clone() }))
+}
+
+/// Returns the moves that the plan of an app implements. A later takeover cancels one.
+pub fn planned(view: &ClusterView<'_>, app: &AppName) -> Vec<Move> {
+    let Some(plan) = view.plans.get(app).filter(|plan| plan.intent == Intent::Run) else {
+        return Vec::new();
+    };
+    let mut moves = view.state.revision(app, &plan.revision).map(ordered).unwrap_or_default();
+    moves.retain(|one| plan.pins.get(&one.spec.name) == Some(&one.to));
+    for Move { spec, from, to, .. } in &mut moves {
+        // An earlier move may have completed just as this one was ordered.
+        if let Some(current) = moved_to(view, &spec.name, from).filter(|current| *current != to) {
+            from.clone_from(current);
+        }
+    }
+    moves
+}
+
+/// Returns the moves of all apps whose new host has begun to receive the volume, and does not have all of it yet.
+pub fn in_progress(view: &ClusterView<'_>) -> Vec<Move> {
+    let received = |host: &HostId| {
+        let volumes = view.hosts.get(host).into_iter().flat_map(|host| &host.facts.volumes);
+        volumes.filter_map(|name| destination(name))
+    };
+    let names: BTreeSet<&str> = view.hosts.keys().flat_map(|host| received(host)).collect();
+    // Most apps have no such volume, and their revisions are packed.
+    let plans = view.plans.iter();
+    let plans = plans.filter(|(_, plan)| names.iter().any(|name| plan.pins.contains_key(*name)));
+    let moves = plans.flat_map(|(app, _)| planned(view, app));
+    moves.filter(|one| received(&one.to).any(|name| name == one.spec.name)).collect()
+}
+
+/// Returns the moves to this host that can end now, with the address of the old host unless it was removed.
+pub fn arrivals(view: &ClusterView<'_>) -> Vec<(Move, Option<SocketAddr>)> {
+    let mine = in_progress(view).into_iter().filter(|one| one.to == *view.me);
+    let ready = mine.filter_map(|one| {
+        if view.state.is_removed(&one.from) {
+            return Some((one, None));
+        }
+        let address = view.hosts.get(&one.from)?.facts.address;
+        one.is_released(view).then_some((one, Some(address)))
+    });
+    ready.collect()
+}
+
+impl Move {
+    /// Returns true if the old host has no container left that could write to the volume, and will get none.
+    pub fn is_released(&self, view: &ClusterView<'_>) -> bool {
+        let Some(plan) = view.plans.get(&self.app) else { return false };
+        let uses = |replica: &ReplicaId| {
+            let service = plan.run(replica).map_or(&replica.service, |run| &run.of);
+            replica.app == self.app
+                && self.services.contains(service)
+                && self.replica.is_none_or(|index| index == replica.index)
+        };
+        // A replica that has ended for good stays in the plan, and one with an earlier revision may not have the volume.
+        let there = plan.assignments.iter().chain(&plan.away).filter(|one| one.host == self.from);
+        let (active, others): (Vec<_>, Vec<_>) =
+            there.partition(|one| !one.is_over() && super::may_mount(view, one, &self.spec.name));
+        let mut reported = view.statuses_of(&self.from).filter(|status| {
+            !others
+                .iter()
+                .any(|one| one.replica == status.replica && one.generation == status.generation)
+        });
+        view.liveness(&self.from) == Liveness::Alive
+            && !active.iter().any(|one| uses(&one.replica))
+            && !reported.any(|status| uses(&status.replica))
+    }
+}
+
+/// Removes the locations that a submitted revision has only because it is a copy of a stored one. Their data may have
+/// moved on since.
+pub fn drop_inherited_locations(
+    view: &ClusterView<'_>,
+    sealed: &SealedRevision,
+    revision: &mut Revision,
+) {
+    let stored: Vec<&SealedRevision> =
+        view.state.revisions(&sealed.app).map(|(_, one)| one).collect();
+    let is_copy = stored.iter().any(|one| one.origin == sealed.origin);
+    let moved = sealed.origin.command.strip_prefix(COMMAND_PREFIX).filter(|_| !is_copy);
+    let moved = moved.and_then(|rest| rest.split(' ').next());
+    let group = moved.and_then(|name| sharing(sealed, name)).map(|group| group.services);
+    let own = moved.and_then(|name| own_data_of(sealed, name)).map(|own| own.data);
+    let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
+    for (service, Deployment { placement, .. }) in revision.deployments.iter_mut().chain(jobs) {
+        let before = stored.iter().filter_map(|one| one.deployment(service));
+        let before: Vec<&Placement> = before.map(|one| &one.placement).collect();
+        let is_known = before.iter().any(|one| {
+            one.data_host == placement.data_host && one.data_from == placement.data_from
+        });
+        if is_known && !group.as_ref().is_some_and(|group| group.contains(service)) {
+            (placement.data_host, placement.data_from) = (None, None);
+        }
+        placement.replica_data.retain(|name, place| {
+            own.iter().flatten().any(|data| data.name == *name)
+                || before.iter().all(|one| one.replica_data.get(name) != Some(place))
+        });
+    }
+}
+
+/// Why a revision cannot be accepted now.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Conflict {
+    /// It affects a volume that is moving.
+    #[error("volume `{volume}` is moving from host `{from}` to `{to}`")]
+    Moving {
+        /// Docker name of the volume.
+        volume: String,
+        /// Name of the old host.
+        from: String,
+        /// Name of the new host.
+        to: String,
+    },
+    /// It moves a volume from a host that no longer has the current copy.
+    #[error("volume `{volume}` is now on host `{host}`")]
+    Relocated {
+        /// Docker name of the volume.
+        volume: String,
+        /// Name of the host with the current copy.
+        host: String,
+    },
+    /// It moves a volume to a host that would never complete the move.
+    #[error(
+        "host `{host}` has an older version, which cannot move `{volume}` while no service runs"
+    )]
+    Unsupported {
+        /// Docker name of the volume.
+        volume: String,
+        /// Name of the new host.
+        host: String,
+    },
+}
+
+impl Conflict {
+    /// Returns what to do about it.
+    pub fn hint(&self) -> String {
+        match self {
+            Self::Moving { volume, from, .. } => format!(
+                "try again when the move is complete, or cancel it with `muster volume mv {volume} {from}`"
+            ),
+            Self::Relocated { .. } => "run the command again".to_owned(),
+            Self::Unsupported { .. } => "start the services first, or upgrade that host".to_owned(),
+        }
+    }
+}
+
+/// Returns why a revision without inherited locations conflicts with moves. `found` is what hosts have just reported.
+pub fn conflicts(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    found: &BTreeMap<HostId, DataCopies>,
+) -> Vec<Conflict> {
+    let completes = |host| view.hosts.get(host).is_some_and(|host| host.facts.completes_moves);
+    let mut moving = in_progress(view);
+    // Gossip may not have reported the end yet.
+    moving.retain(|one| {
+        let there = found.get(&one.to).filter(|_| one.app == revision.app);
+        there.is_none_or(|all| all.contains_key(&incoming(&one.spec.name)))
+    });
+    let mut conflicts = Vec::new();
+    let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
+    let orders = ordered(revision);
+    for one in &orders {
+        let volume = one.spec.name.clone();
+        let source = moving.iter().find(|other| other.spec.name == volume).map(|other| &other.from);
+        let source = source.or_else(|| pins?.get(&volume));
+        // The first attempt of a request that is repeated may have succeeded.
+        let is_repeated =
+            |host: &HostId| *host == one.to && awaits_takeover(view, &volume, host).is_none();
+        if let Some(host) = source.filter(|host| **host != one.from && !is_repeated(host)) {
+            conflicts.push(Conflict::Relocated { volume, host: view.host_name(host) });
+        } else if !super::has_container(revision, &one.services) && !completes(&one.to) {
+            // An older version only completes a move before it starts a container.
+            conflicts.push(Conflict::Unsupported { volume, host: view.host_name(&one.to) });
+        }
+    }
+    let mounted = super::mounted(view, revision);
+    for Move { app, spec, from, to, services, .. } in &moving {
+        let mut placements = services.iter().filter_map(|one| revision.deployment(one));
+        let is_redirected = *app == revision.app
+            && placements.any(|Deployment { placement, .. }| {
+                placement.data_host.is_some() || placement.replica_data.contains_key(&spec.name)
+            });
+        // A move that waits for a host must not block the app. The next revision inherits it.
+        let is_running =
+            completes(to) && [from, to].iter().all(|one| view.liveness(one) == Liveness::Alive);
+        let is_affected = match *app == revision.app {
+            true => is_running && !is_redirected,
+            false => mounted.contains(&spec.name),
+        };
+        if is_affected {
+            let (from, to) = (view.host_name(from), view.host_name(to));
+            conflicts.push(Conflict::Moving { volume: spec.name.clone(), from, to });
+        }
+    }
+    conflicts
+}

@@ -1,0 +1,127 @@
+//! Decides which volumes `down -v` deletes.
+//!
+//! The removal stays in the state for good, and hosts find the app's volumes by their labels. So that it cannot delete
+//! data later, it lists the volumes to keep, and each host records those that it has spared.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{last_run, mounted, running_revisions, used_by_other_apps};
+use crate::standby::SUFFIX;
+use crate::view::ClusterView;
+use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
+
+/// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
+const DELETE_WINDOW: Duration = Duration::from_secs(60);
+
+/// What `down -v` does with the volumes of an app.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Removal {
+    /// Existing volumes to delete, including those from earlier revisions.
+    pub deleted: BTreeSet<String>,
+    /// Volumes that stay because another app mounts them.
+    pub shared: BTreeSet<String>,
+    /// Volumes that stay because the app marks them as external, although muster may have created them.
+    pub external: BTreeSet<String>,
+}
+
+impl Removal {
+    /// Decides for the current state of an app.
+    pub fn of(view: &ClusterView<'_>, app: &AppName) -> Self {
+        let Some(last) = last_run(view, app) else {
+            // A repeated command must not widen the first one.
+            let kept = view.state.winner(app).into_iter().flat_map(|one| one.volumes.values());
+            return Self {
+                external: kept.map(|one| one.name.clone()).collect(),
+                ..Self::default()
+            };
+        };
+        let external = last.volumes.values().filter(|spec| spec.external);
+        let external: BTreeSet<String> = external.map(|spec| spec.name.clone()).collect();
+        let mut own = BTreeSet::new();
+        for revision in running_revisions(view, app) {
+            let theirs = revision.volumes.values().filter(|spec| spec.external);
+            let theirs: BTreeSet<&String> = theirs.map(|spec| &spec.name).collect();
+            own.extend(mounted(view, revision).into_iter().filter(|name| !theirs.contains(name)));
+        }
+        own.retain(|name| !external.contains(name));
+        let others = used_by_other_apps(view, app);
+        let is_shared = |name: &String| others.iter().any(|(_, theirs)| theirs.contains(name));
+        let (shared, mut deleted): (BTreeSet<_>, BTreeSet<_>) =
+            own.into_iter().partition(is_shared);
+        deleted.retain(|name| view.volume_host(name).is_some());
+        Self { deleted, shared, external }
+    }
+
+    /// Returns the `volumes` of the revision that removes the app: those that stay, marked as external.
+    pub fn kept(&self) -> BTreeMap<String, VolumeSpec> {
+        let spec = |name: &String| VolumeSpec {
+            name: name.clone(),
+            external: true,
+            ..VolumeSpec::default()
+        };
+        self.shared.iter().chain(&self.external).map(|name| (name.clone(), spec(name))).collect()
+    }
+}
+
+/// Returns the volumes of this host that `down -v` has spared, each with the sequence of that removal. `volumes` are
+/// those in the engine with their apps, and `failed` those that the engine has just refused to remove.
+pub fn spared(
+    view: &ClusterView<'_>,
+    volumes: &[(String, AppName)],
+    failed: &BTreeSet<String>,
+) -> BTreeMap<String, u64> {
+    let before = view.state.standbys_of(view.me).map(|report| &report.spared);
+    let mut spared = BTreeMap::new();
+    for (name, app) in volumes {
+        let before = before.and_then(|before| before.get(name)).copied();
+        let removal = view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes);
+        let removal = removal.filter(|removal| {
+            before == Some(removal.sequence)
+                || failed.contains(name)
+                || removal.volumes.contains_key(name)
+                || is_last_copy(view, name, removal)
+                || used_by_other_apps(view, app).iter().any(|(_, theirs)| theirs.contains(name))
+        });
+        let sequence = removal.map(|removal| removal.sequence).or(before);
+        spared.extend(sequence.map(|sequence| (name.clone(), sequence)));
+    }
+    spared
+}
+
+/// Returns true for the standby copy of a volume that a removal keeps, if the host with that volume may be lost.
+fn is_last_copy(view: &ClusterView<'_>, name: &str, removal: &Revision) -> bool {
+    let own = view.state.standbys_of(view.me);
+    let copy = name.strip_suffix(SUFFIX).and_then(|name| own?.copies.get(name));
+    copy.is_some_and(|copy| {
+        view.liveness(&copy.from) != Liveness::Alive
+            && copy.volumes.iter().any(|volume| removal.volumes.contains_key(volume))
+    })
+}
+
+/// The order to remove the volumes of an app, as it applies to this host.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Order {
+    /// Volumes that stay.
+    pub spared: BTreeSet<String>,
+    /// Whether it is too old for volumes to be deleted outright.
+    pub is_late: bool,
+}
+
+impl Order {
+    /// Returns the order for an app, or `None` unless its current revision removes its volumes.
+    pub fn of(
+        view: &ClusterView<'_>,
+        app: &AppName,
+        spared: &BTreeMap<String, u64>,
+        now: WallSeconds,
+    ) -> Option<Self> {
+        let removal =
+            view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes)?;
+        let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
+        Some(Self {
+            spared: spared.map(|(name, _)| name.clone()).collect(),
+            is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
+        })
+    }
+}

@@ -1,0 +1,249 @@
+//! Deletion, retention and moves, in small clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::aside::{self, Reason, SetAsideVolume};
+use super::moves::{self, drop_inherited_locations};
+use super::removal::{Removal, spared};
+use crate::locate::{LocateInput, locate};
+use crate::testing::{Cluster, app, deployment, host, revision, volume};
+use muster_model::{
+    DataCopy, Held, Hold, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision,
+    WallSeconds,
+};
+
+const DATA: &str = "shop_data";
+const DAY: u64 = 24 * 3600;
+const JUNE: u64 = 1_782_000_000;
+
+/// Returns a revision whose service `db` mounts these volumes.
+fn shop(sequence: u64, keys: &[&str]) -> Revision {
+    let mut db = deployment("db", 1);
+    db.container.mounts = keys.iter().map(|key| volume(key)).collect();
+    let mut all = revision(sequence, &[("db", db)]);
+    all.origin.at = WallSeconds(sequence);
+    all
+}
+
+/// Returns a revision that places the data on a host, and moves it there from another one.
+fn placed(sequence: u64, from: Option<usize>, to: usize) -> Revision {
+    let mut all = shop(sequence, &["data"]);
+    let placement = &mut all.deployments.get_mut(&"db".into()).unwrap().placement;
+    (placement.data_from, placement.data_host) = (from.map(host), Some(host(to)));
+    if from.is_some() {
+        all.origin.command = format!("{}{DATA} h{to}", moves::COMMAND_PREFIX);
+    }
+    all
+}
+
+/// Returns a revision of the app `blog`, which mounts the volume of `shop`.
+fn blog(sequence: u64) -> Revision {
+    Revision { app: "blog".into(), ..shop(sequence, &["data"]) }
+}
+
+fn down(of: &Revision, intent: Intent) -> Revision {
+    let (deployments, volumes) = (BTreeMap::new(), BTreeMap::new());
+    Revision { sequence: of.sequence + 1, intent, deployments, volumes, ..of.clone() }
+}
+
+fn names(names: &[&str]) -> BTreeSet<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
+#[test]
+fn down_removes_old_volumes_but_keeps_shared_and_external_ones() {
+    let mut cluster = Cluster::new(1);
+    cluster.change(1, |facts| facts.volumes = names(&[DATA, "shop_old", "shop_safe"]));
+    cluster.submit(shop(1, &["data", "old", "safe"]));
+    let mut last = shop(2, &["data", "safe"]);
+    last.volumes.get_mut("safe").unwrap().external = true;
+    cluster.submit(last);
+    let removal = |cluster: &Cluster| cluster.look(|view| Removal::of(view, &app()));
+    assert_eq!(removal(&cluster).deleted, names(&[DATA, "shop_old"]));
+    cluster.submit(blog(1));
+    cluster.submit(down(&blog(1), Intent::Remove));
+    assert_eq!(removal(&cluster).deleted, names(&["shop_old"]), "an app that is down counts");
+    assert!(removal(&cluster).kept().keys().eq([DATA, "shop_safe"]));
+}
+
+#[test]
+fn spared_volume_survives_removal_of_its_user() {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(down(&shop(1, &["data"]), Intent::RemoveWithVolumes));
+    let volumes = [(DATA.to_owned(), app())];
+    let found = |cluster: &Cluster, failed: &[&str]| {
+        cluster.look(|view| spared(view, &volumes, &names(failed)))
+    };
+    let for_good = BTreeMap::from([(DATA.to_owned(), 2)]);
+    assert_eq!(found(&cluster, &[]), BTreeMap::new());
+    assert_eq!(found(&cluster, &[DATA]), for_good, "a container of the user has it");
+    cluster.submit(blog(1));
+    assert_eq!(found(&cluster, &[]), for_good);
+    cluster
+        .report_standbys(1, &HostStandbys { spared: for_good.clone(), ..HostStandbys::default() });
+    cluster.submit(down(&blog(1), Intent::RemoveWithVolumes));
+    assert_eq!(found(&cluster, &[]), for_good);
+}
+
+#[test]
+fn set_aside_data_is_identified_by_labels_not_name() {
+    let aside = SetAsideVolume {
+        original: DATA.to_owned(),
+        reason: Reason::Restored,
+        at: WallSeconds(JUNE),
+    };
+    let name = aside.name();
+    assert_eq!(name, "shop_data.old-20260621-000000");
+    assert_eq!(SetAsideVolume::of(&name, aside::APP, "muster:restored"), Some(aside));
+    assert_eq!(SetAsideVolume::of(&name, "shop", "muster:restored"), None);
+    assert_eq!(SetAsideVolume::of(&name, aside::APP, "muster:of-a-newer-version"), None);
+}
+
+#[test]
+fn set_aside_data_expires_and_full_disk_evicts_oldest_redundant_copy() {
+    let all = [
+        ("clock", Reason::HostLost, 5),
+        ("takeover", Reason::Superseded, JUNE),
+        ("standby", Reason::HostLost, JUNE),
+        ("newer", Reason::Restored, JUNE + 2 * DAY),
+        ("older", Reason::Replaced, JUNE + DAY),
+    ];
+    let all = all.map(|(name, reason, at)| SetAsideVolume {
+        original: name.to_owned(),
+        reason,
+        at: WallSeconds(at),
+    });
+    let due = |now: u64, is_disk_full| -> Vec<&str> {
+        let due = aside::due(&all, WallSeconds(now), is_disk_full);
+        due.into_iter().map(|one| one.original.as_str()).collect()
+    };
+    assert_eq!(due(JUNE + 7 * DAY - 1, false), [""; 0]);
+    assert_eq!(due(JUNE + 7 * DAY - 1, true), ["older"]);
+    assert_eq!(due(JUNE + 7 * DAY, false), ["standby"]);
+    assert_eq!(due(JUNE + 900 * DAY, false), ["standby", "newer", "older"]);
+}
+
+#[test]
+fn only_a_move_keeps_the_location_in_its_revision() {
+    let mut cluster = Cluster::new(2);
+    let moved = placed(2, Some(1), 2);
+    cluster.submit(moved.clone());
+    let keeps = |revision: Revision| {
+        let (sealed, mut revision) = (SealedRevision::new(revision.clone()), revision);
+        cluster.look(|view| drop_inherited_locations(view, &sealed, &mut revision));
+        revision.deployments[&"db".into()].placement.data_host.is_some()
+    };
+    let by = |command: &str, revision: &Revision| {
+        let (command, at) = (command.to_owned(), WallSeconds(9));
+        Revision { origin: Origin { command, at, ..moved.origin.clone() }, ..revision.clone() }
+    };
+    for command in ["restart db", "rollback", "scale db=1", "volume mv shop_other h2"] {
+        assert!(!keeps(by(command, &moved)), "{command}");
+    }
+    assert!(!keeps(moved.clone()), "a program that submits what it has read");
+    assert!(keeps(by("volume mv shop_data h2", &moved)), "the same move again");
+    assert!(keeps(by("my script", &placed(3, Some(2), 1))), "a new move through the API");
+}
+
+#[test]
+fn stopped_service_releases_its_volume_once_the_container_is_gone() {
+    let mut cluster = Cluster::new(2);
+    cluster.submit(placed(1, None, 2));
+    cluster.settle();
+    let mut moved = placed(2, Some(2), 1);
+    let db = moved.deployments.get_mut(&"db".into()).unwrap();
+    db.held = Some(Hold { state: Held::Stopped, timeout: None });
+    cluster.submit(moved.clone());
+    cluster.plan();
+    assert_eq!(cluster.look(moves::in_progress), [], "nothing has arrived");
+    cluster.change(1, |facts| facts.volumes = names(&["shop_data.incoming"]));
+    let found = cluster.look(moves::in_progress);
+    let [one] = found.as_slice() else { panic!("{found:?}") };
+    assert!(!super::has_container(&moved, &one.services));
+    assert!(!cluster.look(|view| one.is_released(view)));
+    cluster.settle();
+    assert!(cluster.look(|view| one.is_released(view)));
+    cluster.kill(2);
+    assert!(!cluster.look(|view| one.is_released(view)));
+}
+
+#[test]
+fn app_follows_a_shared_volume_that_another_app_has_moved() {
+    let copy = |content: &str| {
+        let copy = DataCopy { fingerprint: Some(content.to_owned()), ..DataCopy::default() };
+        BTreeMap::from([(DATA.to_owned(), copy)])
+    };
+    let found = BTreeMap::from([(host(1), copy("old")), (host(2), copy("new"))]);
+    let place = |cluster: &Cluster| -> Vec<HostId> {
+        let revision = blog(9).into();
+        cluster.look(|view| {
+            let question =
+                LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
+            locate(question).data.into_values().collect()
+        })
+    };
+    let mut cluster = Cluster::new(2);
+    cluster.submit(placed(1, None, 1));
+    let plan = cluster.settle();
+    cluster.planned_for("blog", plan, |_| {});
+    assert_eq!(place(&cluster), [host(1)]);
+    let handed_over = [(DATA.to_owned(), host(2))].into();
+    cluster.report_standbys(1, &HostStandbys { handed_over, ..HostStandbys::default() });
+    cluster.change(2, |facts| facts.volumes = names(&[DATA]));
+    assert_eq!(place(&cluster), [host(2)]);
+}
+
+#[test]
+fn volume_added_after_a_move_is_not_fetched_from_the_old_host() {
+    let mut cluster = Cluster::new(2);
+    cluster.submit(placed(1, Some(1), 2));
+    cluster.settle();
+    let there = BTreeMap::from([(DATA.to_owned(), DataCopy::default())]);
+    let found = BTreeMap::from([(host(1), BTreeMap::new()), (host(2), there)]);
+    for keys in [&["data", "logs"][..], &["renamed"]] {
+        let revision = shop(2, keys).into();
+        let arriving = cluster.look(|view| {
+            let question =
+                LocateInput { view, revision: &revision, here: None, folder: None, found: &found };
+            locate(question).arriving
+        });
+        assert_eq!(arriving, BTreeMap::new(), "{keys:?}");
+    }
+}
+
+#[test]
+fn move_in_progress_allows_only_cancellation() {
+    let mut cluster = Cluster::new(3);
+    cluster.submit(placed(1, Some(1), 2));
+    cluster.settle();
+    let refused = |cluster: &Cluster, revision: Revision| {
+        let found = cluster.look(|view| moves::conflicts(view, &revision.into(), &BTreeMap::new()));
+        found.first().map(ToString::to_string).unwrap_or_default()
+    };
+    assert!(refused(&cluster, placed(2, Some(1), 3)).contains("is now on host"));
+    assert_eq!(refused(&cluster, shop(2, &["data"])), "");
+    cluster.change(2, |facts| facts.volumes = names(&["shop_data.incoming"]));
+    for change in [shop(2, &["data"]), blog(1)] {
+        assert!(refused(&cluster, change).contains("`shop_data` is moving"));
+    }
+    assert_eq!(refused(&cluster, placed(2, None, 1)), "", "back");
+    assert_eq!(refused(&cluster, placed(2, Some(1), 3)), "", "to a third host");
+    cluster.kill(2);
+    assert_eq!(refused(&cluster, shop(2, &["data"])), "");
+}
+
+#[test]
+fn apps_that_share_a_new_volume_choose_the_same_host() {
+    let mut cluster = Cluster::new(5);
+    cluster.submit(shop(1, &["data"]));
+    let choice = |cluster: &Cluster, app: &str| {
+        cluster.look(|view| super::uses::common_host(view, &app.into(), DATA).cloned())
+    };
+    assert_eq!(choice(&cluster, "shop"), None, "alone, it goes where there is room");
+    cluster.submit(blog(1));
+    let common = choice(&cluster, "blog").unwrap();
+    assert_eq!(cluster.settle().pins[DATA], common);
+    let index = (1..=5).find(|index| host(*index) == common).unwrap();
+    cluster.change(index, |facts| facts.disk_full = true);
+    assert_eq!(choice(&cluster, "blog"), Some(common), "the first plan decides");
+}

@@ -1,0 +1,152 @@
+//! Which apps need a volume, and which host has the copy that they use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::handover::moved_to;
+use super::moves::{self, Move};
+use crate::coordinator::weight;
+use crate::schedule::unfit;
+use crate::view::ClusterView;
+use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas};
+
+/// How apps use a volume.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeUsers {
+    /// Apps that need it.
+    pub apps: BTreeSet<AppName>,
+    /// The host with the copy that they use.
+    pub host: Option<HostId>,
+    /// Whether it belongs to a replica that its service no longer has.
+    pub is_spare: bool,
+    /// Whether the copy on this host may have data that exists nowhere else, although apps do not use it.
+    pub is_at_risk: bool,
+}
+
+/// Returns how running apps use volumes, by their name on this host.
+pub fn uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
+    let state = view.state;
+    let moving = moves::in_progress(view);
+    let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+    let mut needed: BTreeMap<String, VolumeUsers> = BTreeMap::new();
+    for one in &moving {
+        let copy = needed.entry(moves::incoming(&one.spec.name)).or_default();
+        copy.apps.insert(one.app.clone());
+    }
+    for app in state.apps() {
+        let pins = state.plan(app).map(|plan| &plan.pins);
+        let winner = state.winner(app).filter(|winner| winner.intent == Intent::Run);
+        let Some(winner) = winner else { continue };
+        for key in winner.volumes.keys() {
+            let wanted = winner.volume_names(key, 0, here);
+            // Each replica with a volume of its own has an entry there, so none had a higher number.
+            let most = pins.map_or(0, |pins| u32::try_from(pins.len()).unwrap_or(u32::MAX));
+            for name in winner.volume_names(key, most, here) {
+                let pinned = pins.and_then(|pins| pins.get(&name));
+                let (is_current, is_known) = (wanted.contains(&name), pinned.is_some());
+                if !is_current && !is_known {
+                    continue;
+                }
+                let current = current_host(view, &name, pinned, &moving).cloned();
+                let VolumeUsers { apps, host, is_spare, is_at_risk } =
+                    needed.entry(name).or_default();
+                *is_at_risk |=
+                    current.as_ref().is_some_and(|one| view.liveness(one) != Liveness::Alive);
+                apps.extend(is_current.then(|| app.clone()));
+                *is_spare |= !is_current;
+                *host = host.take().or(current);
+            }
+        }
+    }
+    needed
+}
+
+/// Like [`uses`], for listing and pruning: includes old copies on this host whose apps are down.
+pub fn local_uses(view: &ClusterView<'_>) -> BTreeMap<String, VolumeUsers> {
+    let own = view.state.standbys_of(view.me).into_iter().flat_map(|own| own.handed_over.keys());
+    let moved: BTreeMap<&String, &HostId> =
+        own.filter_map(|name| Some((name, moved_to(view, name, view.me)?))).collect();
+    let mut all = uses(view);
+    for (name, one) in &mut all {
+        // Unless it was handed over, a second copy may be the newer one, as on a removed host that has joined again.
+        let is_elsewhere = one.host.as_ref().is_some_and(|host| host != view.me);
+        one.is_at_risk |= is_elsewhere && !moved.contains_key(name);
+    }
+    for (name, host) in moved {
+        let (is_at_risk, host) = (view.liveness(host) != Liveness::Alive, Some(host.clone()));
+        all.entry(name.clone()).or_insert(VolumeUsers {
+            host,
+            is_at_risk,
+            ..VolumeUsers::default()
+        });
+    }
+    all
+}
+
+/// Returns the host that holds the current copy of a volume, if known.
+fn current_host<'a>(
+    view: &ClusterView<'a>,
+    name: &str,
+    pinned: Option<&'a HostId>,
+    moving: &'a [Move],
+) -> Option<&'a HostId> {
+    let has = |host: &&HostId| view.has_volume(host, name);
+    match moving.iter().find(|one| one.spec.name == name) {
+        // Until the move ends, the previous host has the only complete copy.
+        Some(one) => Some(&one.from).filter(|from| has(from) && one.to != *view.me),
+        None => pinned.filter(has).or_else(|| moved_to(view, name, view.me)),
+    }
+}
+
+/// Returns the volumes of an app whose current copy is on a host.
+pub fn current_on(view: &ClusterView<'_>, plan: &Plan, host: &HostId) -> BTreeSet<String> {
+    let pinned = plan.pins.iter().filter(|(_, pinned)| *pinned == host);
+    // The plan already has these on their new host.
+    let leaving = moves::in_progress(view).into_iter();
+    let leaving = leaving.filter(|one| one.app == plan.app && one.from == *host);
+    // An external volume has no pin while it is where `up` was run.
+    let last = super::last_run(view, &plan.app).filter(|last| last.origin.host == *host);
+    let external = last.into_iter().flat_map(|last| {
+        let data = last.all_deployments().flat_map(|(_, one)| last.local_data(one));
+        data.filter(|data| data.begins == DataOrigin::Before && data.path.is_none())
+    });
+    let external = external.map(|data| data.name).filter(|name| !plan.pins.contains_key(name));
+    let pinned = pinned.map(|(name, _)| name.clone());
+    pinned.chain(leaving.map(|one| one.spec.name)).chain(external).collect()
+}
+
+/// Returns another running app that mounts one of these volumes.
+pub fn other_user<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volumes: &BTreeSet<String>,
+) -> Option<&'a AppName> {
+    let mut others = super::used_by_other_apps(view, app).into_iter();
+    let found = others.find(|(other, theirs)| {
+        view.state.winner(&other.app) == Some(*other) && !theirs.is_disjoint(volumes)
+    });
+    found.map(|(other, _)| &other.app)
+}
+
+/// Picks the host for a new volume that several running apps share. The choice is deterministic, because each app has
+/// its own coordinator.
+pub fn common_host<'a>(view: &ClusterView<'a>, app: &AppName, volume: &str) -> Option<&'a HostId> {
+    let running = view.state.apps().filter_map(|one| view.state.winner(one));
+    let running = running.filter(|revision| revision.intent == Intent::Run);
+    let mut users = Vec::new();
+    for revision in running.filter(|one| one.volumes.values().any(|spec| spec.name == volume)) {
+        let all = revision.all_deployments().map(|(_, one)| one);
+        let all = all.filter(|one| one.replicas != Replicas::Global);
+        let mounting =
+            all.filter(|one| revision.local_data(one).iter().any(|it| it.name == volume));
+        users.extend(mounting.map(|one| (&revision.app, one)));
+    }
+    users.iter().find(|(other, _)| *other != app)?;
+    let pinned = users.iter().filter_map(|(other, _)| view.plans.get(*other)?.pins.get(volume));
+    let mut pinned = pinned.filter_map(|host| view.hosts.get_key_value(host));
+    let fit = view.hosts.iter().filter(|(host, found)| {
+        found.liveness == Liveness::Alive
+            && users.iter().all(|(_, one)| unfit(one, host, found).is_none())
+    });
+    let best = || fit.max_by_key(|(host, found)| (!found.facts.disk_full, weight(volume, host)));
+    pinned.next().or_else(best).map(|(host, _)| *host)
+}

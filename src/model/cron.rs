@@ -1,0 +1,163 @@
+//! Determines when a job is due: cron expressions with time zones. Reads no clock: the time is an argument, and the
+//! time zone database is built in, so that all hosts get the same result.
+
+use std::fmt;
+
+use croner::Cron;
+use croner::parser::{CronParser, Seconds, Year};
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{Timestamp, Zoned};
+
+pub use crate::deprecated::cron::*;
+use crate::{Fired, Schedule, WallSeconds};
+
+/// Delay after which a scheduled time counts as missed, because no host was running or the clock was wrong. Shorter
+/// delays occur when another coordinator takes over or is busy.
+pub const MISFIRE_THRESHOLD: u64 = 60;
+/// Tolerated clock difference between hosts, so that no scheduled time is processed twice. A clock that was further
+/// ahead was wrong: without this limit, a clock that was once set to 2036 would block a job for years.
+pub const SKEW: u64 = 3_600;
+
+/// The times of a schedule.
+#[derive(Debug, Clone)]
+pub struct Times {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+/// Why a schedule is invalid.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CronProblem {
+    /// The cron expression is invalid.
+    Unreadable {
+        /// The parser's error.
+        why: String,
+    },
+    /// The time zone does not exist.
+    UnknownZone {
+        /// Name of the time zone.
+        zone: String,
+    },
+    /// The date never occurs, such as 30 February.
+    Never,
+}
+
+impl fmt::Display for CronProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable { why } => write!(f, "it is no cron expression: {why}"),
+            Self::UnknownZone { zone } => write!(f, "there is no time zone `{zone}`"),
+            Self::Never => f.write_str("it is never due: there is no such day"),
+        }
+    }
+}
+
+/// The days on which a schedule is due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Days {
+    /// Days of the month, from 1.
+    pub of_month: Vec<u16>,
+    /// Days of the week. Sunday is 0.
+    pub of_week: Vec<u16>,
+    /// Whether a day must match both lists instead of either one.
+    pub needs_both: bool,
+}
+
+impl Times {
+    /// Parses a schedule.
+    ///
+    /// # Errors
+    ///
+    /// Why it is invalid.
+    pub fn of(schedule: &Schedule) -> Result<Self, CronProblem> {
+        let parser =
+            CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
+        let cron = parser.parse(&schedule.cron).map_err(|error| CronProblem::Unreadable {
+            why: normalize_message(&error.to_string()),
+        })?;
+        let zone = match schedule.timezone.as_deref().filter(|zone| !zone.is_empty()) {
+            None => TimeZone::UTC,
+            Some(name) => TimeZoneDatabase::bundled()
+                .get(name)
+                .map_err(|_| CronProblem::UnknownZone { zone: name.to_owned() })?,
+        };
+        let times = Self { cron, zone };
+        times.after(WallSeconds(0)).map(|_| times).ok_or(CronProblem::Never)
+    }
+
+    /// Returns the IANA name of its time zone, as written in the time zone database.
+    pub fn zone(&self) -> &str {
+        self.zone.iana_name().unwrap_or("UTC")
+    }
+
+    /// Returns the first time after `at`, if there is one.
+    pub fn after(&self, at: WallSeconds) -> Option<WallSeconds> {
+        wall(&self.cron.find_next_occurrence(&self.zoned(at)?, false).ok()?)
+    }
+
+    /// Returns the last time up to `at`, if there is one.
+    pub fn until(&self, at: WallSeconds) -> Option<WallSeconds> {
+        wall(&self.cron.find_previous_occurrence(&self.zoned(at)?, true).ok()?)
+    }
+
+    /// Returns the days on which it is due. `None` if they differ between months, because of `L`, `W` or `#`.
+    pub fn days(&self) -> Option<Days> {
+        let pattern = &self.cron.pattern;
+        let (of_month, of_week) = (&pattern.days, &pattern.days_of_week);
+        let has_star = pattern.is_dom_wildcard() || pattern.is_dow_wildcard();
+        (!of_month.has_modifiers() && !of_week.has_modifiers()).then(|| Days {
+            of_month: of_month.values(),
+            of_week: of_week.values(),
+            needs_both: has_star || pattern.matches_dom_and_dow(),
+        })
+    }
+
+    fn zoned(&self, at: WallSeconds) -> Option<Zoned> {
+        let at = Timestamp::from_second(i64::try_from(at.0).ok()?).ok()?;
+        Some(at.to_zoned(self.zone.clone()))
+    }
+}
+
+fn wall(at: &Zoned) -> Option<WallSeconds> {
+    u64::try_from(at.timestamp().as_second()).ok().map(WallSeconds)
+}
+
+/// Removes the full stop, and starts in lower case.
+fn normalize_message(text: &str) -> String {
+    let text = text.trim_end_matches('.');
+    let mut letters = text.chars();
+    let first = letters.next().map(|first| first.to_lowercase().to_string()).unwrap_or_default();
+    first + letters.as_str()
+}
+
+/// A scheduled time that is due.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Due {
+    /// The time; if several were missed, the last one.
+    pub at: WallSeconds,
+    /// Whether it was missed.
+    pub missed: bool,
+}
+
+/// Returns the scheduled time that is due now, and the new progress of the schedule. Returns at most one, however the
+/// clock jumps.
+pub fn due(schedule: &Schedule, known: Option<Fired>, now: WallSeconds) -> (Fired, Option<Due>) {
+    let is_sane = |known: &Fired| known.until.0 <= now.0.saturating_add(SKEW);
+    let Some(known) = known.filter(is_sane) else {
+        let times = Times::of(schedule).ok();
+        let next = times.and_then(|times| times.after(now));
+        return (Fired { until: now, next }, None);
+    };
+    if known.next.is_none_or(|next| next > now) {
+        return (known, None);
+    }
+    let Ok(times) = Times::of(schedule) else { return (Fired { next: None, ..known }, None) };
+    let Some(at) = times.until(now).filter(|at| *at > known.until) else {
+        return (Fired { next: times.after(now), ..known }, None);
+    };
+    let missed = now.0.saturating_sub(at.0) > MISFIRE_THRESHOLD;
+    (Fired { until: at, next: times.after(at) }, Some(Due { at, missed }))
+}
+
+#[cfg(test)]
+mod tests;

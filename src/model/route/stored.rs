@@ -1,0 +1,116 @@
+//! The serialized form of a route, which is also safe for hosts that do not know [`ProxyRule`].
+//!
+//! Such a host would ignore a matcher and serve every request for the host name. A route with a matcher is therefore
+//! nested in a fallback route: one that denies access if the route is protected, and one without host names otherwise.
+//! A closed passthrough route is hidden in the same way, because such a host applies no filters to it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Filters, PathMatch, Route, RouteOrigin, RouteTls, Upstream, is_default};
+use crate::ProxyRule;
+
+/// The fields of [`Route`], and the route itself if this is its fallback.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredRoute {
+    hosts: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    paths: Vec<PathMatch>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    port: Option<u16>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    upstream: Upstream,
+    #[serde(default, skip_serializing_if = "is_default")]
+    tls: RouteTls,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    priority: Option<u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    filters: Filters,
+    #[serde(default, skip_serializing_if = "is_default")]
+    origin: RouteOrigin,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rule: Option<ProxyRule>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    actual: Option<Box<StoredRoute>>,
+}
+
+impl StoredRoute {
+    fn plain(route: Route) -> Self {
+        let Route { hosts, paths, port, upstream, tls, priority, filters, origin, rule } = route;
+        Self { hosts, paths, port, upstream, tls, priority, filters, origin, rule, actual: None }
+    }
+}
+
+impl From<Route> for StoredRoute {
+    fn from(route: Route) -> Self {
+        let is_passthrough = route.tls == RouteTls::Passthrough;
+        if route.matcher().is_none() && !(is_passthrough && route.is_closed()) {
+            return Self::plain(route);
+        }
+        let denying = || Route {
+            hosts: route.hosts.clone(),
+            paths: route.paths.clone(),
+            tls: route.tls,
+            priority: Some(u32::MAX),
+            filters: Filters::deny_all(),
+            origin: route.origin,
+            ..Route::default()
+        };
+        let denies = route.is_protected() && !is_passthrough;
+        let fallback = if denies { denying() } else { Route::default() };
+        Self { actual: Some(Box::new(Self::plain(route))), ..Self::plain(fallback) }
+    }
+}
+
+impl From<StoredRoute> for Route {
+    fn from(stored: StoredRoute) -> Self {
+        let StoredRoute {
+            hosts,
+            paths,
+            port,
+            upstream,
+            tls,
+            priority,
+            filters,
+            origin,
+            rule,
+            actual,
+        } = stored;
+        match actual {
+            Some(actual) => Self::from(*actual),
+            None => Self { hosts, paths, port, upstream, tls, priority, filters, origin, rule },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Matcher;
+
+    /// Returns what a host sees that ignores `actual`.
+    fn seen_by_older_host(filters: Filters) -> Value {
+        let matcher = Some(Matcher::Method("POST".to_owned()));
+        let rule = Some(ProxyRule { rank: 7, matcher, ..ProxyRule::default() });
+        let route =
+            Route { hosts: ["a.example".to_owned()].into(), rule, filters, ..Route::default() };
+        let mut stored = serde_json::to_value(&route).unwrap();
+        assert_eq!(serde_json::from_value::<Route>(stored.clone()).unwrap(), route);
+        stored.as_object_mut().unwrap().remove("actual");
+        stored
+    }
+
+    #[test]
+    fn older_hosts_never_serve_a_route_with_a_matcher() {
+        assert_eq!(seen_by_older_host(Filters::default()), json!({"hosts": []}));
+        let password = Filters { users: vec!["anna:hash".to_owned()], ..Filters::default() };
+        let denied = json!({
+            "hosts": ["a.example"], "priority": u32::MAX,
+            "filters": {"clients": ["255.255.255.255/32"]},
+        });
+        assert_eq!(seen_by_older_host(password), denied);
+    }
+}
