@@ -21,8 +21,8 @@ pub use muster_translate as translate;
 
 /// The command line, with the agent that `muster agent` runs.
 pub mod cli {
+    use self::ui::printer::Printer;
     use muster_cli::errors::{CliError, Outcome};
-    use muster_cli::printer::Printer;
     pub use muster_cli::*;
     use tokio::runtime::Runtime;
 

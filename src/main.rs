@@ -5,9 +5,10 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
+use muster::cli::compose_cli::unsupported;
 use muster::cli::errors::{CliError, Outcome};
-use muster::cli::printer::{Level, Printer, coloured, line};
-use muster::cli::{self, Cli, foreign};
+use muster::cli::ui::printer::{Level, Printer, coloured, line};
+use muster::cli::{self, Cli};
 use muster::telemetry::{self, LogFormat};
 use tokio::runtime::{Builder, Runtime};
 
@@ -32,7 +33,7 @@ fn main() -> ExitCode {
     if cli::completion::complete(std::env::args_os()) {
         return ExitCode::SUCCESS;
     }
-    let cli = match foreign::parse_from(std::env::args_os()) {
+    let cli = match unsupported::parse_from(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return explain(error),
     };
@@ -83,7 +84,7 @@ fn explain(error: clap::Error) -> ExitCode {
 fn with_escaped(error: clap::Error) -> clap::Error {
     let arguments = std::env::args_os().map(|argument| line(&argument.to_string_lossy()));
     // Only arguments that are not UTF-8 can be wrong before and right after. That error does not quote them.
-    foreign::parse_from(arguments).err().unwrap_or(error)
+    unsupported::parse_from(arguments).err().unwrap_or(error)
 }
 
 fn set_up(cli: &Cli) -> Result<Runtime, CliError> {

@@ -53,17 +53,20 @@ const SPAWN_CALLS: &[&str] =
 /// Where that is right, each with its reason.
 const MAY_SPAWN: &[(&str, &str)] = &[
     ("src/runtime/supervisor.rs", "it is what the rule sends everyone to"),
-    ("src/agent/ledger.rs", "one write to disk at a time, awaited before the next"),
+    (
+        "src/agent/event_loop/effect_queue.rs",
+        "one write to disk at a time, awaited before the next",
+    ),
     ("src/ingress/", "a process of its own, which ends with its last connection"),
     ("dns/src/", "a crate of its own; its sets end with the server that owns them"),
 ];
 
 /// Files with an asynchronous lock, each with its reason. Clippy keeps all other locks from being held across an await.
 const ASYNC_LOCKS: &[(&str, &str)] = &[
-    ("src/agent/standby/pauses.rs", "`exec` and other copies wait until a pause is over"),
+    ("src/agent/volumes/standby/pauses.rs", "`exec` and other copies wait until a pause is over"),
     ("src/agent/volumes/starts.rs", "a volume is not swapped while Docker starts a container"),
-    ("src/network/overlay/carry.rs", "tunnels take turns to write to the one device"),
-    ("src/network/overlay/keeper.rs", "it creates the lock of `carry.rs`"),
+    ("src/network/overlay/datapath.rs", "tunnels take turns to write to the one device"),
+    ("src/network/overlay/tunnel_manager.rs", "it creates the lock of `carry.rs`"),
     ("src/swarm/tunnel/sealed.rs", "its only reader waits for packets with it"),
 ];
 
@@ -76,7 +79,7 @@ const IGNORED: &[(&str, &str)] = &[
 ];
 
 /// The only place that prints.
-const PRINTER: &str = "src/cli/printer";
+const PRINTER: &str = "src/cli/ui/printer";
 
 /// A source file without comments and tests.
 struct Source {

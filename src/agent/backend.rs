@@ -7,11 +7,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::audit::AuditChange;
 use super::cluster::PEER_DISCOVERY_TIMEOUT;
 use super::handle::Agent;
-use super::projects::confine;
-use super::{history, hosts, networks, operators, setup, tokens, views};
+use super::hosts;
+use crate::access::audit::AuditChange;
+use crate::access::projects::confine;
+use crate::access::{operators, tokens};
+use crate::apps::{history, networks, views};
+use crate::hosts::setup;
 use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     ClusterEvent, Difference, EventsQuery, FollowItem, HostChange, HostChanged, HostDetail,

@@ -3,7 +3,9 @@
 pub(crate) mod preview {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::preview::{SubmitOptions as Wish, plan_changes as shown, unseal as opened};
+    pub use crate::apps::preview::{
+        SubmitOptions as Wish, plan_changes as shown, unseal as opened,
+    };
 }
 
 pub(crate) mod views {
@@ -16,4 +18,13 @@ pub(crate) mod views {
     pub fn unknown_app(_: &State, app: &AppName) -> ApiError {
         ApiError::unknown_app(app)
     }
+}
+
+pub(crate) mod root {
+    #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use crate::{
+        apps::{history, preview, views},
+        containers::requests,
+    };
 }

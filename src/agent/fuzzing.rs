@@ -11,7 +11,7 @@ use muster_api::console::decode_frames;
 use muster_api::{ApiError, Frame};
 use muster_logic::Message;
 use muster_logic::core::{Core, Effect, Event, Now, Start};
-use muster_logic::operation::Observation;
+use muster_logic::host::operation::Observation;
 use muster_model::{Capacity, HostFacts, HostId, Moment, WallSeconds};
 use muster_swarm::store::Saved;
 use muster_swarm::store::fake::FakeFiles;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::audit::refusals::DenialLimiter;
-use super::clock::wall_millis;
 use super::cluster::Cluster;
-use super::consoles::seats::ExecLimiter;
-use super::end::ExitReason;
-use super::git_deploys::local::PollerState;
 use super::images::registry::RegistryCache;
-use super::panics::Panics;
+use crate::access::audit::refusals::DenialLimiter;
+use crate::event_loop::clock::wall_millis;
+use crate::event_loop::panics::Panics;
+use crate::event_loop::stop_reason::ExitReason;
+use crate::exec::limiter::ExecLimiter;
+use crate::git::local::PollerState;
 use muster_api::{ApiError, ErrorKind};
 use muster_docker::dynamic::Engine;
 use muster_runtime::config::AgentConfig;

@@ -1,17 +1,31 @@
 //! Changes of a host requested by users: previews, applies and tracks them.
 
+pub(crate) mod admission;
+pub(crate) mod backup;
+pub(crate) mod boot;
+pub(crate) mod ca_rotation;
+pub(crate) mod lifecycle;
+pub(crate) mod location;
+pub(crate) mod provider;
+pub(crate) mod reboot;
+pub(crate) mod removal;
+pub(crate) mod renewal;
+pub(crate) mod renumber;
+pub(crate) mod setup;
+pub(crate) mod shutdown;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::audit::AuditChange;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::{preview, views};
+use crate::access::audit::AuditChange;
+use crate::apps::{preview, views};
 use muster_api::{
     Action, ApiError, Change, ErrorKind, HostChange, HostChanged, HostDetail, HostPlan,
     PinnedReplica, did_you_mean,
 };
 use muster_logic::core::{Core, Event};
-use muster_logic::drain::{DrainOutcome, drain_outcomes};
+use muster_logic::placement::drain::{DrainOutcome, drain_outcomes};
 use muster_logic::plan::plan;
 use muster_logic::view::{ClusterView, HostView};
 use muster_model::{

@@ -2,7 +2,9 @@
 //! however many replicas wait for it.
 
 mod admin;
+pub(crate) mod builds;
 pub(super) mod cleanup;
+pub(crate) mod logins;
 mod pulled;
 pub(super) mod rate;
 pub(super) mod registry;
@@ -20,9 +22,9 @@ use self::cleanup::ManagedImages;
 use self::rate::RateLimit;
 pub(super) use self::transfer::serve;
 use self::transfer::{Counter, Receiver, Source};
-use super::progress::Progress;
+use crate::event_loop::progress::Progress;
 use muster_docker::dynamic::Engine;
-use muster_logic::operation::Failure;
+use muster_logic::host::operation::Failure;
 use muster_model::{HostId, PullPolicy, RegistryLogin, normal_reference, platform_fits};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Path, Route, Transport};

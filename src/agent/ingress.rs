@@ -1,6 +1,7 @@
 //! The ingress of this host: a process of its own that serves the web addresses of all apps. `process` starts it and
 //! tells it what to serve; it outlives this agent.
 
+pub(crate) mod certificates;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,12 +16,12 @@ use tokio::time::{interval, sleep, timeout};
 
 use self::process::Process;
 pub(super) use self::process::{socket, web_port};
-use super::core_handle::CoreHandle;
+use crate::event_loop::core_handle::CoreHandle;
 use muster_api::SiteView;
 use muster_ingress::control::{ControlCommand, frame};
 use muster_ingress::report::{Report, SiteReport};
 use muster_logic::core::Event;
-use muster_logic::proxies::{explanation, is_from_labels};
+use muster_logic::ingress::proxies::{explanation, is_from_labels};
 use muster_logic::view::ClusterView;
 use muster_model::{
     AppName, Challenge, KeyPair, NetworkIntent, Protocol, Published, ServiceName, Sites, WEB_PORTS,

@@ -2,119 +2,55 @@
 //!
 //! Reading order:
 //!
-//! - Start: [`run`]; [`handle`], the agent, and its [`life`] until its [`end`]; [`setup`], which makes it a member of a
+//! - Start: [`run`]; [`handle`], the agent, and its [`hosts::lifecycle`] until its [`event_loop::stop_reason`]; [`hosts::setup`], which makes it a member of a
 //!   [`cluster`]; [`startup`], which starts the tasks of a member.
-//! - Core: [`driver`] owns it, and others use it through [`core_handle`]; [`ledger`] stores its decisions and passes
-//!   its effects to [`executor`] and [`images`]; [`panics`] says what happens after a panic.
+//! - Core: [`event_loop::driver`] owns it, and others use it through [`event_loop::core_handle`]; [`event_loop::effect_queue`] stores its decisions and passes
+//!   its effects to [`containers::executor`] and [`images`]; [`event_loop::panics`] says what happens after a panic.
 //! - API: [`backend`], which calls the files below.
-//! - This host: [`observer`] reports the state of the engine, [`devices`] the GPUs, [`gauge`] the load, [`probes`]
-//!   the health of replicas, [`measures`] the resources that containers use. [`logs`] and [`resolver`] serve
-//!   containers. [`adoption`] takes over projects of Docker Compose. [`programs`] runs programs of users.
-//! - Changes: [`changes`] makes them; [`submit`] is for revisions, [`stored`] for configs and secrets, [`jobs`] for runs,
-//!   [`hosts`] and [`removal`] for hosts; [`audit`] records them.
-//! - Trust: [`admission`] admits hosts, [`renumber`] resolves conflicts between their addresses; [`operators`] admits
-//!   remote users; [`renewal`] renews the certificate, [`authority`] replaces the authority, [`backup`] saves and
+//! - This host: [`containers::observer`] reports the state of the engine, [`containers::devices`] the GPUs, [`containers::host_load`] the load, [`containers::probes`]
+//!   the health of replicas, [`containers::usage`] the resources that containers use. [`monitoring::logs`] and [`dns`] serve
+//!   containers. [`containers::adoption`] takes over projects of Docker Compose. [`subprocess`] runs programs of users.
+//! - Changes: [`event_loop::changes`] makes them; [`apps::submit`] is for revisions, [`apps::stored`] for configs and secrets, [`apps::jobs`] for runs,
+//!   [`hosts`] and [`hosts::removal`] for hosts; [`access::audit`] records them.
+//! - Trust: [`hosts::admission`] admits hosts, [`hosts::renumber`] resolves conflicts between their addresses; [`access::operators`] admits
+//!   remote users; [`hosts::renewal`] renews the certificate, [`hosts::ca_rotation`] replaces the authority, [`hosts::backup`] saves and
 //!   restores the cluster.
-//! - Data: [`volumes`] moves volumes between hosts, [`volume_backups`] backs them up and restores them.
-//! - Web addresses: [`ingress`] serves them, [`certificates`] obtains their certificates.
-//! - Other hosts: [`location`] announces this host's addresses; [`rpc`] defines requests, [`ask`] sends them, [`inbox`]
-//!   and [`answers`] handle them; [`peers`], [`paths`] and [`question`] test the network; [`streams`] merges logs and
-//!   events, [`stats`] resource usage; [`consoles`] connects terminals.
-//! - Autoscaling: [`scaling`] measures and [`numbers`] fetches metrics for rules, [`provider`] runs the program that
+//! - Data: [`volumes`] moves volumes between hosts, [`volumes::backups`] backs them up and restores them.
+//! - Web addresses: [`ingress`] serves them, [`ingress::certificates`] obtains their certificates.
+//! - Other hosts: [`hosts::location`] announces this host's addresses; [`rpc`] defines requests, [`rpc::client`] sends them, [`rpc::inbox`]
+//!   and [`rpc::server`] handle them; [`diagnostics::peers`], [`diagnostics::paths`] and [`diagnostics::dns_check`] test the network; [`rpc::streams`] merges logs and
+//!   events, [`monitoring::stats`] resource usage; [`exec`] connects terminals.
+//! - Autoscaling: [`autoscale`] measures and [`autoscale::custom_metrics`] fetches metrics for rules, [`hosts::provider`] runs the program that
 //!   adds hosts.
-//! - Care: [`alerts`] tells people about problems and [`log_sinks`] forwards logs; they share [`destinations`],
-//!   [`outbound`] and [`failures`]. [`checks`] lets all hosts check themselves.
-//! - Reports: [`preview`], [`views`], [`history`] and [`requests`] for users, [`events`] for recent events, [`counts`]
-//!   and [`metrics`] for Prometheus, [`watchdog`] for the service manager.
+//! - Care: [`monitoring::alerts`] tells people about problems and [`monitoring::log_sinks`] forwards logs; they share [`monitoring::destinations`],
+//!   [`http_client`] and [`monitoring::delivery_failures`]. [`diagnostics::checks`] lets all hosts check themselves.
+//! - Reports: [`apps::preview`], [`apps::views`], [`apps::history`] and [`containers::requests`] for users, [`monitoring::events`] for recent events, [`event_loop::counters`]
+//!   and [`monitoring::metrics`] for Prometheus, [`event_loop::watchdog`] for the service manager.
 
-mod admission;
-mod adoption;
-mod alerts;
-mod answers;
-mod ask;
-mod audit;
-mod authority;
+mod access;
+pub mod apps;
+mod autoscale;
 mod backend;
-mod backup;
-mod boot;
-mod builds;
-mod certificates;
-mod changes;
-mod checks;
-mod clock;
 mod cluster;
-mod consoles;
-mod core_handle;
-mod counts;
-mod dashboard;
-mod data;
+pub mod containers;
 mod deprecated;
-mod destinations;
-mod devices;
-mod driver;
-mod end;
-mod events;
-mod executor;
-mod failures;
+mod diagnostics;
+mod dns;
+mod event_loop;
+mod exec;
 pub mod fuzzing;
-mod gauge;
-mod git_deploys;
+mod git;
 mod handle;
+mod http_client;
 mod images;
-mod inbox;
 mod ingress;
-mod jobs;
-mod large_requests;
-mod ledger;
-mod life;
-mod location;
-mod log_sinks;
-mod logins;
-mod logs;
-mod measures;
-mod metrics;
-mod networks;
-mod numbers;
-mod observer;
-mod operators;
-mod outbound;
-mod panics;
-mod paths;
-mod peers;
-mod probes;
-mod processes;
-mod programs;
-mod progress;
-mod projects;
-mod provider;
-mod question;
-mod reboot;
-mod removal;
-mod renewal;
-mod renumber;
-mod resolver;
+mod monitoring;
 mod rpc;
-mod scaling;
-mod setup;
-mod shares;
-mod shutdown;
-mod standby;
 mod startup;
-mod stats;
-mod stored;
-mod streams;
-mod submit;
-mod tokens;
-mod trends;
-mod volume_backups;
+mod subprocess;
 mod volumes;
-mod watchdog;
 
-pub mod history;
 pub mod hosts;
-pub mod preview;
-pub mod requests;
-pub mod views;
 
 use std::future::Future;
 use std::io;
@@ -128,10 +64,12 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::handle::Agent;
+pub use crate::deprecated::root::*;
 
-use self::end::{ExitReason, await_restart};
-use self::panics::Panics;
-use self::watchdog::{Notification, ServiceManager};
+use self::event_loop::panics::Panics;
+use self::event_loop::stop_reason::{ExitReason, await_restart};
+use self::event_loop::watchdog::{Notification, ServiceManager};
+use self::hosts::shutdown;
 use muster_api::ApiError;
 use muster_api::scrape;
 use muster_api::server::{Listener, ServeError};

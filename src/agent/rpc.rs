@@ -1,6 +1,12 @@
 //! Protocol between agents, besides the core's messages: requests with one response, and long-lived streams. Uses JSON,
 //! so that different versions can communicate.
 
+pub(crate) mod client;
+pub(crate) mod inbox;
+pub(crate) mod large_requests;
+pub(crate) mod server;
+pub(crate) mod streams;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -9,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::trends::history::Window;
+use crate::monitoring::trends::history::Window;
 use muster_api::{
     ApiError, BackUp, CopyStep, CopyVolume, EventsQuery, FillVolume, Finding, HostBackedUp,
     HostStats, ImageView, LogsQuery, PathResults, RemoveImages, RemoveVolumes, RemovedImage,
@@ -17,7 +23,7 @@ use muster_api::{
 };
 use muster_docker::BuildImage;
 use muster_logic::Delta;
-use muster_logic::volume_backup::together::Step;
+use muster_logic::volumes::backups::together::Step;
 use muster_model::{
     AppName, Challenge, DataCopies, Hook, HostId, PublishedPort, Receiver, ReplicaId, ServiceName,
     Snapshot, StoredName, TerminalSize, WallSeconds,

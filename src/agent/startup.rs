@@ -7,43 +7,47 @@ use std::time::Instant;
 
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::admission::given::ReservedSubnets;
-use super::adoption::Adoptions;
-use super::certificates::held::CertificateCache;
-use super::changes::ChangeWriter;
-use super::clock::Clock;
 use super::cluster::{Cluster, Settings};
-use super::core_handle::CoreHandle;
-use super::counts::GossipCounters;
-use super::driver::{self, EffectHandlers};
-use super::events::Events;
-use super::executor::Executor;
-use super::failures::Failures;
 use super::handle::Agent;
 use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
 use super::images::rate::RateLimit;
 use super::images::spares;
-use super::inbox::Inbox;
 use super::ingress::Ingress;
-use super::logs::archive::Archive;
-use super::measures::UsageMonitor;
-use super::observer::ObserverDeps;
-use super::probes::Prober;
-use super::renewal::Keys;
-use super::standby::pauses::PausedContainers;
-use super::trends::sampler;
-use super::trends::shared::SharedTrends;
-use super::volume_backups::together::BackupCoordinator;
 use super::volumes::{Mover, arrivals, expiry};
-use super::{
-    alerts, authority, boot, certificates, dashboard, git_deploys, location, log_sinks, observer,
-    paths, provider, removal, renewal, renumber, resolver, scaling, standby, volume_backups,
-};
+use crate::access::dashboard;
+use crate::containers::adoption::Adoptions;
+use crate::containers::executor::Executor;
+use crate::containers::observer;
+use crate::containers::observer::ObserverDeps;
+use crate::containers::probes::Prober;
+use crate::containers::usage::UsageMonitor;
+use crate::diagnostics::paths;
+use crate::event_loop::changes::ChangeWriter;
+use crate::event_loop::clock::Clock;
+use crate::event_loop::core_handle::CoreHandle;
+use crate::event_loop::counters::GossipCounters;
+use crate::event_loop::driver::{self, EffectHandlers};
+use crate::hosts::admission::given::ReservedSubnets;
+use crate::hosts::renewal::Keys;
+use crate::hosts::{boot, ca_rotation, location, provider, removal, renewal, renumber};
+use crate::ingress::certificates;
+use crate::ingress::certificates::cache::CertificateCache;
+use crate::monitoring::delivery_failures::Failures;
+use crate::monitoring::events::Events;
+use crate::monitoring::logs::archive::Archive;
+use crate::monitoring::trends::sampler;
+use crate::monitoring::trends::shared::SharedTrends;
+use crate::monitoring::{alerts, log_sinks};
+use crate::rpc::inbox::Inbox;
+use crate::volumes::backups::coordinator::BackupCoordinator;
+use crate::volumes::standby::pauses::PausedContainers;
+use crate::volumes::{backups, standby};
+use crate::{autoscale, dns, git};
 use muster_api::ApiError;
 use muster_logic::core::{Core, Event, Start};
 use muster_logic::membership::Timing;
-use muster_logic::quarantine;
+use muster_logic::state::quarantine;
 use muster_model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
 use muster_network::Applied;
 use muster_network::overlay;
@@ -143,7 +147,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     };
     let life = (agent.end.clone(), agent.panics.has_panicked());
     let core = driver::start(core, clock, store.clone(), events.reporter(), hands, life);
-    if let Some(frozen) = volume_backups::swap::interrupted(&agent.config.data_dir) {
+    if let Some(frozen) = backups::swap::interrupted(&agent.config.data_dir) {
         core.first_event(frozen);
     }
     let (told, _) = watch::channel(facts.clone());
@@ -158,7 +162,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     observer::start(eyes, core.clone(), told, requests, supervisor);
     let ingress = Ingress::start(&agent.config.data_dir, supervisor);
     let measures = UsageMonitor::start(Arc::clone(&agent.engine), core.clone(), supervisor);
-    scaling::start(
+    autoscale::start(
         Arc::clone(&agent.engine),
         core.clone(),
         measures.clone(),
@@ -185,7 +189,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
     supervisor.spawn_essential("ingress problems", reporting);
     let telling = report_applied(applied, firewall, ingress.clone(), core.clone());
     supervisor.spawn_essential("in place", telling);
-    let resolver = resolver::start(settings.pool, settings.subnet, tables, supervisor);
+    let resolver = dns::start(settings.pool, settings.subnet, tables, supervisor);
     let trends = SharedTrends::load(&agent.config.data_dir, identity.host());
     let cluster = Arc::new(Cluster {
         host: identity.host().clone(),
@@ -234,15 +238,15 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
 
 fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     agent.keep_running(cluster, "subnet", renumber::watch);
-    agent.keep_running(cluster, "authority", authority::keep_distributing);
+    agent.keep_running(cluster, "authority", ca_rotation::keep_distributing);
     agent.keep_running(cluster, "renewal", |_, cluster| cluster.keys.clone().renew());
-    agent.keep_running(cluster, "backups", volume_backups::rounds::run);
+    agent.keep_running(cluster, "backups", backups::task::run);
     agent.keep_running(cluster, "spare images", spares::run);
-    agent.keep_running(cluster, "certificates", certificates::rounds::run);
+    agent.keep_running(cluster, "certificates", certificates::task::run);
     agent.keep_running(cluster, "volume moves", |_, cluster| arrivals::run(cluster));
     agent.keep_running(cluster, "old data", |_, cluster| expiry::run(cluster));
-    agent.keep_running(cluster, "alerts", alerts::rounds::run);
-    agent.keep_running(cluster, "volume sizes", super::projects::volumes::run);
+    agent.keep_running(cluster, "alerts", alerts::task::run);
+    agent.keep_running(cluster, "volume sizes", crate::access::projects::volumes::run);
     agent.keep_running(cluster, "adoptions", |_, cluster| {
         Arc::clone(&cluster.adoptions).watch(cluster.core.clone(), cluster.observer.clone())
     });
@@ -254,11 +258,11 @@ fn start_background_tasks(agent: &Agent, cluster: &Arc<Cluster>) {
     }
     let (supervisor, folder) = (&cluster.supervisor, &agent.config.data_dir);
     // It starts by resuming all paused containers, which is only safe while no other host is copying.
-    supervisor.spawn_essential("standby copies", standby::rounds::run(Arc::clone(cluster)));
+    supervisor.spawn_essential("standby copies", standby::task::run(Arc::clone(cluster)));
     let forwarding = log_sinks::forward::run(Arc::clone(cluster), folder.clone());
     supervisor.spawn_essential("log sinks", forwarding);
     sampler::start(agent, cluster);
-    git_deploys::start(agent, cluster);
+    git::start(agent, cluster);
     dashboard::start(agent, cluster);
     if cluster.identity.is_restored() {
         supervisor.spawn_until_stop("removals", removal::notify_removed(Arc::clone(cluster)));

@@ -2,7 +2,9 @@
 
 mod builders;
 mod git;
+pub(crate) mod ignore;
 mod keys;
+pub(crate) mod pack;
 mod progress;
 mod supply;
 
@@ -15,12 +17,12 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use self::builders::{Builder, Builders};
+use self::pack::{PackedContext, Source, pack, tag};
 use self::progress::Progress;
 use self::supply::{BuildInputs, file_stream};
 use super::Context;
 use super::errors::{CliError, Kind};
-use super::pack::{PackedContext, Source, pack, tag};
-use super::show;
+use crate::ui::show;
 use muster_api::client::{Client, ClientError};
 use muster_docker::{BuildEvent, BuildImage, BuildKitOptions};
 use muster_model::platform_fits;

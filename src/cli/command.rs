@@ -5,14 +5,15 @@ use clap::Subcommand;
 use super::args::ProjectArgs;
 use super::errors::{CliError, Outcome};
 use super::state::Context;
-use super::{
-    adopt, agent, audit, autoscale, backup, builds, ca, check, cluster, completion, config,
-    configs, context, cp, dashboard, deploy, diff, doctor, down, drop_in, events, exec, export,
-    foreign, forward, history, host, image, ingress, init, job, join, leave, lifecycle, log_sink,
-    logs, ls, network, node, nodes, notify, operator, output, plan, port, processes, projects, ps,
-    pull, registry, restore, rollback, rollout, run, scale, secret, stacks, stats, token, top, up,
-    version, volume, volumes, wait, watch,
+use crate::commands::{
+    adopt, agent, apply, attach, audit, autoscale, backup, build, ca, check, cluster, completion,
+    compose_top, config, configs, context, cp, dashboard, deploy, diff, doctor, down, events, exec,
+    export, forward, history, host, image, ingress, init, job, join, leave, lifecycle, log_sink,
+    logs, ls, network, node, nodes, notify, operator, plan, port, project, ps, pull, registry,
+    restore, rollback, rollout, run, scale, secret, stats, token, top, up, version, volume,
+    volumes, wait, watch,
 };
+use crate::compose_cli::{drop_in, unsupported};
 
 /// All commands, in the order of the help.
 #[derive(Debug, Subcommand)]
@@ -26,7 +27,7 @@ pub(super) enum Command {
     Host(host::HostArgs),
     Upgrade(host::UpgradeArgs),
     Network(network::NetworkArgs),
-    Project(projects::ProjectArgs),
+    Project(project::ProjectArgs),
     Operator(operator::OperatorArgs),
     Ca(ca::CaArgs),
     Cluster(cluster::ClusterArgs),
@@ -35,7 +36,7 @@ pub(super) enum Command {
     Create(up::CreateArgs),
     Plan(plan::PlanArgs),
     Deploy(deploy::DeployArgs),
-    Apply(stacks::ApplyArgs),
+    Apply(apply::ApplyArgs),
     Down(down::DownArgs),
     Adopt(adopt::AdoptArgs),
     Start(lifecycle::StartArgs),
@@ -56,7 +57,7 @@ pub(super) enum Command {
     Ingress(ingress::IngressArgs),
     Logs(logs::LogsArgs),
     LogSink(log_sink::LogSinkArgs),
-    Attach(output::AttachArgs),
+    Attach(attach::AttachArgs),
     Events(events::EventsArgs),
     Notify(notify::NotifyArgs),
     Stats(stats::StatsArgs),
@@ -76,7 +77,7 @@ pub(super) enum Command {
     Rollout(rollout::RolloutArgs),
     Secret(secret::SecretArgs),
     Registry(registry::RegistryArgs),
-    Build(builds::BuildArgs),
+    Build(build::BuildArgs),
     Image(image::ImageArgs),
     Images(image::ImagesArgs),
     Pull(pull::PullArgs),
@@ -91,15 +92,15 @@ pub(super) enum Command {
     Version(version::VersionArgs),
     Completion(completion::CompletionArgs),
     #[command(hide = true)]
-    Bridge(foreign::IgnoredArgs),
+    Bridge(unsupported::IgnoredArgs),
     #[command(hide = true)]
-    Commit(foreign::IgnoredArgs),
+    Commit(unsupported::IgnoredArgs),
     #[command(hide = true)]
-    Publish(foreign::IgnoredArgs),
+    Publish(unsupported::IgnoredArgs),
     #[command(hide = true)]
     ComposeExport(cp::ExportArgs),
     #[command(hide = true)]
-    ComposeTop(processes::ProcessesArgs),
+    ComposeTop(compose_top::ProcessesArgs),
     #[command(hide = true)]
     DockerCliPluginMetadata,
     #[command(hide = true)]
@@ -125,14 +126,14 @@ pub(super) async fn dispatch(
         Command::Ca(args) => ca::run(args, context).await,
         Command::Cluster(args) => cluster::run(args, context).await,
         Command::Network(args) => network::run(args, context).await,
-        Command::Project(args) => projects::run(args, context).await,
+        Command::Project(args) => project::run(args, context).await,
         Command::Operator(args) => operator::run(args, context).await,
         Command::Context(args) => context::run(args, context).await,
         Command::Up(args) => up::run(args, project, context).await,
         Command::Create(args) => up::create(args, project, context).await,
         Command::Plan(args) => plan::run(args, project, context).await,
         Command::Deploy(args) => deploy::run(args, project, context).await,
-        Command::Apply(args) => stacks::run(args, context).await,
+        Command::Apply(args) => apply::run(args, context).await,
         Command::Down(args) => down::run(args, project, context).await,
         Command::Adopt(args) => adopt::run(args, project, context).await,
         Command::Start(args) => lifecycle::start(args, project, context).await,
@@ -149,7 +150,7 @@ pub(super) async fn dispatch(
         Command::Backup(args) => backup::run(args, context).await,
         Command::Restore(args) => restore::run(args, project, context).await,
         Command::Ingress(args) => ingress::run(args, context).await,
-        Command::Attach(args) => output::run(args, project, context).await,
+        Command::Attach(args) => attach::run(args, project, context).await,
         Command::Ps(args) => ps::run(args, project, context).await,
         Command::Ls(args) => ls::run(args, context).await,
         Command::Logs(args) => logs::run(args, project, context).await,
@@ -173,7 +174,7 @@ pub(super) async fn dispatch(
         Command::Rollout(args) => rollout::run(args, project, context).await,
         Command::Secret(args) => secret::run(args, context).await,
         Command::Registry(args) => registry::run(args, context).await,
-        Command::Build(args) => builds::run(args, project, context).await,
+        Command::Build(args) => build::run(args, project, context).await,
         Command::Image(args) => image::run(args, context).await,
         Command::Images(args) => image::run_images(args, project, context).await,
         Command::Pull(args) => pull::run(args, project, context).await,
@@ -187,11 +188,11 @@ pub(super) async fn dispatch(
         Command::Agent(args) => agent::run(args, entry, context).await,
         Command::Version(args) => version::run(args, context).await,
         Command::Completion(args) => completion::run(args, context),
-        Command::Bridge(_) => Err(foreign::refuse("bridge")),
-        Command::Commit(_) => Err(foreign::refuse("commit")),
-        Command::Publish(_) => Err(foreign::refuse("publish")),
+        Command::Bridge(_) => Err(unsupported::refuse("bridge")),
+        Command::Commit(_) => Err(unsupported::refuse("commit")),
+        Command::Publish(_) => Err(unsupported::refuse("publish")),
         Command::ComposeExport(args) => cp::export(args, project, context).await,
-        Command::ComposeTop(args) => processes::run(args, project, context).await,
+        Command::ComposeTop(args) => compose_top::run(args, project, context).await,
         Command::DockerCliPluginMetadata => drop_in::describe(context),
         // `main` runs it without a runtime.
         Command::IngressProxy => Ok(Outcome::Done),

@@ -9,5 +9,11 @@ pub(crate) mod errors {
 pub(crate) mod foreign {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::foreign::{Handling as Answer, UnsupportedOption as Foreign};
+    pub use crate::compose_cli::unsupported::{Handling as Answer, UnsupportedOption as Foreign};
+}
+
+pub(crate) mod root {
+    #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use crate::{commands::completion, compose_cli::unsupported as foreign, ui::printer};
 }

@@ -1,7 +1,7 @@
 //! The command line. Each command has a file of its own, and makes no decisions.
 //!
 //! [`Cli`] defines the arguments, and [`run()`] runs one from the list in `command`. [`errors`] contains the exit
-//! codes and [`printer`] the output. Several commands share the other modules:
+//! codes and [`ui::printer`] the output. Several commands share the other modules:
 //!
 //! - `project` loads the Compose file, `wanted` selects services, and `apply` submits a revision. `folders` copies data
 //!   of a laptop.
@@ -18,134 +18,33 @@
 //! - `converse` connects the `terminal` to a remote program.
 //! - `start` starts an agent. `contexts` and `elsewhere` connect to other clusters. `one_host` keeps an app on one host.
 
-pub mod errors;
-pub mod foreign;
-pub mod printer;
-
-mod apply;
-mod args;
-mod attach;
-mod bars;
-mod build;
-mod builds;
-mod command;
-mod contexts;
-mod converse;
-mod deprecated;
-mod destinations;
-mod drain;
-mod drop_in;
-mod elsewhere;
-mod exits;
-mod findings;
-mod folder;
-mod folders;
-mod follow;
-mod foreground;
-mod format;
-mod ignore;
-mod last_words;
-mod line;
-mod one_host;
-mod pack;
-mod paths;
-mod progress;
-mod project;
-mod publish;
-mod reopen;
-mod rotate;
-mod show;
-mod sizes;
-mod start;
-mod started;
-mod state;
-mod stored;
-mod switches;
-mod terminal;
-mod text_file;
-mod unit;
-mod users;
-mod validate;
-mod variants;
-mod wanted;
-
-mod adopt;
-mod agent;
-mod audit;
-mod autoscale;
-mod backup;
-mod ca;
-mod check;
-mod cluster;
-pub mod completion;
-mod config;
-mod configs;
-mod context;
-mod cp;
-mod dashboard;
+pub mod commands;
+pub mod compose_cli;
+mod connection;
 mod deploy;
-mod diff;
-mod doctor;
-mod down;
-mod events;
-mod exec;
-mod export;
-mod forward;
-mod history;
-mod host;
-mod image;
-mod ingress;
-mod init;
-mod job;
-mod join;
-mod leave;
-mod lifecycle;
-mod log_sink;
-mod logs;
-mod ls;
-mod network;
-mod node;
-mod node_rm;
-mod nodes;
-mod notify;
-mod operator;
-mod output;
-mod plan;
-mod port;
-mod processes;
-mod projects;
-mod provider;
-mod ps;
-mod pull;
-mod registry;
-mod restore;
-mod rollback;
-mod rollout;
-mod run;
-mod scale;
-mod secret;
-mod service;
-mod stacks;
-mod stats;
-mod token;
-mod top;
-mod up;
-mod version;
-mod volume;
-mod volumes;
-mod wait;
-mod watch;
+pub mod errors;
+pub mod ui;
+
+mod args;
+mod build;
+mod command;
+mod deprecated;
+mod state;
 
 use clap::Parser;
 use futures_util::future::LocalBoxFuture;
 
-pub use agent::AgentEntry;
+use self::commands::agent;
+pub use self::commands::agent::AgentEntry;
+use self::compose_cli::drop_in::Dialect;
+use self::compose_cli::unsupported;
+use self::connection::remote;
+use self::connection::remote::ConnectionOptions;
+use self::ui::printer::{Level, Printer};
+pub use crate::deprecated::root::*;
 use args::{GlobalArgs, ProjectArgs};
 use command::{Command, dispatch};
-use drop_in::Dialect;
-use elsewhere::ConnectionOptions;
 use errors::{CliError, Outcome};
-use printer::{Level, Printer};
 // Public in the first release, where it had no public fields or methods either.
 #[doc(hidden)]
 pub use state::Context;
@@ -165,7 +64,7 @@ pub struct Cli {
     command: Command,
     /// Given options of Docker Compose without an equivalent.
     #[arg(skip)]
-    foreign: Vec<&'static foreign::UnsupportedOption>,
+    foreign: Vec<&'static unsupported::UnsupportedOption>,
     /// Which command-line conventions to follow.
     #[arg(skip)]
     dialect: Dialect,
@@ -215,12 +114,12 @@ async fn execute(
     printer: Printer,
 ) -> (Printer, Result<Outcome, CliError>) {
     let options = ConnectionOptions { socket: cli.global.socket, context: cli.global.context };
-    let cluster = match elsewhere::select_agent(options) {
+    let cluster = match remote::select_agent(options) {
         Ok(chosen) => chosen,
         Err(error) => return (printer, Err(error)),
     };
     let context = Context::new(printer, cluster, cli.global.json, cli.dialect);
-    if let Err(error) = foreign::check_options(&cli.foreign, &context) {
+    if let Err(error) = unsupported::check_options(&cli.foreign, &context) {
         return (context.printer, Err(error));
     }
     let result = match cli.command {

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::drop_in::Dialect;
-use super::elsewhere::RemoteCluster;
 use super::errors::{CliError, Kind};
-use super::printer::{self, Level, Printer};
-use super::show;
+use crate::compose_cli::drop_in::Dialect;
+use crate::connection::remote::RemoteCluster;
+use crate::ui::printer::{self, Level, Printer};
+use crate::ui::show;
 use muster_api::client::Client;
 
 /// The output, the cluster to use, and how to treat an interruption.

@@ -1,9 +1,9 @@
 //! Limits for a whole load. A limit per file is not enough, because a short file can name a
 //! thousand others.
 
-use super::ports;
 use super::source::Report;
-use super::tree::Node;
+use crate::syntax::ports;
+use crate::syntax::tree::Node;
 
 /// Maximum size of all files together, in bytes.
 pub(crate) const READ_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value as Json;
 
-use super::interpolate::{closing_brace, name_length};
+use crate::syntax::interpolate::{closing_brace, name_length};
 
 /// Maximum nesting of `${A:-${B:-…}}`; bounds the recursion.
 const NESTING_MAX: usize = 64;

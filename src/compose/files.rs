@@ -7,8 +7,8 @@ use super::LoadOptions;
 use super::diagnostic::Diagnostic;
 use super::paths::{Base, display_name};
 use super::source::{Report, Span};
-use super::tree::Node;
 use super::variables::read_text;
+use crate::syntax::tree::Node;
 
 const FILE_NAMES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];

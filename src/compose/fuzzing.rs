@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::canonical::canonical;
-use super::interpolate::{Interpolator, VALUE_BYTES_MAX, substitute};
 use super::load::Loader;
-use super::merge::{merge, strip};
-use super::parse::parse;
 use super::project::{format_duration, parse_bytes, parse_duration};
 use super::schema::{Merge, PROJECT};
 use super::source::{Report, Span};
-use super::tree::{KeyPath, Node, Value};
-use super::{LoadOptions, Loaded, dotenv, load_with, mounts, ports, print, read};
+use super::{LoadOptions, Loaded, load_with, print, read};
+use crate::load::canonical::canonical;
+use crate::load::merge::{merge, strip};
+use crate::syntax::interpolate::{Interpolator, VALUE_BYTES_MAX, substitute};
+use crate::syntax::parse::parse;
+use crate::syntax::tree::{KeyPath, Node, Value};
+use crate::syntax::{dotenv, mounts, ports};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

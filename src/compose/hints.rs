@@ -1,9 +1,9 @@
 //! Hints for errors in Compose files. Pure.
 
-use super::copied::is_odd_space;
 use super::nearest::nearest;
 use super::schema::{Object, PROJECT, SERVICE, Shape};
-use super::tree::{Kind, Node, Value};
+use crate::syntax::pasted::is_odd_space;
+use crate::syntax::tree::{Kind, Node, Value};
 
 /// Maximum depth to search for the right place of a key.
 const DEPTH_MAX: usize = 3;

@@ -11,47 +11,36 @@
 //! lists their variables.
 
 mod budget;
-mod canonical;
 mod check;
-mod complete;
-mod copied;
 mod diagnostic;
-mod dotenv;
-mod expand;
-mod extends;
 mod extract;
 mod files;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hash;
 mod hints;
-mod include;
-mod interpolate;
 mod load;
-mod merge;
-mod mounts;
 mod nearest;
-mod normalise;
-mod parse;
 mod paths;
-mod ports;
 pub mod print;
 mod profiles;
 pub mod project;
 mod raw;
 mod read;
-mod scalar;
 mod schema;
 mod source;
 mod steps;
-mod tree;
-mod unique;
+mod syntax;
 mod variables;
 mod yaml;
 
+use self::load::{complete, merge, normalise};
+use self::syntax::{dotenv, interpolate, tree};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+pub use self::syntax::mounts::{ShortMount, short_mount};
+pub use self::syntax::ports::{LongPort, parse as parse_port};
 pub use check::is_container_name;
 pub use diagnostic::{
     Diagnostic, Excerpt, Location, Related, Severity, render_all, render_all_within,
@@ -60,9 +49,7 @@ pub use extract::{Variable, variables};
 pub use files::has_project;
 pub use hash::service_hash;
 use load::Loader;
-pub use mounts::{ShortMount, short_mount};
 pub use nearest::nearest;
-pub use ports::{LongPort, parse as parse_port};
 pub use profiles::{NoService, select};
 use project::Project;
 pub use schema::key_paths;

@@ -1,23 +1,31 @@
 //! Runs the steps from files to one merged tree: read, parse, interpolate, expand, include, extend,
 //! merge.
 
+pub(crate) mod canonical;
+pub(crate) mod complete;
+pub(crate) mod expand;
+pub(crate) mod extends;
+pub(crate) mod include;
+pub(crate) mod merge;
+pub(crate) mod normalise;
+pub(crate) mod unique;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use self::canonical::{canonical, canonical_raw};
+use self::merge::merge;
 use super::LoadOptions;
-use super::canonical::{canonical, canonical_raw};
 use super::files::{self, Input};
-use super::interpolate::Interpolator;
-use super::merge::merge;
-use super::normalise;
-use super::parse::parse;
 use super::paths::{Base, relative};
 use super::raw;
 use super::read::{check_service_count, check_values};
 use super::schema::{Merge, PROJECT, Shape};
 use super::source::{Report, Span, read_stream};
-use super::tree::{KeyPath, Node};
+use crate::syntax::interpolate::Interpolator;
+use crate::syntax::parse::parse;
+use crate::syntax::tree::{KeyPath, Node};
 
 /// Base of the relative paths of a file, and its variables.
 #[derive(Clone, Debug)]
@@ -240,7 +248,7 @@ fn default_contexts(tree: &mut Node) {
             let at = build.at;
             if let Some(map) = build.as_map_mut().filter(|map| !map.contains_key("context")) {
                 let value = Node::text(".", at);
-                map.insert("context".to_owned(), super::tree::Entry { key: at, value });
+                map.insert("context".to_owned(), crate::syntax::tree::Entry { key: at, value });
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::tree::{Entry, Map, Node, Value};
+use crate::syntax::tree::{Entry, Map, Node, Value};
 
 /// Removes `.`, `..`, duplicate and trailing slashes from a path. Does not follow links.
 pub(crate) fn clean_path(path: &str) -> String {

@@ -4,8 +4,8 @@
 use serde_json::{Map as JsonMap, Value as Json};
 
 use super::schema::{Expand, Shape};
-use super::tree::{Entry, KeyPath, Kind, Node, Tag, Value};
-use super::unique::{UniqueBy, dedupe};
+use crate::load::unique::{UniqueBy, dedupe};
+use crate::syntax::tree::{Entry, KeyPath, Kind, Node, Tag, Value};
 
 /// Returns true if a short form is expanded without interpolation.
 pub(crate) fn is_expanded(expand: Expand, path: &KeyPath) -> bool {

@@ -10,7 +10,7 @@ use serde_json::{Map as JsonMap, Value as Json};
 use super::project::{FileObject, Network, Project, Service, Volume};
 use super::schema::PROJECT;
 use super::source::{Report, Span};
-use super::tree::{KeyPath, Node};
+use crate::syntax::tree::{KeyPath, Node};
 
 pub(crate) use command::split;
 pub(crate) use places::SpanIndex;

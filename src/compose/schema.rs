@@ -61,9 +61,9 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::parse::parse;
     use crate::source::Report;
-    use crate::tree::{Node, Value};
+    use crate::syntax::parse::parse;
+    use crate::syntax::tree::{Node, Value};
 
     fn walk(shape: &'static Shape, depth: usize, visit: &mut dyn FnMut(&'static Object)) {
         assert!(depth < 20, "tables nest without end");

@@ -1,12 +1,12 @@
 //! `pre_start`: steps inherit the settings of their service.
 
 use super::budget::COPIED_NODES_MAX;
-use super::merge::merge;
-use super::normalise::{default_device_count, default_secret_target};
 use super::raw::join_pairs;
 use super::schema::{Merge, PRE_START, Shape};
 use super::source::Report;
-use super::tree::{Map, Node, Value};
+use crate::load::merge::merge;
+use crate::load::normalise::{default_device_count, default_secret_target};
+use crate::syntax::tree::{Map, Node, Value};
 
 static SHAPE: Shape = Shape::Object(&PRE_START);
 

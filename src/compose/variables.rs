@@ -8,12 +8,12 @@ use std::sync::Arc;
 use serde_json::Value as Json;
 
 use super::budget::{VARIABLE_BYTES_MAX, VARIABLE_OVERHEAD};
-use super::copied::fence;
-use super::dotenv::{self, DotenvError, UnsetVariable};
 use super::paths::display_name;
 use super::project::{EnvFile, Project, Service};
 use super::read::SpanIndex;
 use super::source::{Report, Span};
+use crate::syntax::dotenv::{self, DotenvError, UnsetVariable};
+use crate::syntax::pasted::fence;
 
 /// Reads the files of all enabled services. Skips `env_file` unless `env_files` is set.
 pub(crate) fn resolve(

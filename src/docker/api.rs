@@ -1,43 +1,26 @@
 //! Client for the Docker Engine API, version 1.41 (Engine 20.10) and later. The only user of bollard. Makes no
 //! decisions, and keeps no state except for caches.
 
-mod beside;
-mod build;
-mod buildkit;
 mod compose;
 mod consoles;
 mod containers;
-mod convert;
 mod copies;
-mod devices;
 mod direct;
 mod error;
 mod exec;
 mod files;
-mod freezer;
 mod hijack;
 mod images;
-mod layers;
-mod local_images;
 mod local_volumes;
 mod logs;
-mod mounts;
-mod names;
-mod network_names;
 mod networks;
-mod observe;
-mod pauses;
-mod registries;
 mod reload;
 mod secrets;
 mod session;
-mod signals;
-mod stops;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod usage;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -47,10 +30,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use self::containers::InspectCache;
+use self::containers::stops::StopRequests;
+use self::containers::{names, pauses, signals, usage};
 use self::hijack::PendingAttaches;
+use self::images::{build, layers, local, registries};
+use self::networks::compose_networks;
 use self::secrets::SecretFolder;
 use self::session::Daemon;
-use self::stops::StopRequests;
 use super::{
     BoxStream, BuildEvent, BuildImage, Console, ConsoleTarget, CreateContainer, CreateNetwork,
     CreateVolume, Engine, EngineError, EngineInfo, Exec, ExecEnd, ImageExport, ImageInfo,
@@ -163,7 +149,7 @@ impl Engine for DockerApi {
     }
 
     async fn remove_network(&self, name: &str) -> Result<(), EngineError> {
-        beside::remove(&self.link, name).await
+        compose_networks::remove(&self.link, name).await
     }
 
     async fn networks(&self) -> Result<Vec<Labelled>, EngineError> {
@@ -231,11 +217,11 @@ impl Engine for DockerApi {
     }
 
     async fn local_images(&self, with_own_size: bool) -> Result<Vec<LocalImage>, EngineError> {
-        local_images::list(&self.link, with_own_size).await
+        local::list(&self.link, with_own_size).await
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), EngineError> {
-        local_images::remove(&self.link, name).await
+        local::remove(&self.link, name).await
     }
 
     async fn push(
@@ -244,7 +230,7 @@ impl Engine for DockerApi {
         target: &str,
         login: Option<&RegistryLogin>,
     ) -> Result<(), EngineError> {
-        local_images::push(&self.link, (image, target), login).await
+        local::push(&self.link, (image, target), login).await
     }
 
     fn save_image(&self, reference: &str) -> BoxStream<Result<Bytes, EngineError>> {
@@ -274,7 +260,7 @@ impl Engine for DockerApi {
 
     async fn run(&self, container: &CreateContainer) -> Result<String, EngineError> {
         let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = beside::with_docker_names(&self.link, container).await?;
+        let container = compose_networks::with_docker_names(&self.link, container).await?;
         containers::run(&self.link, own, &container, true).await
     }
 

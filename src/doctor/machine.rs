@@ -16,7 +16,7 @@ use super::kernel::{self, Limit, setting};
 use muster_api::Finding;
 use muster_docker::api::{DockerApi, EngineReport};
 use muster_docker::{Engine, EngineError, EngineInfo};
-use muster_logic::room::Space;
+use muster_logic::host::disk_pressure::Space;
 use muster_model::{Overlay, PortMode, Protocol, PublishedPort};
 use muster_network::NetworkError;
 use muster_runtime::telemetry::chain;

@@ -15,7 +15,7 @@ use muster_model::{AppName, ServiceName};
 use serde::{Deserialize, Serialize};
 
 use crate::counters::GaugeGuard;
-use crate::table::Site;
+use crate::routing::table::Site;
 
 /// Size at which a worker writes its lines to the file. It also does so once a second.
 const FLUSH_THRESHOLD: usize = 64 << 10;

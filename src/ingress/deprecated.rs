@@ -5,3 +5,9 @@ pub(crate) mod control {
     #[deprecated = "renamed"]
     pub use crate::control::{ControlCommand as Order, ControlResponse as Answer};
 }
+
+pub(crate) mod root {
+    #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use crate::insecure_tls as anybody;
+}

@@ -16,10 +16,10 @@ use muster_model::Upstream;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::headers::cookie;
+use crate::middleware::headers::cookie;
 use crate::pages::accepts_html;
 use crate::pool::{ActiveRequest, Purpose, Sender};
-use crate::table::Site;
+use crate::routing::table::Site;
 use crate::upload::{RequestBody, TooLarge};
 use crate::worker::Worker;
 

@@ -1,6 +1,6 @@
 //! Fuzz targets for what clients send.
 
-use crate::path::{decode, escapes_root, interpretations, is_plain, normalize};
+use crate::routing::path::{decode, escapes_root, interpretations, is_plain, normalize};
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);

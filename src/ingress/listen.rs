@@ -17,13 +17,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::headers::Client;
-use crate::hello::ReplayStream;
 use crate::local::LocalExecutor;
-use crate::proxy_protocol;
+use crate::middleware::headers::Client;
+use crate::routing::table::Site;
 use crate::serve::serve;
-use crate::table::Site;
 use crate::tls::ALPN_ACME;
+use crate::tls::passthrough::ReplayStream;
+use crate::tls::proxy_protocol;
 use crate::tunnel::copy_bidirectional;
 use crate::worker::{Shared, Worker};
 

@@ -248,7 +248,7 @@ mod tests {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         LocalSet::new().block_on(&runtime, async {
             for upstream in [Upstream::Http, Upstream::H2c] {
-                let pool = Pool::new(crate::anybody::config().unwrap());
+                let pool = Pool::new(crate::insecure_tls::config().unwrap());
                 let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
                 let address = socket.local_addr().unwrap();
                 let other = (Ipv4Addr::LOCALHOST, 1).into();

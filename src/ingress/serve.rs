@@ -12,21 +12,21 @@ use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 
 use crate::access::Entry;
-use crate::ambiguity::is_ambiguous;
 use crate::body::ResponseBody;
-use crate::compress::AcceptedEncodings;
 use crate::counters::GaugeGuard;
-use crate::filter::{self, Rejection};
 use crate::forward::{Failure, UpstreamResponse, forward};
-use crate::headers::{
+use crate::local::LocalExecutor;
+use crate::middleware::compress::AcceptedEncodings;
+use crate::middleware::filter::{self, Rejection};
+use crate::middleware::headers::{
     Client, apply_changes, request_upgrade, strip_hop_by_hop, strip_path_overrides,
 };
-use crate::local::LocalExecutor;
-use crate::lookup::{Lookup, PathComparison};
 use crate::pages::{accepts_html, not_ready, plain, redirect};
 use crate::pool::ActiveRequest;
-use crate::table::{RouteMatch, Site, Table};
-use crate::target::{self, Target};
+use crate::routing::ambiguity::is_ambiguous;
+use crate::routing::lookup::{Lookup, PathComparison};
+use crate::routing::table::{RouteMatch, Site, Table};
+use crate::routing::target::{self, Target};
 use crate::tunnel::copy_bidirectional;
 use crate::upload::RequestBody;
 use crate::worker::Worker;

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::control::{ControlCommand, ControlResponse, receive, send};
 use crate::listen::{Accepted, accept};
 use crate::report::Report;
-use crate::table::Table;
+use crate::routing::table::Table;
 use crate::worker::Shared;
 
 /// Interval between checks whether the last connection has ended, after another process took over.

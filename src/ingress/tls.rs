@@ -1,5 +1,8 @@
 //! Chooses the certificate for a connection.
 
+pub(crate) mod passthrough;
+pub(crate) mod proxy_protocol;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 
 use crate::access::Log;
 use crate::counters::CounterRegistry;
-use crate::password::PasswordCache;
+use crate::middleware::password::PasswordCache;
 use crate::pool::Pool;
-use crate::table::Table;
+use crate::routing::table::Table;
 use crate::tls::Certificates;
 
 /// What all workers share.
@@ -103,7 +103,7 @@ impl Worker {
         let changes = shared.table.subscribe();
         let table = Arc::clone(&changes.borrow());
         Ok(Self {
-            pool: Rc::new(Pool::new(crate::anybody::config()?)),
+            pool: Rc::new(Pool::new(crate::insecure_tls::config()?)),
             log: Rc::new(Log::new(Arc::clone(&shared.log))),
             passwords: PasswordCache::default(),
             table: RefCell::new(table),

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexSet;
 
-use super::calls::ServiceRefs;
 use super::disk::Disk;
 use super::names::{self, Names};
 use super::object::{Body, ConfigMap, Map, Metadata, Object, Secret};
 use super::secret_like::SecretValues;
 use super::storage::Storage;
 use super::unit::Unit;
-use super::yaml::is_printable;
 use super::{Objects, Options, Secrets};
+use crate::network::calls::ServiceRefs;
+use crate::output::yaml::is_printable;
 use muster_compose::project::Project;
 use muster_translate::{LocationIndex, Notes, Verdict};
 

@@ -12,61 +12,33 @@
 //! All of them add to a `draft`, and use `names`, `object`, `service`, `storage` and `yaml`, which need none of them.
 //! `validate` checks manifests as the API would.
 
-mod autoscale;
-mod binds;
 mod build;
-mod calls;
-mod claims;
-mod clock;
-mod container;
-mod copy;
-mod cron;
 mod deprecated;
 mod disk;
 mod draft;
-mod env;
-mod expand;
-mod files;
-mod filters;
-mod gateway;
-mod helm;
-mod kustomize;
-mod mounts;
 mod names;
+mod network;
 mod object;
-mod omit;
-mod patch;
-mod placement;
-mod plain;
-mod pod;
-mod policies;
-mod probes;
+mod output;
 mod quantity;
-mod rename;
-mod replicas;
 mod report;
-mod resources;
-mod routes;
 mod secret_like;
-mod security;
 mod service;
-mod settings;
 mod storage;
-mod task;
-mod traffic;
 mod unit;
 mod validate;
-mod vertical;
-mod wait;
-mod workload;
-mod yaml;
+mod workloads;
 
+use self::network::{calls, policies, routes, services};
+use self::output::{helm, kustomize, plain};
+use self::storage::{claims, copy};
+use self::workloads::{replicas, workload};
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::network::gateway::Gateway;
+pub use self::network::routes::RouteArg;
 pub use disk::{Disk, Found, RealDisk};
-pub use gateway::Gateway;
 pub use report::Report;
-pub use routes::RouteArg;
 pub use validate::{Finding, validate};
 
 pub use crate::deprecated::*;
@@ -74,7 +46,7 @@ use draft::{Draft, Entry};
 use indexmap::IndexSet;
 use muster_compose::Loaded;
 use muster_compose::project::Project;
-use muster_translate::ingress::Reader;
+use muster_translate::extensions::ingress::Reader;
 use muster_translate::{LocationIndex, Notes};
 use secret_like::SecretValues;
 use storage::Storage;
@@ -344,7 +316,7 @@ impl Objects {
         }
         let reader = Reader::of(project);
         for leader in pods.iter().filter_map(|own| own.first()) {
-            traffic::add(&mut draft, &units, leader);
+            services::add(&mut draft, &units, leader);
             routes::add(&mut draft, leader, &reader);
         }
         policies::add(&mut draft, &units);

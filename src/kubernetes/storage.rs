@@ -1,5 +1,11 @@
 //! Who uses the volumes and folders of a project. Pure; `claims` makes objects of them.
 
+pub(crate) mod binds;
+pub(crate) mod claims;
+pub(crate) mod copy;
+pub(crate) mod files;
+pub(crate) mod mounts;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::service::has_multiple_pods;

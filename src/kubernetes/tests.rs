@@ -50,7 +50,7 @@ fn objects_with(
     add_kubernetes_notes(project, &[], &mut notes);
     let notes = objects.notes.all().iter().chain(notes.all()).cloned().collect();
     let named = objects.entries.iter().map(|entry| {
-        let value = yaml::value(&entry.object);
+        let value = output::yaml::value(&entry.object);
         let kind = value["kind"].as_str().unwrap_or_default().to_owned();
         (format!("{kind}/{}", entry.object.metadata.name), value)
     });

@@ -6,10 +6,10 @@ use indexmap::IndexMap;
 
 use super::names::Names;
 use super::service::namespace_owner;
-use super::task::{Dependencies, Task};
+use crate::workloads::task::{Dependencies, Task};
 use muster_compose::project::{DependsOnCondition, Project, Service};
 use muster_model::{ScaleMetric, ScaleRule, ScaleTarget};
-use muster_translate::autoscale::{AutoscaleConfig, read};
+use muster_translate::extensions::autoscale::{AutoscaleConfig, read};
 
 /// One service or job.
 #[derive(Debug, Clone)]

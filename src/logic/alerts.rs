@@ -9,8 +9,8 @@ pub mod standbys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::coordinator::weight;
 use super::core::Now;
+use crate::membership::coordinator::weight;
 use muster_model::{Alert, Channel, HostFacts, HostId, Liveness, Moment, OpenAlert, WallSeconds};
 
 /// A problem that returns within this time counts as the same one, such as a replica that runs briefly between crashes.

@@ -8,7 +8,11 @@
 //! plan contains the result.
 
 mod advice;
+pub mod hosts;
 mod readings;
+pub mod recommender;
+pub mod usage;
+pub mod vertical;
 mod window;
 
 use std::time::Duration;

@@ -50,16 +50,16 @@ use self::scale::Scalers;
 pub use self::standby::StandbyEvent;
 pub use self::start::Start;
 use super::addresses::resolver_address;
-use super::chunks::ChunkCache;
-use super::health::ProbeResult;
 use super::host::HostMachine;
-use super::host_autoscaler::HostAutoscaler;
 use super::membership::Membership;
 use super::state::State;
-use super::transfers::Transfers;
 use super::view::{AnnouncedSince, Promotion, Watched};
 use super::{Rng, Want};
+use crate::autoscale::hosts::HostAutoscaler;
 pub use crate::deprecated::logic_core::*;
+use crate::host::health::ProbeResult;
+use crate::state::chunks::ChunkCache;
+use crate::state::transfers::Transfers;
 use muster_model::{
     AppName, Fact, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName, RecordKey,
     StoreWrite, WallSeconds,

@@ -26,13 +26,30 @@ pub(crate) mod logic_core {
 
 pub(crate) mod logic {
     #[doc(hidden)]
+    #[deprecated = "moved"]
+    pub use crate::{
+        autoscale::{hosts as host_autoscaler, recommender, usage, vertical},
+        host::{
+            adoption, backoff as restart, disk_pressure as room, health, image_cleanup as cleanup,
+            load as busy, operation,
+        },
+        ingress::{certificates, sites},
+        membership::{coordinator, location},
+        network::{endpoints, names},
+        placement::{drain, locate, quota, schedule},
+        plan::targets,
+        state::{backup, chunks, parts, quarantine, unwritten},
+        volumes::{backups as volume_backup, standby},
+    };
+
+    #[doc(hidden)]
     #[deprecated = "renamed"]
     pub use crate::MemberUpdate as MemberNews;
 
     #[doc(hidden)]
     #[deprecated = "use `logic::host_autoscaler`"]
     pub mod fleet {
-        pub use crate::host_autoscaler::{Ask, Follow, Keeper, Outcome, Reply, Verb, decider};
+        pub use crate::autoscale::hosts::{Ask, Follow, Keeper, Outcome, Reply, Verb, decider};
     }
 
     #[doc(hidden)]
@@ -44,13 +61,13 @@ pub(crate) mod logic {
     #[doc(hidden)]
     #[deprecated = "use `logic::coordinator`"]
     pub mod home {
-        pub use crate::coordinator::{coordinator as home, weight};
+        pub use crate::membership::coordinator::{coordinator as home, weight};
     }
 
     #[doc(hidden)]
     #[deprecated = "use `logic::recommender`"]
     pub mod peak {
-        pub use crate::recommender::{Observed, recommended};
+        pub use crate::autoscale::recommender::{Observed, recommended};
     }
 
     #[doc(hidden)]
@@ -99,31 +116,31 @@ pub(crate) mod autoscale {
 pub(crate) mod backup {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::backup::{BootstrapState as Founding, ExcludedData as Left};
+    pub use crate::state::backup::{BootstrapState as Founding, ExcludedData as Left};
 }
 
 pub(crate) mod busy {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::busy::LoadAverage as Busy;
+    pub use crate::host::load::LoadAverage as Busy;
 }
 
 pub(crate) mod chunks {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::chunks::{ChunkCache as Cutter, ChunkedRevision as Cut};
+    pub use crate::state::chunks::{ChunkCache as Cutter, ChunkedRevision as Cut};
 }
 
 pub(crate) mod drain {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::drain::{DrainOutcome as Fate, drain_outcomes as leavers};
+    pub use crate::placement::drain::{DrainOutcome as Fate, drain_outcomes as leavers};
 }
 
 pub(crate) mod health {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::health::{ProbeResult as Answer, ProbeTarget as Followed};
+    pub use crate::host::health::{ProbeResult as Answer, ProbeTarget as Followed};
 }
 
 pub(crate) mod host {
@@ -135,7 +152,7 @@ pub(crate) mod host {
 pub(crate) mod host_autoscaler {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::host_autoscaler::{
+    pub use crate::autoscale::hosts::{
         FleetAction as Follow, HostAutoscaler as Keeper, ProviderRequest as Ask,
     };
 }
@@ -143,47 +160,53 @@ pub(crate) mod host_autoscaler {
 pub(crate) mod locate {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::locate::{LocateError as Unplaced, LocateInput as Question};
+    pub use crate::placement::locate::{LocateError as Unplaced, LocateInput as Question};
 }
 
 pub(crate) mod operation {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::operation::StandbyPromotion as Continue;
+    pub use crate::host::operation::StandbyPromotion as Continue;
 }
 
 pub(crate) mod restart {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::restart::{STABLE_PERIOD as STEADY, backoff as pause, stable_period as watch};
+    pub use crate::host::backoff::{
+        STABLE_PERIOD as STEADY, backoff as pause, stable_period as watch,
+    };
 }
 
 pub(crate) mod room {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::room::DiskPressure as Room;
+    pub use crate::host::disk_pressure::DiskPressure as Room;
 }
 
 pub(crate) mod standby {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::standby::TAKEOVER_DELAY as TAKE_OVER;
+    pub use crate::volumes::standby::TAKEOVER_DELAY as TAKE_OVER;
 }
 
 pub(crate) mod usage {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::usage::{AddressKind as Way, AddressOwners as Whose, ServiceEntrypoint as Door};
+    pub use crate::autoscale::usage::{
+        AddressKind as Way, AddressOwners as Whose, ServiceEntrypoint as Door,
+    };
 }
 
 pub(crate) mod volume_backup_restore {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::volume_backup::restore::{RestoreError as NoRestore, SnapshotSelector as Wish};
+    pub use crate::volumes::backups::restore::{
+        RestoreError as NoRestore, SnapshotSelector as Wish,
+    };
 }
 
 pub(crate) mod volume_backup_together {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::volume_backup::together::Barriers as Meetings;
+    pub use crate::volumes::backups::together::Barriers as Meetings;
 }

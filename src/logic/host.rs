@@ -3,15 +3,23 @@
 //!
 //! Handles restarts. Does not access the engine, and does not choose where a replica runs.
 
+pub mod adoption;
+pub mod backoff;
 mod by_hand;
+pub mod disk_pressure;
 mod exit_reasons;
+pub mod health;
 mod hold;
 mod hooks;
+pub mod image_cleanup;
+pub mod load;
 mod names;
 mod networks;
+pub mod operation;
 mod pod;
 mod reload;
 mod size;
+pub mod spare_images;
 mod status;
 mod volumes;
 
@@ -19,16 +27,16 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::backoff::{STABLE_PERIOD, backoff};
 use self::exit_reasons::ExitStreak;
+use self::health::{HealthMachine, Probe, ProbeId, ProbeResult, ProbeTarget, Verdict};
 use self::hooks::{InitAction, POST_START_EXIT_CODE, needs_post_start};
 pub use self::names::usual_name;
+use self::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use self::reload::ReloadFailure;
 use self::size::ResizeFailure;
 use self::volumes::VolumeRemovals;
 use super::Rng;
-use super::health::{HealthMachine, Probe, ProbeId, ProbeResult, ProbeTarget, Verdict};
-use super::operation::{Failure, Observation, Operation, OperationId, RunReplica};
-use super::restart::{STABLE_PERIOD, backoff};
 use super::volumes::removal::Order;
 pub use crate::deprecated::host::*;
 use muster_model::{

@@ -4,75 +4,38 @@
 //! Reading order:
 //!
 //! - [`core`] combines everything for one host.
-//! - Knowledge of other hosts: [`membership`] and [`state`]; [`parts`] finds differences; `transfers` and [`chunks`]
-//!   fetch them in small messages; [`unwritten`] withholds what is not on disk; [`quarantine`] ignores data that makes
-//!   the core panic; [`backup`] saves and restores the state.
-//! - Decisions of an app's coordinator ([`coordinator`]): [`plan`], with [`targets`], [`schedule`] and [`cron`];
-//!   [`autoscale`]; [`quota`] for the limits of projects; [`drain`] for hosts that are emptied; [`host_autoscaler`] for
+//! - Knowledge of other hosts: [`membership`] and [`state`]; [`state::parts`] finds differences; `transfers` and [`state::chunks`]
+//!   fetch them in small messages; [`state::unwritten`] withholds what is not on disk; [`state::quarantine`] ignores data that makes
+//!   the core panic; [`state::backup`] saves and restores the state.
+//! - Decisions of an app's coordinator ([`membership::coordinator`]): [`plan`], with [`plan::targets`], [`placement::schedule`] and [`cron`];
+//!   [`autoscale`]; [`placement::quota`] for the limits of projects; [`placement::drain`] for hosts that are emptied; [`autoscale::hosts`] for
 //!   adding and removing hosts.
-//! - Decisions for this host: [`host`] (with [`health`], [`restart`] and [`room`]); [`cleanup`] for old images;
-//!   [`spare_images`] for those that no other host has; [`adoption`] for projects of Docker Compose.
-//! - Results for packets and DNS: [`endpoints`] and [`names`]. [`certificates`] is about those of web addresses.
-//! - [`volume_backup`] decides which volumes are backed up and restored, and when. [`standby`] decides which hosts keep
+//! - Decisions for this host: [`host`] (with [`host::health`], [`host::backoff`] and [`host::disk_pressure`]); [`host::image_cleanup`] for old images;
+//!   [`host::spare_images`] for those that no other host has; [`host::adoption`] for projects of Docker Compose.
+//! - Results for packets and DNS: [`network::endpoints`] and [`network::names`]. [`ingress::certificates`] is about those of web addresses.
+//! - [`volumes::backups`] decides which volumes are backed up and restored, and when. [`volumes::standby`] decides which hosts keep
 //!   copies of volumes, and which copy takes over. [`volumes`] decides about moves and deletion.
-//! - [`shares`] keeps data on file servers to one writer.
+//! - [`volumes::shares`] keeps data on file servers to one writer.
 //! - [`alerts`] decides when people are told about problems.
-//! - Measurements: [`usage`] computes rates, [`recommender`] recommended reservations, [`busy`] the load of a host.
+//! - Measurements: [`autoscale::usage`] computes rates, [`autoscale::recommender`] recommended reservations, [`host::load`] the load of a host.
 
 pub mod core;
 mod deprecated;
+pub mod ingress;
 mod message;
+pub mod network;
+pub mod placement;
 
-pub mod chunks;
-pub mod parts;
-mod transfers;
-
-pub mod location;
 pub mod membership;
-pub mod quarantine;
 pub mod state;
-mod successors;
-mod suspect;
-pub mod unwritten;
 pub mod view;
-mod zones;
 
 pub mod autoscale;
-pub mod backup;
-pub mod coordinator;
-pub mod drain;
-mod groups;
-pub mod host_autoscaler;
-pub mod locate;
 pub mod plan;
-pub mod quota;
-pub mod schedule;
-pub mod targets;
 
-pub mod adoption;
-pub mod health;
 pub mod host;
-pub mod operation;
-pub mod restart;
-pub mod room;
-
-pub mod endpoints;
-pub mod names;
-pub mod proxies;
-pub mod sites;
 
 pub mod alerts;
-pub mod busy;
-pub mod certificates;
-pub mod cleanup;
-pub mod recommender;
-pub mod shares;
-pub mod shutdown;
-pub mod spare_images;
-pub mod standby;
-pub mod usage;
-pub mod vertical;
-pub mod volume_backup;
 pub mod volumes;
 
 #[cfg(any(test, feature = "testing"))]

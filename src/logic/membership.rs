@@ -6,8 +6,11 @@
 //! occasionally, so that healed partitions are noticed automatically. And a host whose own timers fire late does not
 //! blame the others. Sends nothing itself: it returns the messages in `out`.
 
+pub mod coordinator;
+pub mod location;
 mod silence;
 mod spread;
+pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

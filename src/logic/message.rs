@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::chunks::{ChunkId, Outline};
-use super::parts::{PartHashes, Parts};
+use crate::state::chunks::{ChunkId, Outline};
+use crate::state::parts::{PartHashes, Parts};
 use muster_model::{
     AppName, HostId, Liveness, Record, RecordKey, RevisionId, SealedRevision, Version,
 };

@@ -7,7 +7,7 @@
 //!   moves that fail.
 //! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other specs.
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`depends`]) and one-time init
-//!   containers ([`first`]). [`brake`] slows this down after a mass failure. [`volume_affinity`] keeps replicas
+//!   containers ([`first`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`] keeps replicas
 //!   with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network they share.
 //! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
@@ -16,8 +16,8 @@
 //!   replicas.
 
 mod addresses;
-mod brake;
 mod depends;
+mod failover_limit;
 mod fill;
 mod first;
 pub mod gang;
@@ -34,22 +34,24 @@ mod returns;
 mod rollout;
 mod rollout_health;
 pub mod runs;
+pub(crate) mod successors;
 mod takeover;
+pub mod targets;
 pub(super) mod volume_affinity;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::brake::starts_left;
+use self::failover_limit::starts_left;
 use self::limits::QuotaUsage;
 use self::moves::prune_cancelled;
 use self::rollout_health::{Evaluation, evaluate};
+use self::targets::{Targets, reserve_sizes, spec_of, targets};
 use super::autoscale;
-use super::proxies::behind_proxy;
-use super::schedule::{Load, Ranking};
-use super::targets::{Targets, reserve_sizes, spec_of, targets};
-use super::vertical::{carried_on, reserve};
 use super::view::ClusterView;
+use crate::autoscale::vertical::{carried_on, reserve};
+use crate::ingress::proxies::behind_proxy;
+use crate::placement::schedule::{Load, Ranking};
 use muster_model::{
     AppName, Assignment, GangState, Generation, Hold, HostId, Intent, Moment, MoveBackoff, Plan,
     ReplicaId, RequestProgress, RevisionId, Rollout, Runs, Scaling, SealedRevision, ServiceAddress,

@@ -11,7 +11,7 @@ use ipnet::Ipv4Net;
 pub use self::host::HostView;
 use super::membership::Membership;
 use super::state::State;
-use super::zones::zones;
+use crate::membership::zones::zones;
 use muster_model::{
     AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
     Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,

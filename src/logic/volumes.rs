@@ -4,9 +4,12 @@
 
 pub mod admission;
 pub mod aside;
+pub mod backups;
 pub mod handover;
 pub mod moves;
 pub mod removal;
+pub mod shares;
+pub mod standby;
 #[cfg(test)]
 mod tests;
 pub mod uses;

@@ -1,5 +1,10 @@
 //! Networks of an app, and how its services are reached.
 
+pub(crate) mod intent;
+pub(crate) mod ipv6;
+pub(crate) mod location;
+pub(crate) mod subnets;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 

@@ -13,10 +13,10 @@ use rtnetlink::packet_route::route::{
 };
 use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 
-use super::iptables::{self, Family};
 use super::netlink::{failed, with_handle};
 use super::routes::{self, Kind, PROTOCOL, REPLY_TABLE};
 use super::{NetworkError, clients, device, nft, sysctl};
+use crate::firewall::iptables::{self, Family};
 use crate::overlay::DEVICE as TUN;
 use muster_model::{NetworkIntent, ipv6_range};
 

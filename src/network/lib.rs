@@ -1,10 +1,10 @@
 //! Network setup of a host: addresses, routes, nftables, and published ports. Applies a [`NetworkIntent`] and reports
 //! the result. Makes no decisions and knows nothing about apps.
 //!
-//! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with [`spread`] for
-//! load balancing, [`senders`] for containers on several networks and [`guard`] for packets from the wrong place), and
-//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`iptables`] and
-//! [`firewalld`] handle other firewalls. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
+//! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with [`ruleset::load_balancing`] for
+//! load balancing, [`ruleset::senders`] for containers on several networks and [`ruleset::guard`] for packets from the wrong place), and
+//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`firewall::iptables`] and
+//! [`firewall::firewalld`] handle other firewalls. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
 //! reserves published ports, and [`listeners`] finds out which program uses one (both use [`sockets`]). [`ipv6`] sets
 //! up IPv6 for containers, and [`relay`] handles the other IPv6 connections. [`conntrack`] deletes entries for removed
 //! endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections. [`mod@probe`]
@@ -19,9 +19,7 @@ mod conntrack;
 mod counters;
 mod deprecated;
 mod device;
-mod firewalld;
-mod guard;
-mod iptables;
+mod firewall;
 mod ipv6;
 mod listeners;
 mod local;
@@ -37,12 +35,11 @@ mod refusals;
 mod relay;
 mod routes;
 mod ruleset;
-mod senders;
 mod sockets;
-mod spread;
 mod sysctl;
 mod table;
 
+use self::firewall::{firewalld, iptables};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::io;
@@ -55,7 +52,7 @@ use muster_model::{NetworkIntent, Overlay, Protocol, PublishedPort};
 use muster_runtime::supervisor::Supervisor;
 
 pub use self::counters::{ConnectionCount, connection_counts};
-pub use self::iptables::has_docker_chains;
+pub use self::firewall::iptables::has_docker_chains;
 pub use self::ipv6::has_ipv6;
 pub use self::local::{default_router, local_addresses};
 pub use self::port_mapping::PortMapping;

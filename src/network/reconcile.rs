@@ -15,8 +15,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::rules::{AppliedTable, Rules};
 use self::step::{Attempt, Step};
 use super::device::{self, Link};
-use super::firewalld::Zone;
-use super::iptables::{Chains, Family};
 use super::netlink::with_handle;
 use super::nft::{self, Writer};
 use super::published::{PortReservations, is_taken};
@@ -29,6 +27,8 @@ use super::{
     Applied, NetworkError, clients, conntrack, counters, ipv6, is_docker_bridge, routes,
     send_if_changed,
 };
+use crate::firewall::firewalld::Zone;
+use crate::firewall::iptables::{Chains, Family};
 use crate::overlay::DEVICE as TUN;
 use muster_model::addresses::resolver_address;
 use muster_model::{NetworkIntent, Protocol};

@@ -28,16 +28,20 @@
 //!
 //! All names contain an underscore to avoid keywords of nft, which gains new ones with each version.
 
+pub(crate) mod guard;
+pub(crate) mod load_balancing;
+pub(crate) mod senders;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
+use self::load_balancing::{port_rules, service_rules};
+use self::senders::JoinedNetwork;
 use super::listeners::{DNS_PORT, STUB_RESOLVERS};
 use super::nft::TABLE;
-use super::senders::{self, JoinedNetwork};
-use super::spread::{port_rules, service_rules};
 use super::sysctl::BridgeFiltering;
 use super::table::{Port, Ruleset, Table};
-use super::{BRIDGE_PREFIX, DEVICE, clients, guard, refusals};
+use super::{BRIDGE_PREFIX, DEVICE, clients, refusals};
 use crate::overlay::DEVICE as TUN;
 use muster_model::addresses::{resolver_address, service_range};
 use muster_model::{NetworkIntent, Published};

@@ -17,9 +17,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::clock;
-use super::encryption::recovery_hint;
 use super::subject::host_id_from_spki;
 use super::tls::Trust;
+use crate::store::encryption::recovery_hint;
 use muster_model::{HostId, WallSeconds, sha256_hex};
 
 mod authority;

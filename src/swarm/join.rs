@@ -20,10 +20,10 @@ use quinn::{Connection, ConnectionError, VarInt};
 use serde::{Deserialize, Serialize};
 
 use super::codes::{BUSY, MESSAGE_MAX, is_rejection};
-use super::endpoint;
 use super::identity::{Admission, Grant, HostKey, Identity};
 use super::tls::{self, JOIN_NAME, PinVerifier};
 use super::token::Token;
+use crate::transport::endpoint;
 use muster_model::HostId;
 
 pub use enrol::{Enrolled, enrol};

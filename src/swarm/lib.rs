@@ -5,22 +5,20 @@
 //!
 //! 1. [`identity`]: the key and certificate of this host, and the cluster's authority; [`clock`] checks dates.
 //! 2. [`token`]: the text that lets one host or operator join. [`tokens`]: the issuer's list of them.
-//! 3. [`store`]: state that survives a restart. [`state_key`] finds the key for its [`encryption`]. [`audit`]: who
+//! 3. [`store`]: state that survives a restart. [`store::state_key`] finds the key for its [`store::encryption`]. [`audit`]: who
 //!    changed what on this host.
-//! 4. [`tls`]: authentication and authorization. [`endpoint`]: QUIC limits, with [`congestion`] control. [`paths`]:
-//!    NAT traversal and relays. [`dial`]: opens connections over those paths.
-//! 5. [`transport`]: messages, requests and streams to a host by id. [`peer`] dials, [`connection`] reads; [`incoming`]
+//! 4. [`tls`]: authentication and authorization. [`transport::endpoint`]: QUIC limits, with [`transport::congestion`] control. [`paths`]:
+//!    NAT traversal and relays. [`transport::dial`]: opens connections over those paths.
+//! 5. [`transport`]: messages, requests and streams to a host by id. [`transport::peer`] dials, [`transport::connection`] reads; [`incoming`]
 //!    is passed to the agent, and [`codes`] are the reasons for closing.
 //! 6. [`mod@join`]: both sides of joining, for hosts and operators.
-//! 7. [`people`]: connections from operators. [`remote`]: the operator's side.
+//! 7. [`transport::operator_connections`]: connections from operators. [`remote`]: the operator's side.
 //! 8. [`tunnel`]: container packets between members. [`tunnels`] opens them.
 //! 9. [`notice`]: notifies hosts that were removed.
 
 mod clock;
-mod encryption;
 mod identity;
 mod key_files;
-mod state_key;
 mod subject;
 mod token;
 
@@ -28,18 +26,12 @@ mod audit;
 pub mod store;
 mod tokens;
 
-mod congestion;
-mod endpoint;
 mod paths;
 mod tls;
 
 mod codes;
-mod connection;
-mod dial;
 mod incoming;
-mod peer;
 mod stream;
-mod thread;
 mod transport;
 mod tunnel;
 mod tunnels;
@@ -49,8 +41,6 @@ mod tcp_liveness;
 
 mod join;
 
-mod connection_limits;
-mod people;
 mod random;
 mod remote;
 
@@ -59,20 +49,20 @@ mod deprecated;
 #[cfg(test)]
 mod testing;
 
+pub use self::store::encryption::{Encryption, StateKey};
+pub use self::store::state_key::{StateKeyError, state_encryption};
+pub use self::transport::peer::{QUEUE_BYTES_MAX, QUEUE_MAX};
 pub use audit::{Actor, Audit, Entry, Mutation, VerifiedLog};
 pub use clock::WallClock;
 pub use codes::MESSAGE_MAX;
 pub use deprecated::*;
-pub use encryption::{Encryption, StateKey};
 pub use identity::{Credentials, Grant, Identity, IdentityError, SavedKeys, Succession};
 pub use incoming::{Caller, Incoming};
 pub use join::{Enrolled, JoinError, JoinHello, JoinParams, JoinRefused, Joined, enrol, join};
 pub use key_files::write_private;
 pub use notice::ask_removed;
 pub use paths::{Path, Paths, Route};
-pub use peer::{QUEUE_BYTES_MAX, QUEUE_MAX};
 pub use remote::{Remote, RemoteError, reachable_members};
-pub use state_key::{StateKeyError, state_encryption};
 pub use store::{Durability, Saved, Store, StoreError};
 pub use stream::{CallStream, RecvStream, SendStream};
 pub use tcp_liveness::tcp_probe;

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::clock::WallClock;
-use super::connection::Link;
-use super::endpoint;
 use super::identity::Identity;
 use super::remote::RESPONSE_TIMEOUT;
 use super::tls::{self, ALPN_MEMBER, Members, TlsContext};
+use crate::transport::connection::Link;
+use crate::transport::endpoint;
 use muster_model::HostId;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 
 use super::clock::WallClock;
 use super::codes::{BUSY, REFUSED, is_rejection};
-use super::endpoint;
 use super::identity::{Credentials, HostKey, Identity, IdentityError};
 use super::stream::CallStream;
 use super::tls::{self, ALPN_API, Members, TlsContext, Trust};
+use crate::transport::endpoint;
 use muster_model::{HostId, Role};
 
 /// Delay before the next member is tried in parallel, in case the previous one is dead.

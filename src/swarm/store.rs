@@ -6,12 +6,14 @@
 //! the files.
 
 mod batch;
+pub(crate) mod encryption;
 mod error;
 pub mod fake;
 mod folder;
 mod format;
 mod frame;
 pub mod journal;
+pub(crate) mod state_key;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,10 +27,10 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::encryption::Encryption;
 pub use self::error::{ReadError, StoreError};
 use self::folder::Folder;
 use self::journal::{Batch, Files, Journal, OpenError};
-use super::encryption::Encryption;
 pub use crate::deprecated::store::*;
 use muster_model::{HostId, NetworkBlock, Record, RecordKey, SealedRevision, StoreWrite};
 

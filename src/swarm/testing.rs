@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, watch};
 
 use super::audit::Audit;
 use super::clock::WallClock;
-use super::encryption::Encryption;
 use super::identity::{HostKey, Identity};
 use super::incoming::Incoming;
 use super::store::Store;
 use super::tokens::Tokens;
 use super::transport::{Transport, TransportError, TransportStart};
 use super::tunnel::{Sent, Tunnel};
+use crate::store::encryption::Encryption;
 use muster_model::{HostId, WallSeconds};
 use muster_runtime::supervisor::Supervisor;
 

@@ -3,6 +3,15 @@
 //!
 //! Does not interpret the data, and does not choose the recipients.
 
+pub(crate) mod congestion;
+pub(crate) mod connection;
+pub(crate) mod connection_limits;
+pub(crate) mod dial;
+pub(crate) mod endpoint;
+pub(crate) mod operator_connections;
+pub(crate) mod peer;
+pub(crate) mod thread;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -14,18 +23,18 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
+use self::connection::{HEADER_MAX, Link, LinkError, Reader};
+use self::connection_limits::ConnectionSet;
+use self::endpoint::INCOMING_MAX;
+use self::peer::{Outgoing, Peer};
+use self::thread::PacketThread;
 use super::clock::WallClock;
 use super::codes::{MESSAGE_MAX, NOT_A_MEMBER, REFUSED, STOPPING, is_rejection, is_removal};
-use super::connection::{HEADER_MAX, Link, LinkError, Reader};
-use super::connection_limits::ConnectionSet;
-use super::endpoint::{self, INCOMING_MAX};
 use super::identity::Identity;
 use super::incoming::Incoming;
 use super::join::Issuer;
 use super::paths::{Paths, is_alias};
-use super::peer::{Outgoing, Peer};
 use super::stream::{RecvStream, SendStream};
-use super::thread::PacketThread;
 use super::tls::{self, ALPN_MEMBER, Bearer, CertifiedKeys, Members, Protocol, TlsContext, Trust};
 use super::tokens::Tokens;
 use super::tunnel;

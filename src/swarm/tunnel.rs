@@ -20,9 +20,9 @@ use self::datagrams::Datagrams;
 pub(super) use self::no_pace::NoCongestionControl;
 use self::sealed::SealedChannel;
 use super::codes::DUPLICATE;
-use super::endpoint;
 use super::paths::Paths;
 use super::tls::{self, ALPN_TUNNEL};
+use crate::transport::endpoint;
 use muster_model::HostId;
 
 /// Target batch size of [`Tunnel::receive`], in packets.

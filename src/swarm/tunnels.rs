@@ -6,11 +6,11 @@ use bytes::Bytes;
 use quinn::Connection;
 
 use super::codes::{BUSY, REFUSED, is_rejection};
-use super::endpoint;
 use super::incoming::Incoming;
 use super::paths::is_alias;
 use super::transport::{Shared, Transport, TransportError};
 use super::tunnel::Tunnel;
+use crate::transport::endpoint;
 use muster_model::HostId;
 
 /// Maximum number of tunnels with one member: one dialled by each side, and as many that are dead but not yet timed

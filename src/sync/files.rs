@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
 
-use crate::below::{open_beneath, path_of};
+use crate::open_beneath::{open_beneath, path_of};
 
 /// Number of characters that errors show of each end of a long path.
 const PATH_DISPLAY_MAX: usize = 300;

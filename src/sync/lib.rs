@@ -16,7 +16,6 @@
 //! write to it.
 
 mod attributes;
-mod below;
 mod blocks;
 mod copy;
 mod deprecated;
@@ -25,6 +24,7 @@ mod files;
 mod index;
 mod journal;
 mod name;
+mod open_beneath;
 mod pass;
 mod receive;
 mod record;
@@ -33,8 +33,8 @@ mod send;
 mod tests;
 mod wire;
 
+pub use self::open_beneath::{open_beneath, path_of};
 pub use crate::deprecated::*;
-pub use below::{open_beneath, path_of};
 pub use copy::copy;
 pub use files::empty_folder;
 pub use journal::{Journal, apply};

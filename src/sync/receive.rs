@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::fs::{CWD, FileType, Mode, mknodat, syncfs};
 
 use crate::attributes::{Attributes, set_time};
-use crate::below::path_of;
 use crate::blocks::{self, Hashes};
 use crate::files::{
     ResolvedPath, entry_path, error_context, find, open_folder, open_root, remove_path,
 };
 use crate::index::{Index, Stamp};
+use crate::open_beneath::path_of;
 use crate::pass::Pass;
 use crate::wire::{self, BLOCK_SIZE, HASH_LEN, Item, ListedFile, RelativePath, invalid};
 

@@ -13,10 +13,10 @@ use std::time::SystemTime;
 use rustix::fs::{readlinkat, syncfs};
 
 use crate::attributes::Attributes;
-use crate::below::{open_beneath, path_of};
 use crate::blocks::{BlockReader, Hashes};
 use crate::files::{error_context, if_exists, open_folder, open_root};
 use crate::index::Stamp;
+use crate::open_beneath::{open_beneath, path_of};
 use crate::pass::Pass;
 use crate::wire::{
     self, BLOCK_SIZE, BLOCK_SIZE_MIN, Item, ListedFile, ReceiverMessage, RelativePath, invalid,

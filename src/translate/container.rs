@@ -1,10 +1,18 @@
 //! The container of a replica.
 
+pub(crate) mod devices;
+pub(crate) mod healthcheck;
+pub(crate) mod hooks;
+pub(crate) mod mounts;
+pub(crate) mod resources;
+
 use std::collections::BTreeMap;
 
+use self::devices as requested;
 use super::scope::{Scope, millis};
 use super::service::local_network_mode;
-use super::{build, contents, devices as requested, files, health, mounts, resources};
+use super::{build, files};
+use crate::files::contents;
 use muster_compose::project::{Service, Ulimit};
 use muster_model::{ContainerSpec, Hooks, PullPolicy};
 
@@ -38,7 +46,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> ContainerSpec {
         domainname: service.domainname.clone(),
         mounts,
         files,
-        health: health::convert(service),
+        health: healthcheck::convert(service),
         resources: resources::convert(service),
         stop_signal: service.stop_signal.clone(),
         stop_grace_ms: service.stop_grace_period.map(millis),

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::scope::{Scope, millis};
 use super::service::{is_global, is_job, replica_count};
-use super::{
-    addresses, autoscale, backup, checks, container, gang, hooks, networks, placement, pods, ports,
-    reload, templates,
-};
+use super::{container, networks, placement, pods, templates};
+use crate::container::hooks;
+use crate::extensions::{autoscale, backup, gang, health, reload};
+use crate::networks::{addresses, ports};
 use muster_compose::project::{
     DependsOnCondition, Deploy, Project, Service, UpdateConfig, parse_duration,
 };
@@ -42,7 +42,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         affinity: affinity(scope),
         rollback: rollback(scope),
         attempt: 0,
-        checks: checks::convert(scope),
+        checks: health::convert(scope),
         order: None,
         joins: pods::leader(scope.project, scope.key),
         autoscale,

@@ -4,8 +4,12 @@
 #[deprecated = "renamed"]
 pub use crate::{AppliedBy as By, LocationIndex as Places};
 
-pub(crate) mod autoscale {
+pub(crate) mod autoscale_names {
     #[doc(hidden)]
     #[deprecated = "renamed"]
-    pub use crate::autoscale::AutoscaleConfig as Asked;
+    pub use crate::extensions::autoscale::AutoscaleConfig as Asked;
 }
+
+#[doc(hidden)]
+#[deprecated = "moved"]
+pub use crate::extensions::{autoscale, backup, ingress, reload, standby};

@@ -1,10 +1,13 @@
 //! Configs and secrets. Their content is part of the revision.
 
+pub(crate) mod contents;
+pub(crate) mod project_files;
+
 use std::path::Path;
 
 use data_encoding::BASE64;
 
-use super::contents::read_for;
+use self::contents::read_for;
 use super::in_use::UsedObjects;
 use super::scope::Scope;
 use super::verdict::{Notes, Verdict};

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 
-use super::project_files::{ProjectFiles, source};
 use super::service::is_global;
 use super::verdict::{Notes, Verdict};
+use crate::files::project_files::{ProjectFiles, source};
 use muster_compose::project::{MountType, Project, Volume, VolumeMount, VolumeOptions};
 use muster_model::{ServiceName, clean_path, is_os_path, is_within, relative_to, sha256_hex};
 

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::build::{self, Build};
 use super::deployment;
-use super::project_files::ProjectFiles;
 use super::scope::Scope;
 use super::service::{as_service, is_shared};
 use super::verdict::Notes;
+use crate::files::project_files::ProjectFiles;
 use muster_compose::project::Project;
 use muster_model::cron::{CronProblem, Times};
 use muster_model::{Concurrency, Job, Life, MissedFires, RestartPolicy, Schedule, ServiceName};

@@ -6,40 +6,24 @@
 
 pub mod check;
 mod deprecated;
+pub mod extensions;
 pub mod table;
 mod verdict;
 
-mod addresses;
-pub mod autoscale;
-pub mod backup;
 mod build;
-mod checks;
 mod container;
-mod contents;
 mod deployment;
-mod devices;
 mod files;
 mod folders;
-mod gang;
-mod health;
-mod hooks;
 mod in_use;
-pub mod ingress;
 mod jobs;
 mod keys;
 mod limits;
-mod mounts;
-mod names;
 mod networks;
 mod placement;
 mod pods;
-mod ports;
-mod project_files;
-pub mod reload;
-mod resources;
 mod scope;
 mod service;
-pub mod standby;
 mod templates;
 mod used;
 mod volumes;
@@ -48,21 +32,22 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+pub use self::container::hooks::ComposeHook;
+pub use self::extensions::health::read as read_checks;
 pub use build::{Build, BuildContext, SecretSource};
-pub use checks::read as read_checks;
 pub use files::content_of;
 pub use folders::Folder;
-pub use hooks::ComposeHook;
 pub use used::LocationIndex;
 pub use verdict::Notes;
 pub use verdict::{AppliedBy, Cell, Note, Row, Verdict};
 
+use self::files::project_files::ProjectFiles;
+use self::networks::{addresses, names, ports};
 pub use crate::deprecated::*;
 use muster_compose::project::{Project, Service};
 use muster_model::{
     AppName, HostId, Intent, Origin, PullPolicy, Revision, ServiceName, WallSeconds, clean_path,
 };
-use project_files::ProjectFiles;
 use scope::Scope;
 use serde_json::Value;
 
@@ -221,7 +206,7 @@ fn translate_within_limits(
     builds.extend(more_builds);
     let builds = build::sort_by_dependency(builds);
     networks::add_links(project, &mut deployments, &mut notes);
-    ingress::add(project, &mut deployments, &mut notes);
+    extensions::ingress::add(project, &mut deployments, &mut notes);
     let revision = Revision {
         networks: networks::used_networks(project, &deployments, &jobs, &mut notes),
         volumes: volumes::mounted(project, &deployments, &jobs, &mut notes),

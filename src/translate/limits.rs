@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::contents::read_for;
 use super::files::content_of;
-use super::project_files::ProjectFiles;
 use super::service::{as_service, steps_of};
 use super::verdict::{Note, Verdict};
+use crate::files::contents::read_for;
+use crate::files::project_files::ProjectFiles;
 use muster_compose::project::{Project, Service};
 use muster_model::Revision;
 use muster_model::limits::{

@@ -1,11 +1,15 @@
 //! Networks of an app, and how services join them.
 
+pub(crate) mod addresses;
+pub(crate) mod names;
+pub(crate) mod ports;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::pods;
 use super::scope::Scope;
 use super::service::{is_shared, local_network_mode};
 use super::verdict::{Notes, Verdict};
-use super::{addresses, pods};
 use muster_compose::project::{Network, Project};
 use muster_model::{Attachment, Deployment, Job, NetworkName, NetworkSpec, ServiceName};
 

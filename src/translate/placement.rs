@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::devices;
 use super::scope::Scope;
+use crate::container::devices;
 use muster_model::{Constraint, Placement, ZONE_ATTRIBUTE};
 
 /// Attributes of a host, besides labels.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::project_files::ProjectFiles;
 use super::verdict::{Notes, Verdict};
+use crate::files::project_files::ProjectFiles;
 use muster_compose::project::{Project, Service};
 
 /// A service or job that is being translated.

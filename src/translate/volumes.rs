@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::verdict::Notes;
-use super::{backup, standby};
+use crate::extensions::{backup, standby};
 use muster_compose::project::Project;
 use muster_model::{Deployment, Job, ServiceName, VolumeRules, VolumeSpec};
 

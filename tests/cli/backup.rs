@@ -12,9 +12,9 @@ use muster::api::client::Client;
 use muster::api::{Liveness, Node};
 use muster::model::AppName;
 
-use crate::consoles::Terminal;
+use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::exec::consoles::Terminal;
 use crate::harness::{Cluster, isolated, wait_until};
-use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 const VARIABLE: &str = "MUSTER_BACKUP_PASSPHRASE";
 const PASSPHRASE: &str = "correct horse battery";

@@ -8,9 +8,9 @@ use muster::api::{ApiError, RolloutView};
 use muster::docker::fake::{Behaviour, FakeExit, FakeImage};
 use muster::model::{Intent, Revision, SealedRevision, Stage};
 
-use crate::consoles::Terminal;
+use crate::access::operators::{Host, assert_ok};
+use crate::exec::consoles::Terminal;
 use crate::harness::{Cluster, Ended, isolated, wait_until};
-use crate::people::{Host, assert_ok};
 
 /// Commands that wait until the replicas of a running app have started.
 const START_COMMANDS: [&str; 13] = [

@@ -10,9 +10,9 @@ use data_encoding::BASE64;
 use muster::api::{GitState, GitView};
 use muster::docker::fake::{Behaviour, FakeImage};
 
+use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
 use crate::harness::{Sandbox, isolated, wait_until};
-use crate::people::{Host, assert_ok, assert_refused, laptop};
-use crate::receivers::Receiver;
+use crate::monitoring::receivers::Receiver;
 
 /// A repository named `shop` with the branch `main`.
 pub(crate) struct Repository(Sandbox);

@@ -12,8 +12,8 @@ use muster::api::client::Client;
 use muster::logic::testing::{deployment, revision};
 use muster::model::Route;
 
+use crate::access::operators::{Host, assert_ok, assert_refused};
 use crate::harness::{Cluster, check, isolated, wait_until};
-use crate::people::{Host, assert_ok, assert_refused};
 use pebble::{Checks, Pebble, serve_names};
 
 const FILE: &str = "services: {web: {image: 'nginx:1.27'}}\n";

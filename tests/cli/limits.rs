@@ -6,8 +6,8 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
 
+use crate::access::operators::{Host, assert_ok, assert_refused};
 use crate::harness::{Sandbox, isolated};
-use crate::people::{Host, assert_ok, assert_refused};
 
 /// Returns a file with `count` services that have these keys, followed by `rest`. `PREVIOUS` is the service before.
 fn services(count: usize, keys: &str, rest: &str) -> String {

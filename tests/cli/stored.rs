@@ -6,9 +6,9 @@ use std::process::Stdio;
 use muster::api::client::Client;
 use muster::model::{AppName, ServiceName};
 
-use crate::consoles::Terminal;
+use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::exec::consoles::Terminal;
 use crate::harness::{Cluster, Ended, Sandbox, check, isolated, wait_until};
-use crate::people::{Host, assert_ok, assert_refused, laptop};
 
 const SHOP: &str = "\
 services:

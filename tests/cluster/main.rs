@@ -13,11 +13,11 @@ mod access {
 
 mod apps {
     mod adopt;
+    mod compose_commands;
     pub(crate) mod databases;
     mod develop;
     mod git_deploys;
     mod guestbook;
-    mod habits;
     mod health;
     mod input;
     mod jobs;
@@ -64,8 +64,8 @@ mod images {
 }
 
 mod monitoring {
-    mod care;
-    mod seeing;
+    mod alerts;
+    mod metrics;
     mod trends;
 }
 

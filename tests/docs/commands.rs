@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command, CommandFactory};
 use muster::cli::Cli;
-use muster::cli::foreign::{self, Handling};
+use muster::cli::compose_cli::unsupported::{self, Handling};
 
 use crate::reference::compare;
 
@@ -125,11 +125,11 @@ shows.
 #[test]
 fn reference_page_of_docker_compose() {
     let mut page = FOREIGN.to_owned();
-    for (command, reason, instead) in foreign::COMMANDS {
+    for (command, reason, instead) in unsupported::COMMANDS {
         writeln!(page, "| `{command}` | {reason} | {instead} |").unwrap();
     }
     let (mut accepted, mut refused) = (String::new(), String::new());
-    for one in foreign::OPTIONS {
+    for one in unsupported::OPTIONS {
         let long = Some(one.long).filter(|long| !long.is_empty());
         let names = one.short.map(|short| format!("`-{short}`")).into_iter();
         let names: Vec<String> = names.chain(long.map(|long| format!("`--{long}`"))).collect();

@@ -162,7 +162,7 @@ fn past_fuzz_findings_stay_fixed() {
     let all = TARGETS.into_iter().chain(muster::agent::fuzzing::TARGETS);
     let all = all.chain(muster::overlay::fuzzing::TARGETS).chain(muster_dns::fuzzing::TARGETS);
     let all = all.chain(muster::ingress::fuzzing::TARGETS);
-    let all = all.chain(muster::translate::ingress::fuzzing::TARGETS);
+    let all = all.chain(muster::translate::extensions::ingress::fuzzing::TARGETS);
     for (name, target) in all {
         let files = files(&found.join(name));
         assert!(!files.is_empty(), "`{name}` has no inputs");
@@ -182,7 +182,7 @@ fn mutated_paths_and_labels_keep_their_invariants() {
     let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/found");
     let n_inputs = std::env::var("MUSTER_MUTATIONS").map_or(500, |text| text.parse().unwrap());
     let targets = muster::ingress::fuzzing::TARGETS.into_iter();
-    for (name, target) in targets.chain(muster::translate::ingress::fuzzing::TARGETS) {
+    for (name, target) in targets.chain(muster::translate::extensions::ingress::fuzzing::TARGETS) {
         let seeds: Vec<_> =
             files(&found.join(name)).iter().map(|file| fs::read(file).unwrap()).collect();
         let mut rng = Rng::new(1);

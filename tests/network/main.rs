@@ -16,9 +16,9 @@
 
 mod clients;
 mod lab;
+mod measurements;
 mod mending;
 mod publishing;
 mod refusals;
-mod seeing;
 mod senders;
 mod services;

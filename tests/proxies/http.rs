@@ -62,7 +62,7 @@ impl Request {
         if !is_secure {
             return exchange(stream, &text);
         }
-        let config = muster::ingress::anybody::config().unwrap();
+        let config = muster::ingress::insecure_tls::config().unwrap();
         // A name that the ingress has a certificate for.
         let client = rustls::ClientConnection::new(config, "a.test".try_into().unwrap()).unwrap();
         exchange(rustls::StreamOwned::new(client, stream), &text)

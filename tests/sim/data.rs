@@ -2,7 +2,7 @@
 //! writes, and these invariants must hold throughout:
 //!
 //! 1. Every confirmed write stays on disk and visible to containers, unless a command announced its loss.
-//! 2. The volume is written on one host at a time ([`crate::checks`]).
+//! 2. The volume is written on one host at a time ([`crate::simulator::checks`]).
 //! 3. A move or removal that was accepted completes, a backup has the last write, services get restored data, and the
 //!    app runs again once all faults are over.
 //!
@@ -23,8 +23,8 @@ use muster::model::{Availability, ContainerState, Held, Intent, Moment};
 
 use self::backups::Backups;
 use self::contents::Writes;
-use crate::apps::{images, registry};
-use crate::world::World;
+use crate::simulator::apps::{images, registry};
+use crate::simulator::world::World;
 
 /// Seeds in `make test`.
 pub(crate) const SEEDS: u64 = 40;

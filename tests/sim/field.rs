@@ -8,7 +8,7 @@ use muster::logic::membership::{Membership, Outgoing, Timing};
 use muster::logic::{MemberUpdate, Probe, Rng};
 use muster::model::{HostId, Liveness, Moment};
 
-use crate::world::{TCP_PROBE_TIMEOUT, address, host_id};
+use crate::simulator::world::{TCP_PROBE_TIMEOUT, address, host_id};
 
 /// Interval between full membership syncs, as in the core.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,11 +8,11 @@ use std::time::Duration;
 use muster::model::Liveness;
 
 use crate::field::{Loss, MembershipSim};
-use crate::healing::{self, HealStats};
+use crate::hosts::healing::{self, HealStats};
 use crate::leaving;
 use crate::planning::{self, Size};
-use crate::scaling;
 use crate::weight;
+use crate::workloads::scaling;
 
 /// Minimum number of seeds that enables the measurements that take minutes.
 const FULL_RUN_SEEDS: u64 = 1_000;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use muster::model::ContainerState;
 
-use crate::run::Run;
-use crate::world::World;
+use crate::simulator::run::Run;
+use crate::simulator::world::World;
 
 /// Longest wait for all hosts.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,56 +10,33 @@
     reason = "a run says what it met and how to replay it; a broken simulator should panic"
 )]
 
-mod apps;
-mod balance;
-mod checks;
-mod cuts;
 mod data;
-mod disk;
-mod faults;
 mod field;
 mod figures;
-mod fleet;
-mod gangs;
-mod hands;
-mod healing;
-mod hooks;
-mod jobs;
-mod kept;
-mod large;
+mod hosts;
 mod leaving;
-mod members;
-mod met;
-mod months;
-mod order;
 mod planning;
-mod pods;
-mod poison;
-mod probes;
-mod reload;
-mod requests;
-mod rollouts;
-mod run;
+mod regressions;
 mod scale;
-mod scaling;
-mod scenario;
 mod shares;
-mod sizes;
+mod simulator;
 mod standby;
-mod stored;
-mod subnets;
-mod unwritten;
 mod weight;
-mod wires;
-mod world;
+mod workloads;
 mod year;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use met::FaultCounts;
-use run::{Scenario, run};
+use self::hosts::{balance, fleet, healing, large, months, partitions, poison, subnets, unwritten};
+use self::simulator::fault_counts::FaultCounts;
+use self::simulator::run::{Scenario, run};
+use self::simulator::{disk, faults, run, scenario};
+use self::workloads::{
+    gangs, hooks, jobs, members, order, pods, probes, reload, requests, rollouts, scaling, sizes,
+    stored,
+};
 
 /// Seeds per scenario in `make test`. Set `MUSTER_SIM_SEEDS` for more.
 const SEEDS: u64 = 3;
@@ -266,13 +243,13 @@ fn row_09_12_43_partitions_heal_and_converge() {
 
 #[test]
 fn row_08_short_partition_stops_no_running_container() {
-    let met = run_seeds("row_08_a_cut", cuts::short, &[2, 3, 5]);
+    let met = run_seeds("row_08_a_cut", partitions::short, &[2, 3, 5]);
     met.require(&[("partitions", met.partitions)]);
 }
 
 #[test]
 fn row_02_long_pause_stops_no_running_container() {
-    let met = run_seeds("row_02_a_long_pause", cuts::long_pause, &[2, 3, 5]);
+    let met = run_seeds("row_02_a_long_pause", partitions::long_pause, &[2, 3, 5]);
     met.require(&[("pauses", met.pauses)]);
 }
 

@@ -10,9 +10,9 @@ use muster::model::{
     WallSeconds,
 };
 
-use crate::apps::shop;
+use crate::simulator::apps::shop;
+use crate::simulator::world::{SimHost, address, host_id, pool};
 use crate::weight::{in_subprocess, learn, proc_status, record, statuses, subprocess_args};
-use crate::world::{SimHost, address, host_id, pool};
 
 /// Dimensions of a cluster with one app.
 #[derive(Debug, Clone, Copy)]

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use muster::model::Liveness;
 
-use crate::apps::{images, registry};
 use crate::figures::{AGENT_BASELINE_MB, Figures};
-use crate::large::configs;
+use crate::hosts::large::configs;
 use crate::planning::{peak_memory, timed};
+use crate::simulator::apps::{images, registry};
+use crate::simulator::world::World;
 use crate::weight::proc_status;
-use crate::world::World;
 use crate::year::{app, app_name, monthly_usage};
 
 /// Configs of 1.4 MB in one app.

@@ -1,18 +1,18 @@
-//! A single replica writes to a folder on a file server that every host mounts. [`crate::checks`] looks for a
+//! A single replica writes to a folder on a file server that every host mounts. [`crate::simulator::checks`] looks for a
 //! second writer after every event.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use muster::logic::core::Event;
-use muster::logic::shares::explain;
-use muster::logic::standby::TAKEOVER_DELAY;
+use muster::logic::volumes::shares::explain;
+use muster::logic::volumes::standby::TAKEOVER_DELAY;
 use muster::model::{Availability, ContainerState, Intent, Mount, MountSource, Revision};
 
-use crate::apps::{deployment, removed, shop, shop_name};
-use crate::run::Run;
-use crate::scenario::clear_faults;
-use crate::world::World;
+use crate::simulator::apps::{deployment, removed, shop, shop_name};
+use crate::simulator::run::Run;
+use crate::simulator::scenario::clear_faults;
+use crate::simulator::world::World;
 
 const SHARE: &str = "/mnt/nas/notes";
 /// Longest time until the writer runs on another host.

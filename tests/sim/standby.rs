@@ -1,16 +1,16 @@
-//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::checks`] looks for two
+//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::simulator::checks`] looks for two
 //! writers after every event. The scenarios create the copies, which have a timestamp but no content.
 
 use std::time::Duration;
 
 use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::standby::TAKEOVER_DELAY;
-use muster::logic::standby::work::{Former, Order, work};
+use muster::logic::volumes::standby::TAKEOVER_DELAY;
+use muster::logic::volumes::standby::work::{Former, Order, work};
 use muster::model::{ContainerState, Revision, StandbyCopy, StandbyRules, Takeover};
 
-use crate::apps::{shop, shop_name};
-use crate::run::Run;
-use crate::world::World;
+use crate::simulator::apps::{shop, shop_name};
+use crate::simulator::run::Run;
+use crate::simulator::world::World;
 
 const VOLUME: &str = "shop_data";
 /// Longest time until a copy has taken over and its service runs.
@@ -72,7 +72,7 @@ fn advance_by(step: Duration, run: &mut Run, time: Duration) {
 
 /// Returns the host on which the database runs.
 fn host_of_db(world: &World) -> Option<usize> {
-    let runs = |host: &crate::world::SimHost| {
+    let runs = |host: &crate::simulator::world::SimHost| {
         host.powered
             && host.engine.truth(world.now).iter().any(|one| {
                 one.replica.service.as_str() == "db" && one.state == ContainerState::Running
@@ -173,10 +173,10 @@ fn chaos_by(step: Duration, run: &mut Run) {
         let wait = run.millis(1_000, 90_000);
         advance_by(step, run, wait);
         if run.rng.below(2) == 0 {
-            crate::scenario::clear_faults(run);
+            crate::simulator::scenario::clear_faults(run);
         }
     }
-    crate::scenario::clear_faults(run);
+    crate::simulator::scenario::clear_faults(run);
     advance(run, Duration::from_secs(20));
     run.up(&shop_with_standby(true, "last"), "up");
     run.expect_settled("after everything was mended");

@@ -13,9 +13,9 @@ use muster::model::{
     ReplicaStatus, Revision, SealedRevision, ServiceName, Version, WallSeconds,
 };
 
-use crate::apps::shop;
-use crate::run::Run;
-use crate::world::{SimHost, host_id, pool};
+use crate::simulator::apps::shop;
+use crate::simulator::run::Run;
+use crate::simulator::world::{SimHost, host_id, pool};
 
 /// Environment variable that passes arguments to the subprocess.
 const ARGS_VARIABLE: &str = "MUSTER_SIM_ASKED";
@@ -83,7 +83,7 @@ pub(crate) fn populated_core(hosts: usize, apps: usize, services: usize) -> Core
     let now = Now { moment: Moment(1), wall: WallSeconds(0) };
     let me = SimHost::new(0, pool);
     let start = Start {
-        peers: (1..hosts).map(|n| (host_id(n), crate::world::address(n))).collect(),
+        peers: (1..hosts).map(|n| (host_id(n), crate::simulator::world::address(n))).collect(),
         ..Start::new(me.id.clone(), pool, me.facts())
     };
     let mut core = Core::new(now, start);

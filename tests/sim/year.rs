@@ -10,12 +10,12 @@ use muster::model::{
 };
 use muster::swarm::{Durability, Encryption, Store};
 
-use crate::apps::{images, registry, shop};
-use crate::checks::settled;
-use crate::run::SETTLE_TIMEOUT;
 use crate::scale::is_converged;
+use crate::simulator::apps::{images, registry, shop};
+use crate::simulator::checks::settled;
+use crate::simulator::run::SETTLE_TIMEOUT;
+use crate::simulator::world::{World, host_id};
 use crate::weight::{self, record, statuses, subprocess_args};
-use crate::world::{World, host_id};
 
 const DAY: i64 = 24 * 3600;
 /// Updates in a day.

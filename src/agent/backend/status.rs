@@ -1,8 +1,8 @@
 //! Identity and state of the agent, with or without a cluster.
 
-use crate::ask::live_members;
 use crate::handle::{Agent, with_short_timeout};
-use crate::setup;
+use crate::hosts::setup;
+use crate::rpc::client::live_members;
 use muster_api::{ApiError, Status};
 use muster_runtime::version::Version;
 

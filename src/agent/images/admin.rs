@@ -7,23 +7,23 @@ use async_trait::async_trait;
 
 use super::ImageRequest;
 use super::cleanup::needed;
+use super::logins::login;
 use super::pulled;
 use super::transfer::{Counter, Receiver, Source};
-use crate::audit::AuditChange;
+use crate::access::audit::AuditChange;
+use crate::access::projects::confine::check_pull;
+use crate::apps::submit::not_in_registry;
 use crate::cluster::Cluster;
+use crate::event_loop::progress::Progress;
 use crate::handle::Agent;
-use crate::logins::login;
-use crate::progress::Progress;
-use crate::projects::confine::check_pull;
 use crate::rpc::{Request, Response};
-use crate::submit::not_in_registry;
 use muster_api::{
     ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
 };
 use muster_docker::EngineError;
 use muster_logic::core::Core;
-use muster_logic::operation::OperationId;
+use muster_logic::host::operation::OperationId;
 use muster_model::{AppName, LocalImage, PullPolicy, normal_reference};
 
 /// Timeout for requests to other hosts. Docker is slow to compute the sizes of images and to remove large ones.

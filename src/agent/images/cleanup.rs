@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::clock::wall_millis;
-use crate::core_handle::CoreHandle;
+use crate::event_loop::clock::wall_millis;
+use crate::event_loop::core_handle::CoreHandle;
 use muster_docker::EngineError;
 use muster_docker::dynamic::Engine;
 use muster_doctor::space_of;
-use muster_logic::cleanup::{Cleanup, Policy};
+use muster_logic::host::image_cleanup::{Cleanup, Policy};
 use muster_logic::state::State;
 use muster_model::{AppName, WallSeconds, normal_reference};
 use muster_swarm::write_private;

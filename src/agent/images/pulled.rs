@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
+use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::preview::unseal;
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::state::State;

@@ -1,17 +1,17 @@
 //! Has another host copy each image that apps need and that is only on this host and in no registry.
-//! [`muster_logic::spare_images`] decides which, when and where.
+//! [`muster_logic::host::spare_images`] decides which, when and where.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
+use super::logins::login;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::logins::login;
 use crate::rpc::{Request, Response};
 use muster_api::ApiError;
-use muster_logic::spare_images::{Schedule, Single, unreplicated};
+use muster_logic::host::spare_images::{Schedule, Single, unreplicated};
 use muster_model::PullPolicy;
 
 /// How often this host looks for such images.

@@ -15,7 +15,7 @@ use super::rate::RateLimit;
 use crate::rpc::{Outcome, StreamHeader, decode, encode};
 use muster_docker::dynamic::Engine;
 use muster_docker::{BoxStream, EngineError, ImageExport, ImageOutline, stream_of};
-use muster_logic::operation::Failure;
+use muster_logic::host::operation::Failure;
 use muster_model::{HostId, platform_fits};
 use muster_swarm::Transport;
 

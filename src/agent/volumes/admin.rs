@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::backups::original_of;
+use super::standby;
 use super::{COPY_TIMEOUT, aside};
-use crate::audit::AuditChange;
+use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::{Request, Response};
-use crate::standby;
-use crate::volume_backups::original_of;
 use muster_api::{
     ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
 };
 use muster_docker::CreateVolume;
 use muster_logic::core::Core;
+use muster_logic::placement::schedule;
 use muster_logic::plan::load_of_others;
-use muster_logic::schedule;
 use muster_logic::volumes::aside::SetAsideVolume;
 use muster_logic::volumes::moves;
 use muster_logic::volumes::uses::{VolumeUsers, local_uses};

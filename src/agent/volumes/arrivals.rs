@@ -9,7 +9,7 @@ use super::find;
 use crate::cluster::Cluster;
 use muster_docker::CreateVolume;
 use muster_logic::core::Core;
-use muster_logic::operation::Failure;
+use muster_logic::host::operation::Failure;
 use muster_logic::volumes::handover;
 use muster_logic::volumes::moves::{self, Move};
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::{find, rename};
 use muster_docker::CreateVolume;
 use muster_docker::dynamic::Engine;
-use muster_logic::operation::Failure;
+use muster_logic::host::operation::Failure;
 pub(crate) use muster_logic::volumes::aside::Reason;
 use muster_logic::volumes::aside::{APP, SetAsideVolume};
 use muster_model::{VolumeSpec, WallSeconds};

@@ -11,8 +11,8 @@ use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_docker::dynamic::Engine;
 use muster_doctor::space_of;
 use muster_logic::core::Core;
-use muster_logic::operation::Failure;
-use muster_logic::room::{DiskPressure, Space};
+use muster_logic::host::disk_pressure::{DiskPressure, Space};
+use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, due};
 
 /// How often this host looks for data that is due.

@@ -17,7 +17,7 @@ use crate::handle::Agent;
 use crate::rpc::{Request, Response};
 use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
 use muster_logic::core::{Core, Freeze};
-use muster_logic::operation::Failure;
+use muster_logic::host::operation::Failure;
 use muster_logic::volumes::aside::{APP, split};
 use muster_model::{HostId, WallSeconds};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::printer::{self, Level, Paint, Printer};
-use crate::show;
+use crate::ui::printer::{self, Level, Paint, Printer};
+use crate::ui::show;
 use muster_docker::steps::{Change, State, Step, Steps};
 
 /// Number of output lines to show if the classic builder fails with `--quiet`.

@@ -5,10 +5,10 @@ use serde_json::{Map as JsonMap, Value as Json};
 
 use super::command;
 use crate::project::{format_duration, parse_bytes, parse_duration};
-use crate::scalar::format_float;
 use crate::schema::{Object, Shape};
 use crate::source::Report;
-use crate::tree::{KeyPath, Kind, Node, Scalar};
+use crate::syntax::scalar::format_float;
+use crate::syntax::tree::{KeyPath, Kind, Node, Scalar};
 
 /// Destination of errors, and the state of the merge.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use crate::budget::{Budget, PATH_BYTES_MAX};
 use crate::diagnostic::Location;
 use crate::source::{Report, Span};
-use crate::tree::{KeyPath, Node, Value};
+use crate::syntax::tree::{KeyPath, Node, Value};
 
 /// Locations by key path, such as `services.web.ports[0]`.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::shape::{Expand, Key, Merge, Shape, key, key_with_rule};
 use super::values::{
     BY_KEY, BYTES, EXTRA_HOSTS, INT, OPTIONS, PAIRS, STRING_OR_LIST, STRING_SET, STRINGS, VARIABLES,
 };
-use crate::unique::UniqueBy;
+use crate::load::unique::UniqueBy;
 
 /// Limits for processes.
 const ULIMITS: Shape = Shape::Map(&Shape::Either(&INT, &Shape::Object(&ULIMIT_RANGE)));

@@ -9,7 +9,7 @@ use super::shape::{Expand, Key, Merge, Object, Shape, key, key_with_rule, object
 use super::values::{
     BY_KEY, BYTES, EXTRA_HOSTS, LITERAL_INT, PAIRS, STRING_OR_SET, STRING_SET, STRINGS, VARIABLES,
 };
-use crate::unique::UniqueBy;
+use crate::load::unique::UniqueBy;
 
 /// A service.
 pub(crate) static SERVICE: Object = object("service", &[CONTAINER, WORKLOAD, SERVICE_ONLY]);

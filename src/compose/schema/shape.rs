@@ -1,7 +1,7 @@
 //! Building blocks of the schema: the shape of a value, its short form and its merge rule. Contains
 //! no Compose keys.
 
-use crate::unique::UniqueBy;
+use crate::load::unique::UniqueBy;
 
 /// Shape of a value.
 #[derive(Debug)]

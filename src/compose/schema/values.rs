@@ -1,7 +1,7 @@
 //! Shapes of simple values and lists that many keys share.
 
 use super::shape::{Expand, Merge, Shape};
-use crate::unique::UniqueBy;
+use crate::load::unique::UniqueBy;
 
 /// Any integer.
 pub(super) const INT: Shape = Shape::Int { min: i64::MIN, max: i64::MAX };

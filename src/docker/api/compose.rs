@@ -11,9 +11,10 @@ use bollard::query_parameters::{
 
 use super::containers::inspect;
 use super::error::not_found_as_none;
-use super::network_names::PROJECT_LABEL;
+use super::networks::compose_networks;
+use super::networks::network_names::PROJECT_LABEL;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
-use super::{DockerApi, beside, containers, images};
+use super::{DockerApi, containers, images};
 use crate::{Alteration, ComposeEngine, CreateContainer, EngineError};
 use muster_model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
 
@@ -28,7 +29,7 @@ impl ComposeEngine for DockerApi {
 
     async fn create(&self, container: &CreateContainer) -> Result<String, EngineError> {
         let own = (&*self.seen, &*self.held, &*self.secrets);
-        let container = beside::with_docker_names(&self.link, container).await?;
+        let container = compose_networks::with_docker_names(&self.link, container).await?;
         containers::run(&self.link, own, &container, false).await
     }
 
@@ -37,7 +38,7 @@ impl ComposeEngine for DockerApi {
     }
 
     async fn remove_compose_networks(&self, project: &str) -> Result<(), EngineError> {
-        beside::remove_compose_networks(&self.link, project).await
+        compose_networks::remove_compose_networks(&self.link, project).await
     }
 }
 

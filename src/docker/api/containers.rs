@@ -1,5 +1,16 @@
 //! Lists, creates, starts and removes containers. Cleans up after failed operations.
 
+pub(super) mod convert;
+pub(super) mod devices;
+pub(super) mod freezer;
+pub(super) mod mounts;
+pub(super) mod names;
+pub(super) mod observe;
+pub(super) mod pauses;
+pub(super) mod signals;
+pub(super) mod stops;
+pub(super) mod usage;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
@@ -11,13 +22,13 @@ use bollard::query_parameters::{
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::convert::{MULTI_NETWORK_SINCE, create_body, endpoint, update_body};
+use self::convert::{MULTI_NETWORK_SINCE, create_body, endpoint, update_body};
+use self::observe::ListedState;
 use super::error::{not_found_as_none, or_no_image};
 use super::hijack::PendingAttaches;
-use super::observe::{self, ListedState};
 use super::secrets::SecretFolder;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, START_TIMEOUT};
-use super::{consoles, files, images, names};
+use super::{consoles, files, images};
 use crate::{CreateContainer, EngineError, label};
 use muster_model::{Container, ContainerSpec, ContainerState, FileSpec, Resize};
 

@@ -1,5 +1,11 @@
 //! Inspects, pulls, saves and loads images. Does not choose where an image comes from.
 
+pub(super) mod build;
+pub(super) mod buildkit;
+pub(super) mod layers;
+pub(super) mod local;
+pub(super) mod registries;
+
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,8 +22,8 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::error::{not_found_as_none, or_no_image};
+use super::hijack;
 use super::session::{Daemon, QUERY_TIMEOUT, STALL_TIMEOUT};
-use super::{hijack, registries};
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, ImageInfo, RegistryImage};
 use muster_model::{

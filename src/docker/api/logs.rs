@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::containers::managed_filter;
+use super::containers::stops::StopRequests;
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT, Session};
-use super::stops::StopRequests;
 use crate::stream::generate;
 use crate::{BoxStream, EngineError, LogChunk, LogOptions, leading_time};
 

@@ -4,6 +4,9 @@
 //! The required options of a network depend on the Docker version, and Docker cannot modify a network. So after an
 //! upgrade, or when this host gets another subnet, networks are replaced while their containers stay.
 
+pub(super) mod compose_networks;
+pub(super) mod network_names;
+
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv4Addr;
 
@@ -16,11 +19,10 @@ use bollard::query_parameters::{
 };
 use ipnet::Ipv4Net;
 
-use super::beside;
+use self::network_names::without_suffix;
+use super::containers::convert::hash_map;
 use super::containers::{self, managed_filter};
-use super::convert::hash_map;
 use super::error::not_found_as_none;
-use super::network_names::without_suffix;
 use super::session::{ApiVersion, CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
 use crate::{CreateNetwork, CreateVolume, EngineError, Labelled, VolumeInfo, label};
 use muster_model::{Subnets, ipv6_address, ipv6_subnet};
@@ -158,7 +160,7 @@ pub(super) async fn ensure(link: &Daemon, network: &CreateNetwork) -> Result<(),
     // One at a time: replicas that start concurrently would all find the network missing, and Docker rejects the second
     // request.
     let _turn = link.lock_networks().await;
-    let (name, found) = beside::resolve_name(link, network).await?;
+    let (name, found) = compose_networks::resolve_name(link, network).await?;
     let request = create_request(network, link.session().await?.api);
     let request = NetworkCreateRequest { name, ..request };
     if let Some(found) = found {

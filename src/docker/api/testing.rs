@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use serde_json::Value;
 
-use super::convert::create_body;
+use super::containers::convert::create_body;
 use super::session::ApiVersion;
 use crate::CreateContainer;
 use muster_model::{

@@ -7,12 +7,13 @@ use bollard::errors::Error;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, NetworkInspect};
 use serde_json::{Value, json};
 
-use super::convert::create_body;
+use super::containers::convert::create_body;
+use super::containers::observe;
 use super::error::{engine_error, or_no_image, root_cause};
 use super::networks::Difference;
 use super::session::{ApiVersion, select_version, versioned};
 use super::testing::{RECENT_API, body, replica_request, spec};
-use super::{DockerApi, files, logs, networks, observe};
+use super::{DockerApi, files, logs, networks};
 use crate::logins::{self, LoginSource};
 use crate::{CreateNetwork, Engine, EngineError};
 use muster_model::{

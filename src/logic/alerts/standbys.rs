@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use crate::standby::{Group, groups, keepers};
 use crate::view::ClusterView;
+use crate::volumes::standby::{Group, groups, keepers};
 use muster_model::{Intent, Liveness, Plan, SealedRevision, WallSeconds};
 
 /// A copy may be late by this many intervals, within the bounds of [`LATE_SECS_MIN`] and [`LATE_SECS_MAX`].

@@ -2,7 +2,7 @@
 //! large one those would be too long, so hosts first compare hashes of parts.
 
 use super::{Core, Effect, Now};
-use crate::parts::{PartHashes, Parts};
+use crate::state::parts::{PartHashes, Parts};
 use crate::{Digest, Message, Summary};
 use muster_model::HostId;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use super::freeze::Freeze;
 use super::standby::StandbyEvent;
-use crate::health::{Probe, ProbeId, ProbeResult};
-use crate::host_autoscaler::{ProviderRequest, Reply};
-use crate::operation::{Failure, Observation, Operation, OperationId};
+use crate::autoscale::hosts::{ProviderRequest, Reply};
+use crate::host::health::{Probe, ProbeId, ProbeResult};
+use crate::host::operation::{Failure, Observation, Operation, OperationId};
 use crate::{Delta, Message};
 use muster_model::{
     AppName, HostBackups, HostFacts, HostId, HostWanted, Location, Measured, NameTable,

@@ -2,9 +2,9 @@
 
 use super::compare::MemberDetail;
 use super::{Core, Effect, Now, SETTLE_TIMEOUT, STALL_THRESHOLD, SYNC_INTERVAL};
-use crate::chunks::ChunkId;
 use crate::membership::Outgoing;
 use crate::state::Merged;
+use crate::state::chunks::ChunkId;
 use crate::{Delta, Fetch, Message, Page, Want};
 use muster_model::{AppName, HostId, Liveness, RecordKey, StoreWrite};
 

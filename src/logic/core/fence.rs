@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use super::shares::writer;
 use crate::host::Desired;
+use crate::host::operation::Observation;
 use crate::membership::Membership;
-use crate::operation::Observation;
-use crate::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, writes};
 use crate::view::ClusterView;
 use crate::volumes::moves::planned;
+use crate::volumes::standby::{Group, MEMBERS_MAX, MEMBERS_MIN, groups, takeover_host, writes};
 use muster_model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
 
 /// How long services may write without contact to a majority.

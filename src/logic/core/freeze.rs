@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::host::Desired;
-use crate::operation::Observation;
+use crate::host::operation::Observation;
 use crate::view::ClusterView;
 use muster_model::{ContainerState, MountSource};
 

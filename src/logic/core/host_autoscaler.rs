@@ -1,7 +1,7 @@
 //! Adds and removes hosts: calls `logic::fleet`, and stores and sends its results. Makes no decisions.
 
 use super::{Core, Effect, Now};
-use crate::host_autoscaler::{FleetAction, Outcome};
+use crate::autoscale::hosts::{FleetAction, Outcome};
 use crate::view::ClusterView;
 use muster_model::{Availability, Fact, HostId, HostWanted, RecordKey};
 

@@ -8,16 +8,16 @@ use ipnet::Ipv4Net;
 
 use super::{Core, Effect};
 use crate::addresses::{free_block, resolver_address};
-use crate::health::awaited_ports;
+use crate::autoscale::vertical::size_spec;
+use crate::host::health::awaited_ports;
+use crate::host::operation::{Failure, Observation, RunReplica};
 use crate::host::{Desired, Due, KnownApp, usual_name};
-use crate::names::replica_name;
-use crate::operation::{Failure, Observation, RunReplica};
+use crate::network::names::replica_name;
 use crate::plan::gang::environment;
-use crate::standby::work::{continues, incoming_takeover};
-use crate::targets::spec_of;
-use crate::vertical::size_spec;
+use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
 use crate::volumes::moves;
+use crate::volumes::standby::work::{continues, incoming_takeover};
 use muster_model::{
     AppName, Assignment, Deployment, DeviceRequest, Generation, HostDevice, HostId, Intent,
     NetworkBlock, NetworkName, Plan, ReplicaId, SealedRevision, ServiceName, Step, StoreWrite,

@@ -4,15 +4,15 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::Core;
-use crate::busy::is_strained;
+use crate::host::load::is_strained;
 use crate::view::has_started;
 use muster_model::{
     Fact, Health, HostFacts, HostId, Liveness, Location, Phase, ReplicaStatus, ZONE_LABEL,
 };
 
 impl Core {
-    /// Returns a hash of the data that [`network_intent`](crate::endpoints::network_intent) and
-    /// [`name_table`](crate::names::name_table) use.
+    /// Returns a hash of the data that [`network_intent`](crate::network::endpoints::network_intent) and
+    /// [`name_table`](crate::network::names::name_table) use.
     pub(super) fn published_hash(&self) -> u64 {
         let mut all = DefaultHasher::new();
         let mut last = None;

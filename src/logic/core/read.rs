@@ -6,7 +6,7 @@ use super::Core;
 use crate::host::HostMachine;
 use crate::membership::Membership;
 use crate::state::State;
-use crate::suspect::Suspect;
+use crate::state::suspect::Suspect;
 use crate::view::ClusterView;
 use muster_model::{HostFacts, HostId};
 

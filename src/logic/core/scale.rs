@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::{Core, Effect, Now};
+use crate::autoscale::vertical::{Sizer, is_capped, needs, with_sizes};
 use crate::autoscale::{Basis, Scaler, is_awaited, readings, scaler, serving, with_rules};
-use crate::quota::{self, Cost, Quota};
-use crate::vertical::{Sizer, is_capped, needs, with_sizes};
+use crate::placement::quota::{self, Cost, Quota};
 use crate::view::ClusterView;
 use muster_model::{
     AppName, Autoscale, Fact, HostId, Intent, Measured, Moment, Plan, RecordKey, Revision, Scaling,

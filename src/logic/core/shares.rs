@@ -1,15 +1,15 @@
 //! What this host does for data on file servers: it keeps single writers from starting while another host has them,
-//! reports its own, and notes when those of silent hosts have stopped. See [`crate::shares`].
+//! reports its own, and notes when those of silent hosts have stopped. See [`crate::volumes::shares`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Core, Effect};
+use crate::host::operation::{Failure, Observation};
 use crate::host::{Desired, HostMachine};
-use crate::operation::{Failure, Observation};
-use crate::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
-use crate::standby::{groups, writes};
-use crate::targets::spec_of;
+use crate::plan::targets::spec_of;
 use crate::view::ClusterView;
+use crate::volumes::shares::{SingleWriter, holder, host_path, time_until_fenced, writer_of};
+use crate::volumes::standby::{groups, writes};
 use muster_model::{ContainerState, Generation, Liveness, Moment, ReplicaId, RestartPolicy};
 
 /// Returns what only this replica may write to, unless it has ended for good.

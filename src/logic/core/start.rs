@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use ipnet::Ipv4Net;
 
 use crate::membership::Timing;
-use crate::suspect::Suspect;
+use crate::state::suspect::Suspect;
 use muster_model::{HostFacts, HostId, NetworkBlock, Record, SealedRevision, Subnets};
 
 /// Properties and stored state of a starting host.

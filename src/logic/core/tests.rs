@@ -4,7 +4,7 @@ mod hostile;
 mod large;
 
 use super::*;
-use crate::operation::{Observation, Operation};
+use crate::host::operation::{Observation, Operation};
 use crate::testing::{deployment, facts, host, revision, running};
 use crate::{Applied, Delta, MemberUpdate, Message, Page, Probe, ProbeKind};
 use muster_model::{

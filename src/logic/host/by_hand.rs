@@ -1,8 +1,8 @@
 //! Containers that a person stops with `docker stop`. They stay stopped until a person starts them, as with the restart
 //! policies of Docker.
 
+use super::operation::Operation;
 use super::{Desired, HostMachine, Target, key};
-use crate::operation::Operation;
 use muster_model::{Container, ContainerState, RestartPolicy};
 
 /// Signals after which most programs exit. After an update of its files, such a program has to start again.

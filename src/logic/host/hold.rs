@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::operation::{Operation, OperationId};
 use super::{Desired, HostMachine, Instance, Target, key};
-use crate::operation::{Operation, OperationId};
 use muster_model::{Container, ContainerAction, ContainerState, Held, Moment, Phase, Replicas};
 
 /// Minimum drain time before a restart, so that other hosts learn that the replica is no longer ready, and requests in

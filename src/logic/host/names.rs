@@ -5,8 +5,8 @@
 use std::cmp::Ordering;
 
 use super::hooks::needs_post_start;
+use super::operation::{Operation, OperationId};
 use super::{Desired, DesiredSet, HostMachine, OTHER_OPERATIONS_MAX, Target, is_desired, key};
-use crate::operation::{Operation, OperationId};
 use muster_model::{Container, ContainerState, Deployment, Health, Moment, ReplicaId, Replicas};
 
 /// Returns the usual name of a replica's container: that in the Compose file, or else that of Docker Compose.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::operation::{Operation, OperationId};
 use super::{HostMachine, KnownApp, Target};
-use crate::operation::{Operation, OperationId};
 use muster_model::{AppName, Intent, Moment};
 
 /// Number of failed removals after which a network counts as stuck. With backoff, they take about 3 s.

@@ -1,8 +1,8 @@
 //! Updates the files of existing containers to the current spec (`x-reload`), without stopping them.
 
+use super::backoff::backoff;
+use super::operation::{Failure, Operation, OperationId};
 use super::{Desired, HostMachine, Target};
-use crate::operation::{Failure, Operation, OperationId};
-use crate::restart::backoff;
 use muster_model::{Container, ContainerState, Moment, NewFiles};
 
 /// A container whose files could not be updated.

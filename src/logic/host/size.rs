@@ -1,10 +1,10 @@
 //! Applies the limits in the plan to existing containers, without stopping them. Failures are reported and retried with
 //! backoff; they do not affect the replica otherwise.
 
+use super::backoff::backoff;
+use super::operation::{Failure, Operation, OperationId};
 use super::{Desired, HostMachine, Target};
-use crate::operation::{Failure, Operation, OperationId};
-use crate::restart::backoff;
-use crate::vertical;
+use crate::autoscale::vertical;
 use muster_model::{Container, ContainerState, Moment, Resize};
 
 /// A container whose limits could not be changed.

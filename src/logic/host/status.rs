@@ -8,8 +8,8 @@ use muster_model::{
     ReplicaId, ReplicaStatus, WallSeconds,
 };
 
-use super::super::health::Verdict;
 use super::exit_reasons;
+use super::health::Verdict;
 use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
 use super::{Desired, HostMachine, Instance, Target, key, may_rerun, should_restart};
 

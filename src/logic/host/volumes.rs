@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::operation::{Operation, OperationId};
 use super::{Desired, HostMachine, KnownApp, Target};
-use crate::operation::{Operation, OperationId};
 use crate::volumes::aside::Reason;
 use muster_model::{AppName, Held, Intent, Moment, ReplicaId};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use super::targets::Targets;
 use crate::addresses::service_address;
-use crate::targets::Targets;
 use crate::view::ClusterView;
 use muster_model::{AppName, EndpointMode, ServiceAddress};
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
-use super::brake::mass_failure;
+use super::failover_limit::mass_failure;
 use super::first::{self, OneTimeInit};
 use super::gang::gang_of;
-use crate::schedule::{self, Request};
-use crate::targets::Target;
+use super::targets::Target;
+use crate::placement::schedule::{self, Request};
 use muster_model::{HostId, Liveness, ReplicaId, Replicas, RevisionId, ServiceName, Waiting};
 
 /// Cache by revision of the first unmet condition for a spec.

@@ -2,7 +2,7 @@
 //! deployment, and the others with the same spec wait until it has started.
 
 use super::Planner;
-use crate::targets::Target;
+use super::targets::Target;
 use muster_model::{Assignment, Phase, ReplicaId, ServiceName, Waiting};
 
 /// State of the one-time init containers for a replica.

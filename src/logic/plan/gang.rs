@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Planner;
-use crate::targets::Target;
+use super::targets::Target;
 use muster_model::{
     Assignment, Deployment, Filter, Gang, GangStage, GangState, Phase, ReplicaId, ReplicaStatus,
     Replicas, RestartPolicy, ServiceName, Waiting,

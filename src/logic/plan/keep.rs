@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::Planner;
 use super::gang::gang_of;
-use crate::schedule::{self, Request};
-use crate::shares::{has_stopped, single_writer};
-use crate::shutdown;
-use crate::targets::Target;
+use super::targets::Target;
+use crate::placement::schedule::{self, Request};
+use crate::placement::shutdown;
+use crate::volumes::shares::{has_stopped, single_writer};
 use muster_model::{Assignment, Deployment, Liveness, Phase, Replicas, RestartPolicy, Waiting};
 
 /// How long the engine of a live host may be unavailable before its stopped replicas move to other hosts: the same as

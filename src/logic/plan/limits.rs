@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::Planner;
-use crate::quota::{Cost, Excess, Quota};
-use crate::targets::{Target, spec_of};
+use super::targets::{Target, spec_of};
+use crate::placement::quota::{Cost, Excess, Quota};
 use muster_model::{ReplicaId, SealedRevision, ServiceName, Size, Sizing, Waiting};
 
 /// Tracks each replica's usage of the project's limits.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::Planner;
 use super::rollout_health::failure;
-use crate::targets::Target;
+use super::targets::Target;
 use muster_model::{
     Assignment, Generation, HostId, Liveness, MoveBackoff, ReplicaId, ServiceName, Waiting,
 };

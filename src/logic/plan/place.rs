@@ -2,8 +2,8 @@
 
 use super::Planner;
 use super::first::{self, OneTimeInit};
-use crate::schedule::{self, Ranking, Rejections, Request};
-use crate::targets::Target;
+use super::targets::Target;
+use crate::placement::schedule::{self, Ranking, Rejections, Request};
 use muster_model::{
     Assignment, Filter, Generation, HostId, Liveness, ReplicaId, Replicas, RevisionId, ServiceName,
     Waiting,

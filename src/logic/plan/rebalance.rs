@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use super::Planner;
 use super::gang::gang_of;
-use crate::schedule::{self, Ranking, Request};
-use crate::targets::Target;
+use super::targets::Target;
+use crate::placement::schedule::{self, Ranking, Request};
 use muster_model::{Assignment, HostId, Liveness, ReplicaId, Replicas, ServiceName};
 
 /// How long everything of an app must be ready before a move, and again before the next one, as a new host may

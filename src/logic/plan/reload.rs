@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Planner;
 use super::rollout::MONITOR_PERIOD;
-use crate::targets::Target;
+use super::targets::Target;
 use crate::view::ClusterView;
 use muster_model::{
     Assignment, Check, ContainerSpec, Deployment, Health, HealthSpec, Reload, ReplicaStatus,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::Planner;
 use super::gang::gang_of;
+use super::targets::Target;
 use super::volume_affinity::data_of;
-use crate::schedule::Request;
-use crate::targets::Target;
+use crate::placement::schedule::Request;
 use muster_model::{DataOrigin, Deployment, HostId, Liveness, ReplicaId, Replicas, Revision};
 
 impl Planner<'_> {

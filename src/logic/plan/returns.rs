@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::Planner;
 use super::gang::gang_of;
-use crate::schedule;
-use crate::targets::Target;
+use super::targets::Target;
+use crate::placement::schedule;
 use muster_model::{Assignment, Generation, HostId, Liveness, ReplicaId, Replicas};
 
 /// How long a host has to report a surviving replica as ready before its replacement is removed. Right after a reboot,

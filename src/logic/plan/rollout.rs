@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::Planner;
 use super::reload::{has_current_files, reload_monitor_period};
 use super::rollout_health::cap;
-use crate::restart::STABLE_PERIOD;
-use crate::targets::Target;
+use super::targets::Target;
+use crate::host::backoff::STABLE_PERIOD;
 use muster_model::{
     Assignment, Deployment, Health, Liveness, Phase, PortMode, ReplicaId, Replicas, ServiceName,
     Stage, Waiting,

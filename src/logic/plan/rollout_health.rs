@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::reload::{has_current_files, reload_monitor_period};
-use crate::restart::stable_period;
+use crate::host::backoff::stable_period;
 use crate::view::ClusterView;
 use muster_model::{
     Assignment, Deployment, FailureAction, Former, Health, Liveness, Phase, Plan, ReplicaStatus,

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use self::ends::mark_completed;
 use super::Planner;
+use super::targets::{Target, Targets, run_of};
 use crate::cron;
-use crate::targets::{Target, Targets, run_of};
 use muster_model::{
     Assignment, Cause, Concurrency, Deployment, HostId, Job, Liveness, MissedFires, ReplicaId, Run,
     RunAction, RunRequest, RunState, Runs, Schedule, ServiceName, SkipReason, SkippedRun, Variant,

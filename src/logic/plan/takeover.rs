@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 
 use super::Planner;
-use crate::shares::time_until_fenced;
-use crate::standby::{Group, groups, successor};
-use crate::targets::Target;
+use super::targets::Target;
 use crate::volumes::handover::{
     Handover, has_acted_on, is_only_copy_left, is_taken_over, may_be_outdated, never_arrived,
     outdated,
 };
 use crate::volumes::may_mount;
 use crate::volumes::moves::ordered;
+use crate::volumes::shares::time_until_fenced;
+use crate::volumes::standby::{Group, groups, successor};
 use muster_model::{Assignment, HostId, Liveness, Takeover};
 
 impl<'a> Planner<'a> {

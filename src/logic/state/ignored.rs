@@ -1,9 +1,9 @@
-//! Records and apps that are kept and forwarded but otherwise ignored. See [`quarantine`](crate::quarantine).
+//! Records and apps that are kept and forwarded but otherwise ignored. See [`quarantine`](super::quarantine).
 
 use std::collections::BTreeSet;
 
 use super::State;
-use crate::suspect::Suspect;
+use super::suspect::Suspect;
 use muster_model::{AppName, Record};
 
 impl State {

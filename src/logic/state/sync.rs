@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
-use crate::parts::Parts;
+use super::parts::Parts;
 use crate::{Delta, Digest, Have, MemberUpdate, Want};
 use muster_model::{AppName, HostId, RecordKey, RevisionId, SealedRevision, Version};
 

@@ -3,7 +3,7 @@
 use super::handover::moved_to;
 use super::moves::{self, Conflict};
 use super::removal::Removal;
-use crate::locate::{LocateInput, Located, locate};
+use crate::placement::locate::{LocateInput, Located, locate};
 use muster_model::{Intent, Revision, SealedRevision};
 
 /// A revision as it will be stored, and its effects on data.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::handover::{awaits_takeover, moved_to};
-use crate::locate::{own_data_of, sharing};
+use crate::placement::locate::{own_data_of, sharing};
 use crate::view::ClusterView;
 use muster_model::{
     AppName, DataCopies, Deployment, HostId, Intent, Liveness, Placement, Reach, ReplicaData,

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::standby::SUFFIX;
 use super::{last_run, mounted, running_revisions, used_by_other_apps};
-use crate::standby::SUFFIX;
 use crate::view::ClusterView;
 use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::aside::{self, Reason, SetAsideVolume};
 use super::moves::{self, drop_inherited_locations};
 use super::removal::{Removal, spared};
-use crate::locate::{LocateInput, locate};
+use crate::placement::locate::{LocateInput, locate};
 use crate::testing::{Cluster, app, deployment, host, revision, volume};
 use muster_model::{
     DataCopy, Held, Hold, HostId, HostStandbys, Intent, Origin, Revision, SealedRevision,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::handover::moved_to;
 use super::moves::{self, Move};
-use crate::coordinator::weight;
-use crate::schedule::unfit;
+use crate::membership::coordinator::weight;
+use crate::placement::schedule::unfit;
 use crate::view::ClusterView;
 use muster_model::{AppName, DataOrigin, HostId, Intent, Liveness, Plan, Replicas};
 

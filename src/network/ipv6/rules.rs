@@ -8,10 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 use crate::overlay::DEVICE as TUN;
-use crate::spread::spread;
+use crate::ruleset::load_balancing::spread;
+use crate::ruleset::{guard, senders};
 use crate::sysctl::BridgeFiltering;
 use crate::table::{Ruleset, Table};
-use crate::{BRIDGE_PREFIX, clients, guard, nft, senders};
+use crate::{BRIDGE_PREFIX, clients, nft};
 use muster_model::{NetworkIntent, Protocol, Published, ipv6_range, ipv6_subnet};
 
 const PAIRS: &str = "type ipv6_addr . ipv6_addr\n  flags interval";

@@ -6,19 +6,19 @@
 //! own subnet to ours. Preserves the address of clients outside the cluster that reach a container through another
 //! host. Does not set up routes ([`crate`] does) and knows nothing about apps. The only user of tun-rs.
 //!
-//! Reading order: [`keeper`] maintains the tunnels; [`carry`] moves packets; [`peers`] is the state shared by both.
+//! Reading order: [`tunnel_manager`] maintains the tunnels; [`datapath`] moves packets; [`peers`] is the state shared by both.
 //! [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`merge`] coalesces TCP
 //! segments. All three are pure.
 //!
 //! The device outlives the agent, so that routes stay and connections only pause while the agent restarts.
 
-mod carry;
 mod clients;
+mod datapath;
 pub mod fuzzing;
-mod keeper;
 mod merge;
 mod peers;
 mod table;
+mod tunnel_manager;
 
 use std::io;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use muster_model::{HostId, NetworkIntent};
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Transport, Tunnel};
 
-use keeper::TunnelManager;
+use self::tunnel_manager::TunnelManager;
 use peers::Peers;
 pub use peers::{Counts, PeerState};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::file::FILE;
 use super::*;
-use crate::encryption::Encryption;
+use crate::store::encryption::Encryption;
 
 /// An arbitrary day in 2026.
 const NOW: WallSeconds = WallSeconds(1_790_000_000);

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::encryption::recovery_hint;
 use super::journal::OpenError;
-use crate::encryption::recovery_hint;
 
 /// An error of the store. Nothing on disk was changed.
 #[derive(Debug, thiserror::Error)]

@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
+use super::encryption::{Purpose, StateKey};
 use super::frame::{self, Entry, Frame, FrameWriter, Frames, Kind};
-use crate::encryption::{Purpose, StateKey};
 
 /// Files with plaintext.
 pub(super) const PLAIN: u32 = 1;

@@ -10,9 +10,9 @@ use std::io;
 use std::ops::Range;
 
 pub use super::batch::Batch;
+use super::encryption::Encryption;
 use super::format::{self, ENCRYPTED, INTERNAL_KEY, Position, WrongKey};
 use super::frame::{self, FrameWriter, Frames, Kind};
-use crate::encryption::Encryption;
 
 /// A new generation starts when the file exceeds its live data by this many bytes, …
 const GARBAGE_BYTES_MIN: u64 = 1024 * 1024;

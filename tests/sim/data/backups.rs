@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use muster::docker::CreateVolume;
 use muster::logic::core::{Event, Freeze};
-use muster::logic::volume_backup::restore::{SnapshotSelector, choose, is_moving, spec_here};
-use muster::logic::volume_backup::work;
+use muster::logic::volumes::backups::restore::{SnapshotSelector, choose, is_moving, spec_here};
+use muster::logic::volumes::backups::work;
 use muster::model::{Moment, Snapshot};
 
 use super::contents::Writes;
 use super::{App, Model, VOLUME};
-use crate::apps::shop_name;
+use crate::simulator::apps::shop_name;
 
 /// Time for the download of a snapshot.
 const DOWNLOAD_DELAY: Duration = Duration::from_secs(2);

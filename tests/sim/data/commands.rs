@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster::agent::history;
+use muster::agent::apps::history;
 use muster::api::edits;
 use muster::docker::CreateVolume;
 use muster::logic::core::{Core, Event};
-use muster::logic::locate::{self, LocateInput, Note};
-use muster::logic::standby::{groups, successor};
+use muster::logic::placement::locate::{self, LocateInput, Note};
 use muster::logic::volumes::admission::{Admitted, admit};
+use muster::logic::volumes::standby::{groups, successor};
 use muster::logic::volumes::uses::{VolumeUsers, current_on, local_uses, other_user};
 use muster::logic::volumes::{last_run, moves};
 use muster::model::{
@@ -19,8 +19,8 @@ use muster::model::{
 
 use super::contents::standby;
 use super::{App, Model, RENAMED, VOLUME};
-use crate::apps::{removed, shop, shop_name};
-use crate::world::SubmitOutcome;
+use crate::simulator::apps::{removed, shop, shop_name};
+use crate::simulator::world::SubmitOutcome;
 
 const JOB: &str = "import";
 /// Maximum time that a command waits for its result.

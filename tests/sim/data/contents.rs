@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster::agent::requests::volumes;
+use muster::agent::containers::requests::volumes;
 use muster::docker::{CreateVolume, EngineError};
 use muster::logic::core::{Event, StandbyEvent};
-use muster::logic::operation::{Failure, RunReplica, StandbyPromotion};
-use muster::logic::standby::work::{Former, Order, work};
+use muster::logic::host::operation::{Failure, RunReplica, StandbyPromotion};
 use muster::logic::volumes::handover;
 use muster::logic::volumes::moves::{self, Move};
+use muster::logic::volumes::standby::work::{Former, Order, work};
 use muster::model::{AppName, HostId, StandbyCopy, VolumeSpec};
 
-use crate::world::World;
+use crate::simulator::world::World;
 
 /// The numbers that services have appended.
 pub(crate) type Writes = BTreeSet<u32>;

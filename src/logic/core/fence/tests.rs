@@ -87,7 +87,7 @@ fn isolated_services_stop_before_takeover() {
     assert!(bench.may_run(39_999));
     assert!(!bench.may_run(40_000));
     let stops = Duration::from_secs(30 + u64::from(STOP_TIMEOUT_SECS));
-    assert!(stops < crate::standby::TAKEOVER_DELAY);
+    assert!(stops < crate::volumes::standby::TAKEOVER_DELAY);
     bench.answer(50_000, 3);
     assert!(!bench.may_run(50_000));
     bench.answer(55_000, 3);
@@ -104,7 +104,7 @@ fn service_is_killed_after_the_stop_timeout() {
         bench.runs = true;
         assert_eq!(bench.hold(at), Some(held));
     }
-    assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::standby::TAKEOVER_DELAY);
+    assert!(ISOLATION_TIMEOUT + KILL_TIMEOUT < crate::volumes::standby::TAKEOVER_DELAY);
 }
 
 #[test]

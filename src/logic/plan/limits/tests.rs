@@ -2,7 +2,7 @@
 
 use data_encoding::BASE64;
 
-use crate::quota::{Cost, Quota, used};
+use crate::placement::quota::{Cost, Quota, used};
 use crate::testing::{Cluster, app, deployment, host, revision, short, volume};
 use muster_model::{
     Bounds, Deployment, Plan, ProjectAmounts, ProjectEntry, Replicas, RunAction, RunRequest, Size,

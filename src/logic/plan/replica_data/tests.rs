@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::targets::run_of;
+use crate::plan::targets::run_of;
 use crate::testing::{Cluster, deployment, host, revision, short, volume};
 use muster_model::{
     Availability, Cause, Condition, Dependency, Deployment, HostId, Plan, ReplicaData, ReplicaId,

@@ -265,7 +265,7 @@ fn one_off_runs_under_a_separate_name_and_can_be_removed() {
     assert_eq!(runs(&plan, "web-run"), ["1 running"]);
     let replica = ReplicaId { app: app(), service: "web-run".into(), index: 1 };
     let one = plan.assignments.iter().find(|a| a.replica == replica).unwrap().clone();
-    let spec = crate::targets::spec_of(&cluster.state, &plan, &one).unwrap();
+    let spec = crate::plan::targets::spec_of(&cluster.state, &plan, &one).unwrap();
     assert_eq!(spec.container.command.as_deref().unwrap().join(" "), "sh -c true");
     assert_eq!((spec.restart, spec.container_hash()), (RestartPolicy::Never, one.spec_hash));
     let forget = RunAction::Forget { name: "web-run".into(), run: 1 };

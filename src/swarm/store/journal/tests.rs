@@ -3,7 +3,7 @@
 use super::super::fake::FakeFiles;
 use super::super::format::PLAIN;
 use super::*;
-use crate::encryption::StateKey;
+use crate::store::encryption::StateKey;
 use muster_model::Rng;
 
 const TABLE: u8 = 7;

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::audit::Actor;
-use crate::encryption::Encryption;
 use crate::identity::{Credentials, HostKey, Identity, Succession};
 use crate::incoming::Caller;
 use crate::join::{JoinError, JoinParams, join};
 use crate::remote::{Remote, RemoteError};
+use crate::store::encryption::Encryption;
 use crate::tokens::TokenLimits;
 
 fn ids(hosts: &[&Host]) -> BTreeSet<HostId> {

@@ -1,0 +1,73 @@
+//! Writes changes to the audit log, and reads it for users.
+
+pub(crate) mod refusals;
+
+use crate::event_loop::clock::Clock;
+use crate::handle::Agent;
+use muster_api::{ApiError, AuditEntry, AuditLog};
+use muster_model::WallSeconds;
+use muster_swarm::{Actor, Audit, Entry, Mutation, VerifiedLog};
+
+/// Maximum number of lines in a response.
+const LINES_MAX: usize = 10_000;
+
+/// Description of a change.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AuditChange {
+    /// The operation.
+    pub(crate) what: String,
+    /// The state before.
+    pub(crate) old: String,
+    /// The state after.
+    pub(crate) new: String,
+}
+
+impl Agent {
+    /// Records a change, or why it was rejected.
+    pub(crate) async fn audit_change<T>(
+        &self,
+        by: &Actor,
+        changed: AuditChange,
+        result: &Result<T, ApiError>,
+    ) {
+        let AuditChange { what, old, new } = changed;
+        let Actor { who, from } = by.clone();
+        let result = match result {
+            Ok(_) => "done".to_owned(),
+            Err(error) => format!("refused: {error}"),
+        };
+        let mutation = Mutation { who, from, what, old, new, result };
+        let (audit, at) = (self.audit.clone(), wall_time());
+        // This only fails because of a bug, which the supervisor logs.
+        let _ = tokio::task::spawn_blocking(move || audit.record(at, mutation)).await;
+    }
+
+    /// Records a request that was denied.
+    pub(crate) async fn audit_denial(&self, by: &Actor, what: &str, error: &ApiError) {
+        tracing::warn!(who = by.who, from = by.from, what, %error, "request refused");
+        if self.refusals.allow(&by.who, wall_time()) {
+            let changed = AuditChange { what: what.to_owned(), ..AuditChange::default() };
+            self.audit_change(by, changed, &Err::<(), _>(error.clone())).await;
+        }
+    }
+
+    /// Returns the latest lines, and whether the hash chain is intact.
+    pub(crate) async fn audit_log(&self, limit: usize) -> Result<AuditLog, ApiError> {
+        let audit: Audit = self.audit.clone();
+        let checked = tokio::task::spawn_blocking(move || audit.check(limit.min(LINES_MAX))).await;
+        let checked = checked.map_err(|error| ApiError::cluster(error.to_string()))?;
+        let VerifiedLog { entries, head, broken } = checked
+            .map_err(|error| ApiError::cluster(format!("cannot read the audit log: {error}")))?;
+        Ok(AuditLog { entries: entries.into_iter().map(entry_view).collect(), head, broken })
+    }
+}
+
+fn entry_view(entry: Entry) -> AuditEntry {
+    let Entry { number, at, mutation, previous: _ } = entry;
+    let Mutation { who, from, what, old, new, result } = mutation;
+    AuditEntry { number, at: at.0, who, from, what, old, new, result }
+}
+
+fn wall_time() -> WallSeconds {
+    Clock::new().now().wall
+}

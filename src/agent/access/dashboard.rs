@@ -1,0 +1,132 @@
+//! The dashboard that agents serve over HTTPS. The cluster stores its settings and sessions, so that they survive
+//! restarts and can be revoked from any host.
+//!
+//! `stored` defines what is stored, `links` creates links, `sessions` signs browsers in, and `serving` runs the server.
+
+mod links;
+mod serving;
+mod sessions;
+pub(crate) mod stored;
+
+use async_trait::async_trait;
+
+pub(crate) use self::serving::start;
+use self::stored::{Session, Settings};
+use super::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::ingress::certificates::local;
+use muster_api::{
+    ApiError, Dashboard, DashboardSettings, DashboardView, ErrorKind, Link, LinkRequest, Principal,
+    SessionView, StoredChanged,
+};
+use muster_dashboard::secret;
+use muster_logic::core::Core;
+use muster_model::{StoredKind, StoredName};
+
+#[async_trait]
+impl Dashboard for Agent {
+    async fn dashboard(&self) -> Result<DashboardView, ApiError> {
+        let cluster = self.cluster()?;
+        let now = cluster.core.now().wall;
+        let read = move |core: &Core| (Settings::of(core.state()), Session::all(core.state(), now));
+        let (settings, sessions) = cluster.core.query(read).await?;
+        let view = |Session { name, role, invited_by, from, expires, .. }| SessionView {
+            name,
+            role,
+            invited_by,
+            from,
+            expires: expires.0,
+        };
+        let mut sessions: Vec<_> = sessions.into_values().map(view).collect();
+        sessions.sort_by(|a, b| (&a.name, a.expires).cmp(&(&b.name, b.expires)));
+        Ok(DashboardView { settings: settings.map(|settings| settings.served), sessions })
+    }
+
+    async fn set_dashboard(
+        &self,
+        asker: &Principal,
+        settings: Option<DashboardSettings>,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let (what, new, result) = match settings {
+            Some(settings) => {
+                let port = format!("port {}", settings.port);
+                ("dashboard enable", port, enable(self, &cluster, settings).await)
+            }
+            None => {
+                let (name, exists) = (Settings::name(), |state: &_| Settings::of(state).is_some());
+                let removed = self.write_stored(&cluster, name, None::<&()>, exists).await;
+                ("dashboard disable", String::new(), removed)
+            }
+        };
+        let changed = AuditChange { what: what.to_owned(), new, ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
+        result
+    }
+
+    async fn create_link(&self, asker: &Principal, request: LinkRequest) -> Result<Link, ApiError> {
+        let cluster = self.cluster()?;
+        let result = links::create(self, &cluster, asker, request).await;
+        let what = "dashboard link".to_owned();
+        match &result {
+            Ok(link) => {
+                let new = format!("{} as {}", link.name, link.role);
+                self.audit_change(
+                    &asker.by(),
+                    AuditChange { what, new, ..AuditChange::default() },
+                    &result,
+                )
+                .await;
+            }
+            // The access check records it.
+            Err(error) if error.kind == ErrorKind::Forbidden => {}
+            Err(error) => self.audit_denial(&asker.by(), &what, error).await,
+        }
+        result
+    }
+
+    async fn revoke_sessions(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = revoke(self, &cluster, name).await;
+        let changed =
+            AuditChange { what: format!("dashboard revoke {name}"), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
+        result
+    }
+}
+
+async fn enable(
+    agent: &Agent,
+    cluster: &Cluster,
+    served: DashboardSettings,
+) -> Result<StoredChanged, ApiError> {
+    // The rules for the name of a certificate accept IPv4 addresses, too.
+    let is_host = |name: &str| StoredName::new(StoredKind::Certificate, name).is_valid();
+    if let Some(name) = served.names.iter().find(|name| !is_host(name) || name.contains('*')) {
+        return Err(ApiError::user(format!("invalid host name `{name}`"))
+            .hint("use a name such as `cluster.example.org`, without a scheme or port"));
+    }
+    if served.port == 0 {
+        return Err(ApiError::user("invalid port `0`").hint("use a port from 1 to 65535"));
+    }
+    let old = cluster.core.query(|core| Settings::of(core.state())).await?;
+    if old.as_ref().is_none_or(|old| old.served.port != served.port) {
+        serving::await_port(served.port).await?;
+    }
+    local::ensure_authority(agent, cluster, &served.names).await?;
+    let epoch = old.map_or_else(secret::create, |old| old.epoch);
+    agent.write_stored(cluster, Settings::name(), Some(&Settings { served, epoch }), |_| true).await
+}
+
+async fn revoke(agent: &Agent, cluster: &Cluster, name: &str) -> Result<StoredChanged, ApiError> {
+    stored::end_sessions(agent, cluster, name).await?.ok_or_else(|| ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!("`{name}` has no session or link"),
+        hint: Some("run `muster dashboard sessions` to see all of them".to_owned()),
+    })
+}

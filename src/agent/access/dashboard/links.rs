@@ -1,0 +1,130 @@
+//! Creates links that sign in a browser.
+
+use std::net::SocketAddr;
+
+use super::stored::{self, Session, Settings};
+use crate::access::operators;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::hosts;
+use muster_api::{ApiError, Link, LinkRequest, Principal, forbidden};
+use muster_dashboard::secret;
+use muster_logic::core::Core;
+use muster_model::{HostId, Role, WallSeconds};
+
+/// Maximum number of links and sessions that one host creates.
+const SLOTS_MAX: usize = 200;
+/// Maximum number of links and sessions of one person.
+const SESSIONS_PER_USER_MAX: usize = 20;
+/// Maximum lifetime of a link or session in days.
+const DAYS_MAX: u64 = 90;
+
+/// Creates a link, and stores it durably on min(2, live) hosts.
+pub(super) async fn create(
+    agent: &Agent,
+    cluster: &Cluster,
+    asker: &Principal,
+    request: LinkRequest,
+) -> Result<Link, ApiError> {
+    let is_valid = |seconds| (1..=DAYS_MAX * 24 * 3600).contains(seconds);
+    if !is_valid(&request.ttl_seconds) || !is_valid(&request.session_seconds) {
+        let message = format!("a link or session must last between 1 second and {DAYS_MAX} days");
+        return Err(ApiError::user(message));
+    }
+    let (asker, now) = (asker.clone(), cluster.core.now().wall);
+    let drafted = cluster.core.query(move |core| draft(core, &asker, request, now)).await?;
+    let (slot, session, url) = drafted?;
+    let name = stored::name(&slot);
+    let is_free = move |state: &_| Session::at(state, &slot, now).is_none();
+    if !agent.write_stored(cluster, name, Some(&session), is_free).await?.changed {
+        return Err(
+            ApiError::cluster("another link was created at the same time").hint("try again")
+        );
+    }
+    Ok(Link { url, name: session.name, role: session.role })
+}
+
+/// Returns a free slot, its content, and the URL.
+fn draft(
+    core: &Core,
+    asker: &Principal,
+    request: LinkRequest,
+    now: WallSeconds,
+) -> Result<(String, Session, String), ApiError> {
+    let LinkRequest { name, role, host, ttl_seconds, session_seconds } = request;
+    let Settings { served, epoch } = Settings::of(core.state()).ok_or_else(|| {
+        ApiError::user("the hosts do not serve the dashboard").hint(
+            "run `muster dashboard enable` first, or open it on this machine with `muster dashboard`",
+        )
+    })?;
+    let (name, role, operators) = session_owner(core, asker, name, role)?;
+    let all = Session::all(core.state(), now);
+    if all.values().filter(|session| session.name == name).count() >= SESSIONS_PER_USER_MAX {
+        return Err(ApiError::user(format!(
+            "`{name}` has {SESSIONS_PER_USER_MAX} sessions and links"
+        ))
+        .hint(format!("end them with `muster dashboard revoke {name}`")));
+    }
+    let mut slots = (0..SLOTS_MAX).map(|n| stored::slot(core.me(), n));
+    let slot = slots.find(|slot| !all.contains_key(slot)).ok_or_else(|| {
+        ApiError::user(format!("this host has created {SLOTS_MAX} sessions and links"))
+            .hint("end some with `muster dashboard revoke NAME`")
+    })?;
+    let view = core.view();
+    let (id, found) = hosts::find(&view, host.as_deref().unwrap_or(core.me().as_str()))?;
+    let code = stored::new_secret(&slot);
+    let url =
+        format!("https://{}/#code={code}", SocketAddr::new(found.facts.address.ip(), served.port));
+    let session = Session {
+        name,
+        role,
+        invited_by: asker.by().who,
+        operators,
+        epoch,
+        host: id.clone(),
+        hash: secret::hash(&code),
+        from: None,
+        expires: WallSeconds(now.0 + ttl_seconds),
+        session_seconds,
+    };
+    Ok((slot, session, url))
+}
+
+/// Returns the name and role of the session, and the operators that it depends on.
+fn session_owner(
+    core: &Core,
+    asker: &Principal,
+    name: Option<String>,
+    role: Option<Role>,
+) -> Result<(String, Role, Vec<HostId>), ApiError> {
+    let known = core.state().operators();
+    let (own_name, own_role, own_id) = match asker {
+        Principal::Local => ("local", Role::Operator, None),
+        Principal::Operator(caller) if known.contains_key(&caller.id) => {
+            (caller.name.as_str(), caller.role, Some(caller.id.clone()))
+        }
+        // Otherwise, a session could renew itself forever.
+        Principal::Operator(_) => {
+            return Err(forbidden("a browser session cannot create links")
+                .hint("run `muster dashboard link` on the command line"));
+        }
+    };
+    let name = name.unwrap_or_else(|| own_name.to_owned());
+    operators::check_name(&name)?;
+    let namesake = known.iter().find(|(_, (_, operator))| operator.name == name);
+    let usual = match namesake {
+        _ if name == own_name => own_role,
+        Some((_, (_, operator))) => operator.role,
+        None => Role::Member,
+    };
+    let role = role.unwrap_or(usual);
+    if own_role != Role::Operator && (name != own_name || role != own_role) {
+        return Err(forbidden(format!(
+            "permission denied: `{own_name}` has the role `{own_role}`, and can only create links \
+             with that name and role"
+        ))
+        .hint("ask an operator for the link"));
+    }
+    let operators = own_id.into_iter().chain(namesake.map(|(id, _)| (*id).clone())).collect();
+    Ok((name, role, operators))
+}

@@ -1,0 +1,266 @@
+//! Stores the roles and limits of projects. `limits` checks changes against the limits, `volumes` measures volumes, and
+//! `confine`, with `escapes`, `locks` and `claims`, keeps members inside their project.
+
+mod claims;
+pub(crate) mod confine;
+mod entries;
+mod escapes;
+pub(crate) mod limits;
+mod locks;
+pub(crate) mod loopback;
+pub(crate) mod volumes;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+
+pub(crate) use self::entries::source_name;
+use self::entries::{entries, roles_of};
+use super::audit::AuditChange;
+use super::operators::check_name;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{
+    Advice, ApiError, ErrorKind, Principal, ProjectChanged, ProjectView, Projects, SetLimits,
+    StoredChanged, did_you_mean,
+};
+use muster_logic::core::Core;
+use muster_logic::placement::quota::Quota;
+use muster_logic::state::State;
+use muster_model::{AppName, ProjectAmounts, ProjectEntry, ProjectResource, ProjectRole, Role};
+
+/// Maximum number of people in a project. Every host stores each role, and admins are not trusted with its memory.
+const MEMBERS_MAX: usize = 200;
+
+#[async_trait]
+impl Projects for Agent {
+    async fn roles_of(&self, name: &str) -> Result<BTreeMap<AppName, ProjectRole>, ApiError> {
+        let name = name.to_owned();
+        self.cluster()?.core.query(move |core| roles_of(core.state(), &name)).await
+    }
+
+    async fn projects(&self) -> Result<Vec<ProjectView>, ApiError> {
+        self.cluster()?
+            .core
+            .query(|core| select(core.state(), |_| true).into_values().collect())
+            .await
+    }
+
+    async fn project(&self, app: &AppName) -> Result<ProjectView, ApiError> {
+        let cluster = self.cluster()?;
+        let name = app.clone();
+        let found = cluster.core.query(move |core| find(core.state(), &name)).await?;
+        let mut project = found.ok_or_else(|| ApiError {
+            kind: ErrorKind::NotFound,
+            message: format!("no project `{app}` in this cluster"),
+            hint: Some("run `muster project ls` to see all projects".to_owned()),
+        })?;
+        let sizes = self.measure_volumes(&cluster).await?;
+        project.usage.volume_size = Some(sizes.get(app).copied().unwrap_or(0));
+        Ok(project)
+    }
+
+    async fn set_role(
+        &self,
+        asker: &Principal,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<ProjectChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = match role {
+            Some(role) => format!("project grant {app} {name} {role}"),
+            None => format!("project revoke {app} {name}"),
+        };
+        let result = self.change_role(&cluster, app, name, role).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    async fn set_limits(
+        &self,
+        asker: &Principal,
+        app: &AppName,
+        request: SetLimits,
+    ) -> Result<ProjectChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.change_limits(&cluster, app, request).await;
+        let new = result.as_ref().map(|changed| format_limits(changed.project.limits));
+        let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
+        result
+    }
+}
+
+impl Agent {
+    async fn change_role(
+        &self,
+        cluster: &Cluster,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<ProjectChanged, ApiError> {
+        check_app(app)?;
+        check_name(name)?;
+        let (of, who) = (app.clone(), name.to_owned());
+        let check = move |core: &Core| check_role(core.state(), &of, &who, role);
+        let notes = cluster.core.query(check).await??;
+        let stored = self.write_role(cluster, app, name, role).await?;
+        let app = app.clone();
+        let project = cluster.core.query(move |core| find_or_default(core.state(), &app)).await?;
+        Ok(ProjectChanged { project, stored, notes })
+    }
+
+    async fn write_role(
+        &self,
+        cluster: &Cluster,
+        app: &AppName,
+        name: &str,
+        role: Option<ProjectRole>,
+    ) -> Result<StoredChanged, ApiError> {
+        let key = ProjectEntry::role_name(app, name);
+        let (app, name) = (app.clone(), name.to_owned());
+        let entry =
+            role.map(|role| ProjectEntry::Role { app: app.clone(), name: name.clone(), role });
+        let differs = move |state: &State| roles_of(state, &name).get(&app).copied() != role;
+        self.write_stored(cluster, key, entry.as_ref(), differs).await
+    }
+
+    /// Revokes all roles of a name, so that nobody inherits them with the name.
+    pub(crate) async fn revoke_roles(&self, cluster: &Cluster, name: &str) -> Result<(), ApiError> {
+        for app in self.roles_of(name).await?.keys() {
+            self.write_role(cluster, app, name, None).await?;
+        }
+        Ok(())
+    }
+
+    async fn change_limits(
+        &self,
+        cluster: &Cluster,
+        app: &AppName,
+        request: SetLimits,
+    ) -> Result<ProjectChanged, ApiError> {
+        check_app(app)?;
+        let name = app.clone();
+        let before =
+            cluster.core.query(move |core| find_or_default(core.state(), &name).limits).await?;
+        let mut limits = before;
+        for resource in ProjectResource::ALL {
+            let kept = before.get(resource).filter(|_| !request.remove.contains(&resource));
+            *limits.get_mut(resource) = request.set.get(resource).or(kept);
+        }
+        let entry = (!limits.is_empty()).then(|| ProjectEntry::Limits { app: app.clone(), limits });
+        let key = ProjectEntry::limits_name(app);
+        let stored =
+            self.write_stored(cluster, key, entry.as_ref(), move |_| limits != before).await?;
+        if request.set.volume_size.is_some() {
+            self.measure_volumes_or_warn(cluster).await;
+        }
+        let app = app.clone();
+        let look = move |core: &Core| {
+            let project = find_or_default(core.state(), &app);
+            let notes = limits::notes(core, &project);
+            ProjectChanged { project, stored, notes }
+        };
+        cluster.core.query(look).await
+    }
+}
+
+/// Returns a project without its members.
+fn view(state: &State, app: &AppName) -> ProjectView {
+    let quota = Quota::of(state, app).unwrap_or_default();
+    let volume_size = quota.volume_size.filter(|_| quota.limits.volume_size.is_some());
+    ProjectView {
+        app: app.clone(),
+        deployed: limits::current(state, app).is_some(),
+        members: BTreeMap::new(),
+        limits: quota.limits,
+        usage: ProjectAmounts { volume_size, ..limits::usage(state, app) },
+    }
+}
+
+/// Returns the wanted projects that have an app, a member or a limit.
+fn select(state: &State, is_wanted: impl Fn(&AppName) -> bool) -> BTreeMap<AppName, ProjectView> {
+    let deployed =
+        state.apps().filter(|app| is_wanted(app) && limits::current(state, app).is_some());
+    let mut all: BTreeMap<_, _> = deployed.map(|app| (app.clone(), view(state, app))).collect();
+    for entry in entries(state) {
+        let (app, member) = match entry {
+            ProjectEntry::Role { app, name, role } => (app, Some((name, role))),
+            ProjectEntry::Limits { app, limits: _ } => (app, None),
+            ProjectEntry::Volumes { .. } => continue,
+        };
+        if is_wanted(&app) {
+            all.entry(app).or_insert_with_key(|app| view(state, app)).members.extend(member);
+        }
+    }
+    all
+}
+
+fn find(state: &State, app: &AppName) -> Option<ProjectView> {
+    select(state, |other| other == app).remove(app)
+}
+
+fn find_or_default(state: &State, app: &AppName) -> ProjectView {
+    find(state, app).unwrap_or_else(|| view(state, app))
+}
+
+/// Formats limits for the audit log.
+fn format_limits(limits: ProjectAmounts) -> String {
+    let all = ProjectResource::ALL.into_iter();
+    all.filter_map(|one| Some(one.amount(limits.get(one)?))).collect::<Vec<_>>().join(", ")
+}
+
+/// Rejects a name that Compose does not accept for a project.
+fn check_app(app: &AppName) -> Result<(), ApiError> {
+    if app.is_valid() {
+        return Ok(());
+    }
+    Err(ApiError::user(format!("invalid project name `{app}`"))
+        .hint("use lowercase letters, digits, `-` and `_`, starting with a letter or digit"))
+}
+
+/// Checks that a role can be granted or revoked. Returns what the user should know about it.
+fn check_role(
+    state: &State,
+    app: &AppName,
+    name: &str,
+    role: Option<ProjectRole>,
+) -> Result<Vec<Advice>, ApiError> {
+    let members = find_or_default(state, app).members;
+    let is_new = !members.contains_key(name);
+    if role.is_none() && is_new {
+        let otherwise = format!("run `muster project show {app}` to see its members");
+        return Err(ApiError {
+            kind: ErrorKind::NotFound,
+            message: format!("`{name}` has no role in project `{app}`"),
+            hint: Some(did_you_mean(name, members.keys().map(String::as_str), &otherwise)),
+        });
+    }
+    if role.is_none() {
+        return Ok(Vec::new());
+    }
+    if is_new && members.len() >= MEMBERS_MAX {
+        return Err(ApiError::user(format!("project `{app}` already has {MEMBERS_MAX} members"))
+            .hint("revoke a role with `muster project revoke`"));
+    }
+    let invite = format!("invite the person with `muster operator create {name} --role member`");
+    match state.operators().values().find(|(_, one)| one.name == name).map(|(_, one)| one.role) {
+        Some(Role::Member) => Ok(Vec::new()),
+        Some(role @ (Role::Viewer | Role::Operator)) => Err(ApiError::user(format!(
+            "`{name}` has the role `{role}` in the whole cluster; only members have roles in \
+             projects"
+        ))
+        .hint(format!("run `muster operator rm {name}`, then {invite}"))),
+        None => {
+            let message = format!("no member `{name}` has accepted an invitation yet");
+            Ok(vec![Advice { message, hint: Some(invite) }])
+        }
+    }
+}

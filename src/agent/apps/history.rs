@@ -1,0 +1,390 @@
+//! Revision history of an app, and the differences between revisions. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use muster_api::{ApiError, Difference, ErrorKind, RevisionView};
+use muster_logic::core::Core;
+use muster_logic::state::State;
+use muster_model::{
+    AppName, Intent, Job, Revision, RevisionId, SealedRevision, ServiceName, sha256_hex,
+};
+
+/// Name of the revision that `muster rollback` restores.
+const PREVIOUS: &str = "previous";
+/// Minimum number of digits to identify a revision by its id.
+const ID_DIGITS_MIN: usize = 4;
+
+/// Returns every stored revision of an app, newest first.
+///
+/// # Errors
+///
+/// If the app does not exist.
+pub fn history(core: &Core, app: &AppName) -> Result<Vec<RevisionView>, ApiError> {
+    let state = core.state();
+    let winner = state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
+    let plan = state.plan(app);
+    let previous = previous(state, app).map(|previous| previous.id().clone());
+    let view = core.view();
+    let one = |revision: &SealedRevision| {
+        let parent = revision.parents.iter().find_map(|id| state.revision(app, id));
+        let origin = &revision.origin;
+        RevisionView {
+            revision: revision.id().clone(),
+            sequence: revision.sequence,
+            intent: revision.intent,
+            counts: revision == winner,
+            previous: previous.as_ref() == Some(revision.id()),
+            at: origin.at.0,
+            host: view.host_name(origin.asked.as_ref().unwrap_or(&origin.host)),
+            by: origin.by.clone(),
+            command: origin.command.clone(),
+            undone: plan.and_then(|plan| plan.undone.get(revision.id()).cloned()),
+            changes: differences(parent, revision),
+        }
+    };
+    Ok(newest_first(state, app).into_iter().map(one).collect())
+}
+
+/// Returns a revision by its sequence, by a prefix of its id, or as `previous`.
+///
+/// # Errors
+///
+/// If there is none, or more than one.
+pub fn find<'s>(
+    state: &'s State,
+    app: &AppName,
+    which: &str,
+) -> Result<&'s SealedRevision, ApiError> {
+    state.winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
+    let none = |message: String| ApiError {
+        kind: ErrorKind::NotFound,
+        message,
+        hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),
+    };
+    if which == PREVIOUS {
+        let words = || none(format!("app `{app}` has no earlier revision to restore"));
+        return previous(state, app).ok_or_else(words);
+    }
+    let sequence = which.parse::<u64>().ok();
+    let is_meant = |revision: &&SealedRevision| {
+        let by_id = which.len() >= ID_DIGITS_MIN && revision.id().as_str().starts_with(which);
+        by_id || sequence == Some(revision.sequence)
+    };
+    let found: Vec<_> = newest_first(state, app).into_iter().filter(is_meant).collect();
+    // Of concurrent revisions with the same sequence, return the current one unless an id is given.
+    let winner = state.winner(app).filter(|winner| sequence == Some(winner.sequence));
+    match (found.as_slice(), winner) {
+        ([one], _) => Ok(one),
+        ([], _) => Err(none(format!("app `{app}` has no revision `{which}`"))),
+        ([_, _, ..], Some(winner)) => Ok(winner),
+        ([_, _, ..], None) => {
+            Err(none(format!("`{which}` is ambiguous: app `{app}` has several matching revisions")))
+        }
+    }
+}
+
+fn newest_first<'s>(state: &'s State, app: &AppName) -> Vec<&'s SealedRevision> {
+    let mut all: Vec<&SealedRevision> = state.revisions(app).map(|(_, one)| one).collect();
+    all.sort_by_key(|revision| std::cmp::Reverse((revision.sequence, revision.id())));
+    all
+}
+
+/// Returns the newest revision before the current one that was running and has different content.
+fn previous<'s>(state: &'s State, app: &AppName) -> Option<&'s SealedRevision> {
+    let winner = state.winner(app)?;
+    let undone = state.plan(app).map(|plan| &plan.undone);
+    let was_undone = |id: &RevisionId| undone.is_some_and(|undone| undone.contains_key(id));
+    newest_first(state, app).into_iter().find(|one| {
+        one.sequence < winner.sequence
+            && one.intent == Intent::Run
+            && !was_undone(one.id())
+            && (winner.intent != Intent::Run || !differences(Some(winner), one).is_empty())
+    })
+}
+
+/// Returns the differences by service and key. For secrets, only shows that they differ.
+pub fn differences(from: Option<&SealedRevision>, to: &SealedRevision) -> Vec<Difference> {
+    let mut all = Vec::new();
+    let from: Option<&Revision> = from.map(|from| &**from);
+    app_properties(from, to, &mut all);
+    let before = from.into_iter().flat_map(Revision::all_deployments).map(|(name, _)| name);
+    let names: BTreeSet<&ServiceName> =
+        before.chain(to.all_deployments().map(|(name, _)| name)).collect();
+    for name in names {
+        let (old, new) = (from.and_then(|from| from.deployment(name)), to.deployment(name));
+        let came_or_went = |before, after| Difference {
+            service: Some(name.clone()),
+            key: String::new(),
+            before,
+            after,
+        };
+        match (old, new) {
+            (None, Some(new)) => {
+                all.push(came_or_went(None, Some(new.container.image.clone())));
+            }
+            (Some(old), None) => {
+                all.push(came_or_went(Some(old.container.image.clone()), None));
+            }
+            (Some(old), Some(new)) => {
+                let (old, new) = (flatten_deployment(old), flatten_deployment(new));
+                for (key, before, after) in diff_keys(&old, &new) {
+                    all.push(Difference { service: Some(name.clone()), key, before, after });
+                }
+            }
+            (None, None) => {}
+        }
+    }
+    all
+}
+
+/// Returns the properties of the app as a whole.
+fn app_properties(from: Option<&Revision>, to: &Revision, all: &mut Vec<Difference>) {
+    let intent = |revision: &Revision| {
+        match revision.intent {
+            Intent::Run => "run",
+            Intent::Remove => "remove",
+            Intent::RemoveWithVolumes => "remove with volumes",
+        }
+        .to_owned()
+    };
+    let (before, after) = (from.map(&intent), intent(to));
+    if before.as_ref().is_some_and(|before| *before != after) {
+        all.push(Difference {
+            service: None,
+            key: "intent".to_owned(),
+            before,
+            after: Some(after),
+        });
+    }
+    let Some(from) = from else { return };
+    for (key, before, after) in diff_keys(&objects(from), &objects(to)) {
+        all.push(Difference { service: None, key, before, after });
+    }
+}
+
+/// Returns the networks, volumes and triggers of jobs as keys and values.
+fn objects(revision: &Revision) -> KeyValues {
+    let mut flat = BTreeMap::new();
+    let parts = serde_json::json!({
+        "networks": revision.networks,
+        "volumes": revision.volumes,
+        "jobs": revision.jobs.iter().map(|(name, job)| (name, triggers(job))).collect::<BTreeMap<_, _>>(),
+    });
+    flatten(String::new(), &parts, &mut flat);
+    flat
+}
+
+/// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
+pub(crate) fn fingerprint(revision: &Revision) -> String {
+    let services: BTreeMap<_, _> =
+        revision.all_deployments().map(|(name, one)| (name, flatten_deployment(one))).collect();
+    let all = serde_json::json!([revision.intent, objects(revision), services]);
+    sha256_hex(all.to_string().as_bytes())
+}
+
+/// Returns when a job runs. Its container is compared like a service.
+fn triggers(job: &Job) -> Value {
+    let times: Vec<String> = job.schedule.iter().map(ToString::to_string).collect();
+    serde_json::json!({"triggers": {
+        "manual": job.manual,
+        "schedule": times.join(", "),
+        "rules": job.schedule.iter().map(|one| {
+            serde_json::json!([one.concurrency, one.missed_fires]).to_string()
+        }).collect::<Vec<_>>().join(" "),
+    }})
+}
+
+type KeyValues = BTreeMap<String, String>;
+
+fn diff_keys(old: &KeyValues, new: &KeyValues) -> Vec<(String, Option<String>, Option<String>)> {
+    let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let differing = keys.into_iter().filter(|key| old.get(*key) != new.get(*key));
+    let shown = |value: Option<&String>| value.map(|value| redact(value).to_owned());
+    differing.map(|key| (key.clone(), shown(old.get(key)), shown(new.get(key)))).collect()
+}
+
+/// Marks values that must not be shown.
+const SECRET_MARKER: &str = "\u{0}secret ";
+
+fn redact(value: &str) -> &str {
+    if value.starts_with(SECRET_MARKER) { "(secret)" } else { value }
+}
+
+/// Returns a deployment as keys and values, with keys similar to a Compose file.
+fn flatten_deployment(deployment: &muster_model::Deployment) -> KeyValues {
+    let mut value = serde_json::to_value(deployment).unwrap_or_default();
+    if let Value::Object(all) = &mut value {
+        // Rollout state is not part of the user's configuration.
+        all.remove("attempt");
+        all.remove("order");
+        // Nor are `stop`, `restart` and similar requests, so `rollback` skips revisions that only differ in them.
+        all.remove("held");
+        all.remove("request");
+        if let Some(Value::Object(placement)) = all.get_mut("placement") {
+            placement.remove("data_host");
+            placement.remove("data_from");
+            placement.remove("replica_data");
+            placement.remove("shared");
+        }
+        if let Some(Value::Object(asked)) =
+            all.get_mut("autoscale").map(|rules| &mut rules["asked"])
+        {
+            asked.remove("number");
+        }
+        if let Some(Value::Object(container)) = all.remove("container") {
+            all.extend(container);
+        }
+        for (ours, theirs) in [
+            ("update", "update_config"),
+            ("rollback", "rollback_config"),
+            ("health", "healthcheck"),
+            ("checks", "x-health"),
+            ("reload", "x-reload"),
+            ("backup", "x-backup"),
+        ] {
+            if let Some(part) = all.remove(ours) {
+                all.insert(theirs.to_owned(), part);
+            }
+        }
+        if let Some(Value::Array(files)) = all.get_mut("files") {
+            files.iter_mut().for_each(shorten);
+        }
+        if let Some(Value::Object(hooks)) = all.remove("hooks") {
+            all.extend(hooks);
+        }
+        for step in all.get_mut("pre_start").and_then(Value::as_array_mut).into_iter().flatten() {
+            let files = step["container"]["files"].as_array_mut();
+            files.into_iter().flatten().for_each(shorten);
+        }
+    }
+    let mut flat = BTreeMap::new();
+    flatten(String::new(), &value, &mut flat);
+    flat
+}
+
+/// Returns a short hash instead of a file's content, which may be long.
+fn shorten(file: &mut Value) {
+    let is_secret = file["secret"] == Value::Bool(true);
+    let content = file["content"].as_str().unwrap_or_default();
+    let hash = sha256_hex(content.as_bytes());
+    let message = match is_secret {
+        true => format!("{SECRET_MARKER}{hash}"),
+        false => format!("(content {})", &hash[..12]),
+    };
+    file["content"] = Value::String(message);
+}
+
+fn flatten(path: String, value: &Value, into: &mut KeyValues) {
+    let below =
+        |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+    match value {
+        Value::Null => {}
+        Value::Object(all) => {
+            for (name, value) in all {
+                flatten(below(name), value, into);
+            }
+        }
+        Value::Array(all) if all.iter().any(Value::is_object) => {
+            for (index, value) in all.iter().enumerate() {
+                let name = ["target", "published"].iter().find_map(|key| match &value[*key] {
+                    Value::String(text) => Some(text.clone()),
+                    Value::Number(number) => Some(number.to_string()),
+                    _ => None,
+                });
+                flatten(below(&name.unwrap_or_else(|| index.to_string())), value, into);
+            }
+        }
+        Value::Array(all) if all.is_empty() => {}
+        Value::String(text) if text.is_empty() => {}
+        Value::String(text) => {
+            into.insert(path, text.clone());
+        }
+        Value::Array(_) | Value::Bool(_) | Value::Number(_) => {
+            into.insert(path, value.to_string());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{app, deployment, host, revision};
+    use muster_model::{FileSpec, Held, Hold, Replicas};
+
+    fn state(revisions: &[Revision]) -> State {
+        let mut state = State::new(host(1), 1, Vec::new(), Vec::new());
+        for revision in revisions {
+            state.add_revision(revision.clone());
+        }
+        state
+    }
+
+    #[test]
+    fn diff_lists_services_and_keys_and_redacts_secrets() {
+        let mut web = deployment("web:1", 2);
+        web.container.environment.insert("A".to_owned(), "1".to_owned());
+        let secret = |content: &str| FileSpec {
+            target: "/run/secrets/key".to_owned(),
+            content: content.to_owned(),
+            uid: 0,
+            gid: 0,
+            mode: 0o400,
+            secret: true,
+            external: None,
+            mount: None,
+        };
+        web.container.files.push(secret("b25l"));
+        let mut new = web.clone();
+        new.container.image = "web:2".to_owned();
+        new.container.environment.insert("A".to_owned(), "2".to_owned());
+        new.container.files = vec![secret("dHdv")];
+        new.replicas = Replicas::Count(3);
+        let old = SealedRevision::new(revision(1, &[("web", web), ("db", deployment("db:1", 1))]));
+        let new = SealedRevision::new(revision(2, &[("web", new), ("mail", deployment("m:1", 1))]));
+        let told: Vec<String> = differences(Some(&old), &new)
+            .into_iter()
+            .map(|one| {
+                let service = one.service.map(|service| service.to_string()).unwrap_or_default();
+                format!(
+                    "{service} {} {} {}",
+                    one.key,
+                    one.before.as_deref().unwrap_or("-"),
+                    one.after.as_deref().unwrap_or("-")
+                )
+            })
+            .collect();
+        let expected = [
+            "db  db:1 -",
+            "mail  - m:1",
+            "web environment.A 1 2",
+            "web files./run/secrets/key.content (secret) (secret)",
+            "web image web:1 web:2",
+            "web replicas.count 2 3",
+        ];
+        assert_eq!(told, expected);
+    }
+
+    #[test]
+    fn revision_is_found_by_number_or_id() {
+        let with = |n: u64, image: &str| revision(n, &[("web", deployment(image, 1))]);
+        let mut state = state(&[with(1, "a"), with(2, "b"), with(3, "b")]);
+        let sequence = |which: &str| find(&state, &app(), which).map(|found| found.sequence);
+        assert_eq!(sequence("2"), Ok(2));
+        let id = SealedRevision::new(with(1, "a")).id().clone();
+        assert_eq!(sequence(id.as_str()), Ok(1));
+        assert_eq!(sequence(&id.as_str()[..12]), Ok(1));
+        // The third revision is the same as the second.
+        assert_eq!(sequence(PREVIOUS), Ok(1));
+        let mut stopped = with(4, "b");
+        let web = stopped.deployments.get_mut(&"web".into()).unwrap();
+        web.held = Some(Hold { state: Held::Stopped, timeout: None });
+        state.add_revision(stopped);
+        let sequence = |which: &str| find(&state, &app(), which).map(|found| found.sequence);
+        assert_eq!(sequence(PREVIOUS), Ok(1), "`stop` does not create another version");
+        for none in ["9", "zzzz", "", "abc"] {
+            assert_eq!(sequence(none).unwrap_err().kind, ErrorKind::NotFound, "{none}");
+        }
+    }
+}

@@ -1,0 +1,327 @@
+//! Determines the effects of a revision by planning it without storing the plan. Pure.
+
+mod causes;
+mod next;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::causes::Causes;
+pub use self::next::{SubmitOptions, next_revision, unseal};
+pub use crate::deprecated::preview::*;
+use muster_api::{Action, ApiError, Change, PlanPreview};
+use muster_logic::core::Core;
+use muster_logic::plan::plan;
+use muster_logic::plan::reload::{differs_in_files, reload_of};
+use muster_logic::view::ClusterView;
+use muster_model::{
+    AppName, Assignment, Intent, Plan, PublishedPort, ReplicaId, Revision, RevisionId,
+    SealedRevision, ServiceName, Waiting, WallSeconds,
+};
+
+/// Returns the effects of a submit, sorted for display. Empty if there are none.
+pub fn changes(core: &Core, revision: &SealedRevision) -> Vec<Change> {
+    changes_of(&core.view(), revision)
+}
+
+fn changes_of(view: &ClusterView<'_>, revision: &SealedRevision) -> Vec<Change> {
+    let before = view.plans.get(&revision.app).copied();
+    let running = view.state.winner(&revision.app).filter(|old| old.intent == Intent::Run);
+    let mut changes = objects(running.map(|old| &**old), revision);
+    if let Some(mut after) = plan(view, &revision.app, revision) {
+        // The first plan keeps replicas on which others depend until those are gone. Runs stay until their job is
+        // removed, and the schedule starts new ones independently of submits.
+        let runs = std::mem::take(&mut after.runs);
+        let is_run = |run: &ReplicaId| {
+            let all = runs.get(&run.service);
+            all.is_some_and(|all| all.runs.contains_key(&run.index))
+                && before.is_some_and(|before| before.run(run).is_some())
+        };
+        let is_service = |name: &ServiceName| revision.deployments.contains_key(name);
+        after.assignments.retain(|a| is_service(&a.replica.service) || is_run(&a.replica));
+        changes.extend(replicas(view, revision, before, &after));
+        let mut started = started(view, running, revision, &after);
+        started.retain(|one| !changes.iter().any(|other| other.subject == one.subject));
+        changes.extend(started);
+    }
+    changes.extend(jobs(running, revision));
+    changes.extend(ports(running.map(|old| &**old), revision));
+    changes
+}
+
+/// Returns the stopped or paused replicas that the change starts again.
+fn started(
+    view: &ClusterView<'_>,
+    old: Option<&SealedRevision>,
+    new: &SealedRevision,
+    after: &Plan,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for (service, deployment) in &new.deployments {
+        let before = old.and_then(|old| old.hold(service));
+        let Some(before) = before.filter(|_| deployment.held.is_none()) else { continue };
+        for assignment in after.of_service(service).iter().filter(|a| !a.is_over()) {
+            let reason = format!("it was {}, and starts again", before.state.as_str());
+            let host = view.host_name(&assignment.host);
+            changes.push(change_of(Action::Create, &assignment.replica, host, reason));
+        }
+    }
+    changes
+}
+
+/// Returns the effects of a submit for `muster plan`.
+///
+/// # Errors
+///
+/// See [`next_revision`].
+pub fn plan_changes(
+    core: &Core,
+    revision: Revision,
+    retry: bool,
+    at: WallSeconds,
+) -> Result<PlanPreview, ApiError> {
+    let app = revision.app.clone();
+    let from = core.state().winner(&app).map(|winner| winner.id().clone());
+    let wish = SubmitOptions { retry, ..SubmitOptions::new(core.me(), "plan", at) };
+    let next = next_revision(core.state(), revision, &wish)?;
+    let changes = next.map(|next| changes(core, &next.into())).unwrap_or_default();
+    Ok(PlanPreview { app, from, changes, refusals: Vec::new(), notes: Vec::new() })
+}
+
+/// Returns what happens to an app's replicas when a host is removed. `after` is the core without the host.
+pub fn moves(core: &Core, after: &Core, app: &AppName) -> Vec<Change> {
+    let view = core.view();
+    let Some(revision) = core.state().winner(app) else { return Vec::new() };
+    let Some(next) = plan(&after.view(), app, revision) else { return Vec::new() };
+    let changes = replicas(&view, revision, view.plans.get(app).copied(), &next).into_iter();
+    changes
+        .map(|change| Change { subject: format!("{app}/{}", change.subject), ..change })
+        .collect()
+}
+
+/// Returns the differences between two plans for replicas, where the new one implements `revision`.
+pub(crate) fn replicas(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    before: Option<&Plan>,
+    after: &Plan,
+) -> Vec<Change> {
+    let old = before.map(by_replica).unwrap_or_default();
+    let new = by_replica(after);
+    let mut changes = Vec::new();
+    let mut reloads = Reloads { view, revision, known: BTreeMap::new() };
+    let mut causes = Causes::new(view.state, revision);
+    for (replica, now) in &new {
+        let host = view.host_name(&now.host);
+        if let Some(reason) = reloads.reason(old.get(replica).copied(), now, after) {
+            let change = change_of(Action::Replace, replica, host, reason);
+            changes.push(Change { reload: true, ..change });
+            continue;
+        }
+        let change = match old.get(replica) {
+            None => Some((Action::Create, "new".to_owned())),
+            Some(then) if then.spec_hash != now.spec_hash => {
+                Some((Action::Replace, causes.of(then)))
+            }
+            Some(then) if then.host != now.host => {
+                let reason = "its host is gone, drained or no longer suitable";
+                Some((Action::Move, reason.to_owned()))
+            }
+            Some(then) => match after.waiting.get(&replica.to_string()) {
+                Some(Waiting::RollingUpdate) => {
+                    Some((Action::Replace, format!("{}; after other replicas", causes.of(then))))
+                }
+                Some(
+                    Waiting::NoHostFits { .. }
+                    | Waiting::DataOnDeadHost { .. }
+                    | Waiting::Dependency { .. }
+                    | Waiting::DidNotComeUp { .. }
+                    | Waiting::Run { .. }
+                    | Waiting::Gang { .. }
+                    | Waiting::GangTimedOut { .. }
+                    | Waiting::GangLeaves
+                    | Waiting::GangFailed { .. }
+                    | Waiting::MassFailure { .. },
+                )
+                | None => None,
+            },
+        };
+        if let Some((action, reason)) = change {
+            changes.push(change_of(action, replica, host, reason));
+        }
+    }
+    let placed: BTreeSet<String> = new.keys().map(|replica| replica.to_string()).collect();
+    for (name, reason) in &after.waiting {
+        let unplaced = !placed.contains(name);
+        match reason {
+            Waiting::Dependency { .. } if unplaced => {
+                let subject = short_name(name);
+                let reason = reason.to_string();
+                changes.push(Change {
+                    action: Action::Create,
+                    subject,
+                    host: String::new(),
+                    reason,
+                    reload: false,
+                });
+            }
+            Waiting::RollingUpdate | Waiting::Run { .. } => {}
+            Waiting::NoHostFits { .. }
+            | Waiting::DataOnDeadHost { .. }
+            | Waiting::MassFailure { .. }
+            | Waiting::Gang { .. }
+            | Waiting::GangTimedOut { .. }
+            | Waiting::GangLeaves
+            | Waiting::GangFailed { .. }
+            | Waiting::DidNotComeUp { .. }
+            | Waiting::Dependency { .. } => changes.push(Change {
+                action: Action::Wait,
+                subject: short_name(name),
+                host: String::new(),
+                reason: reason.to_string(),
+                reload: false,
+            }),
+        }
+    }
+    for (replica, then) in &old {
+        if !new.contains_key(replica) && !after.waiting.contains_key(&replica.to_string()) {
+            let host = view.host_name(&then.host);
+            changes.push(change_of(Action::Remove, replica, host, "no longer needed".to_owned()));
+        }
+    }
+    changes
+}
+
+fn by_replica(plan: &Plan) -> BTreeMap<&ReplicaId, &Assignment> {
+    let current = plan.assignments.iter().filter(|assignment| !assignment.outgoing);
+    current.map(|assignment| (&assignment.replica, assignment)).collect()
+}
+
+fn change_of(action: Action, replica: &ReplicaId, host: String, reason: String) -> Change {
+    Change { action, subject: short_name(&replica.to_string()), host, reason, reload: false }
+}
+
+/// Finds replicas that keep their container and only receive new secrets and configs.
+struct Reloads<'a> {
+    view: &'a ClusterView<'a>,
+    revision: &'a SealedRevision,
+    /// Cache by service and revision of whether only files differ, as thousands of replicas may share them.
+    known: BTreeMap<(&'a ServiceName, &'a RevisionId), bool>,
+}
+
+impl<'a> Reloads<'a> {
+    /// Returns why a replica is reloaded, now or after others.
+    fn reason(
+        &mut self,
+        then: Option<&Assignment>,
+        now: &'a Assignment,
+        after: &Plan,
+    ) -> Option<String> {
+        let what = "only its secrets or configs changed";
+        let then = then.filter(|then| then.generation == now.generation)?;
+        if then.spec_hash != now.spec_hash {
+            return now
+                .reload
+                .as_ref()
+                .map(|reload| format!("{what}; it receives {}", reload.signal));
+        }
+        if after.waiting.get(&now.replica.to_string()) != Some(&Waiting::RollingUpdate) {
+            return None;
+        }
+        let reload = reload_of(self.view, self.revision, now)?;
+        let (service, from) = (&now.replica.service, &now.revision);
+        let is_same = *self.known.entry((service, from)).or_insert_with(|| {
+            let from = self.view.state.revision(&self.revision.app, from);
+            from.is_some_and(|from| differs_in_files(from, self.revision, service))
+        });
+        is_same.then(|| format!("{what}; it receives {} after other replicas", reload.signal))
+    }
+}
+
+/// Shortens `shop/web/1` to `web/1` for the view of a single app.
+fn short_name(replica: &str) -> String {
+    replica.split_once('/').map_or(replica, |(_, rest)| rest).to_owned()
+}
+
+/// Returns added and removed networks and volumes.
+fn objects(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
+    let names = |revision: Option<&Revision>| -> BTreeSet<String> {
+        let networks = revision.into_iter().flat_map(|r| r.networks.values());
+        let volumes = revision.into_iter().flat_map(|r| r.volumes.iter().map(move |one| (r, one)));
+        let volumes = volumes.filter(|(_, (_, volume))| !volume.external);
+        let volumes = volumes.flat_map(|(r, (key, _))| r.volume_names(key, 0, None));
+        let networks = networks.map(|network| format!("network {}", network.name));
+        networks.chain(volumes.map(|name| format!("volume {name}"))).collect()
+    };
+    let (before, after) = (names(old), names(Some(new)));
+    let change = |action, subject: &String, reason: &str| Change {
+        action,
+        subject: subject.clone(),
+        host: String::new(),
+        reason: reason.to_owned(),
+        reload: false,
+    };
+    let mut changes: Vec<Change> =
+        after.difference(&before).map(|subject| change(Action::Create, subject, "new")).collect();
+    for subject in before.difference(&after) {
+        let kept = subject.starts_with("volume ") && new.intent != Intent::RemoveWithVolumes;
+        if !kept && new.intent != Intent::Run {
+            changes.push(change(Action::Remove, subject, "no longer needed"));
+        }
+    }
+    changes
+}
+
+/// Returns added, removed and changed jobs.
+fn jobs(old: Option<&SealedRevision>, new: &SealedRevision) -> Vec<Change> {
+    let change = |action, name: &ServiceName, reason: &str| Change {
+        action,
+        subject: format!("job {name}"),
+        host: String::new(),
+        reason: reason.to_owned(),
+        reload: false,
+    };
+    let mut changes = Vec::new();
+    for (name, job) in &new.jobs {
+        let Some((old, before)) = old.and_then(|old| Some((old, old.jobs.get(name)?))) else {
+            changes.push(change(Action::Create, name, "new"));
+            continue;
+        };
+        if old.container_hash(name) != new.container_hash(name) {
+            changes.push(change(
+                Action::Replace,
+                name,
+                "its spec changed, which affects its next runs",
+            ));
+        } else if (before.manual, &before.schedule) != (job.manual, &job.schedule) {
+            changes.push(change(Action::Replace, name, "its schedule or `manual` changed"));
+        }
+    }
+    let gone = old.into_iter().flat_map(|old| old.jobs.keys());
+    let gone = gone.filter(|name| !new.jobs.contains_key(*name));
+    changes.extend(gone.map(|name| change(Action::Remove, name, "no longer needed")));
+    changes
+}
+
+/// Returns added and removed published ports.
+fn ports(old: Option<&Revision>, new: &Revision) -> Vec<Change> {
+    let ports = |revision: Option<&Revision>| -> BTreeSet<(ServiceName, PublishedPort)> {
+        let deployments = revision.into_iter().flat_map(|r| &r.deployments);
+        let ports = deployments
+            .flat_map(|(name, d)| d.ports.iter().map(|port| (name.clone(), port.clone())));
+        ports.collect()
+    };
+    let (before, after) = (ports(old), ports(Some(new)));
+    let change = |action, (service, port): &(ServiceName, PublishedPort), reason: &str| Change {
+        action,
+        subject: format!("port {}/{}", port.published, port.protocol.as_str()),
+        host: String::new(),
+        reason: format!("{reason} `{service}` port {}", port.target),
+        reload: false,
+    };
+    let come = after.difference(&before).map(|port| change(Action::Create, port, "leads to"));
+    let go = before.difference(&after).map(|port| change(Action::Remove, port, "led to"));
+    come.chain(go).collect()
+}
+
+#[cfg(test)]
+mod tests;

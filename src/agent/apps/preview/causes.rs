@@ -1,0 +1,46 @@
+//! Names the settings that cause a replica to be replaced.
+
+use std::collections::BTreeMap;
+
+use crate::apps::history::differences;
+use muster_api::Difference;
+use muster_logic::state::State;
+use muster_model::{Assignment, RevisionId, SealedRevision};
+
+/// Maximum number of settings that are named for each replica.
+const NAMED_MAX: usize = 3;
+
+/// Compares services with earlier revisions.
+pub(super) struct Causes<'a> {
+    state: &'a State,
+    revision: &'a SealedRevision,
+    /// Cache of the differences by earlier revision, as thousands of replicas may share one.
+    known: BTreeMap<&'a RevisionId, Vec<Difference>>,
+}
+
+impl<'a> Causes<'a> {
+    pub(super) fn new(state: &'a State, revision: &'a SealedRevision) -> Self {
+        Self { state, revision, known: BTreeMap::new() }
+    }
+
+    /// Returns why a replica has to be replaced.
+    pub(super) fn of(&mut self, then: &'a Assignment) -> String {
+        let all = self.known.entry(&then.revision).or_insert_with(|| {
+            let from = self.state.revision(&self.revision.app, &then.revision);
+            from.map(|from| differences(Some(from), self.revision)).unwrap_or_default()
+        });
+        let own = all.iter().filter(|one| one.service.as_ref() == Some(&then.replica.service));
+        let keys: Vec<&str> =
+            own.map(|one| one.key.as_str()).filter(|key| !key.is_empty()).collect();
+        let named = keys.iter().take(NAMED_MAX).map(|key| format!("`{key}`"));
+        let named = named.collect::<Vec<_>>().join(", ");
+        match keys.len() {
+            // The cause may be the network, a volume, or a service that shares its network.
+            0 => "its spec changed".to_owned(),
+            count if count > NAMED_MAX => {
+                format!("{named} and {} more changed", count - NAMED_MAX)
+            }
+            _ => format!("{named} changed"),
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! Builds the revision for a submit. Pure.
+
+use crate::apps::views::too_old;
+use muster_api::{ApiError, ErrorKind, RolloutDecision};
+use muster_logic::state::State;
+use muster_model::{
+    AppName, ContainerRequest, Deployment, Fact, GangStage, HANDOVER_COMMAND, HostId, Intent,
+    ManualReplicas, Phase, Plan, ReplicaStatus, Revision, RevisionId, Rollout, RolloutOrder,
+    SealedRevision, ServiceName, Stage, WallSeconds,
+};
+
+/// Opens a submitted revision so that it can be changed.
+///
+/// # Errors
+///
+/// `User` when a newer muster submitted fields that this one does not know, since they would be lost.
+pub fn unseal(asked: &SealedRevision) -> Result<Revision, ApiError> {
+    asked.open().map_err(|error| {
+        let message = format!("cannot change app `{}` here: {error}", asked.app);
+        ApiError::user(message).hint("upgrade muster on all hosts and try again")
+    })
+}
+
+/// Options of a submit, besides the content of the app.
+#[derive(Debug, Clone, Copy)]
+pub struct SubmitOptions<'a> {
+    /// Host that accepts the submit; used if the request names no host for its files.
+    pub host: &'a HostId,
+    /// The command, such as `up`.
+    pub command: &'a str,
+    /// Time of the submit.
+    pub at: WallSeconds,
+    /// The revision that the user expects to replace; `None` accepts any.
+    pub expected: Option<&'a RevisionId>,
+    /// Retry rollouts that were rolled back or paused.
+    pub retry: bool,
+    /// Decision about a running rollout.
+    pub order: Option<&'a RolloutDecision>,
+    /// The operator, if the request came from a remote one.
+    pub by: Option<&'a str>,
+    /// Host that received the request.
+    pub asked: Option<&'a HostId>,
+}
+
+impl<'a> SubmitOptions<'a> {
+    /// An ordinary submit without options.
+    pub fn new(host: &'a HostId, command: &'a str, at: WallSeconds) -> Self {
+        let (expected, order, by, asked) = (None, None, None, None);
+        Self { host, command, at, expected, retry: false, order, by, asked }
+    }
+}
+
+/// Returns the revision to store, with its parents and sequence derived from the current ones, or `None` if the app
+/// is already in this state.
+///
+/// # Errors
+///
+/// `Conflict` when the app changed since the expected revision, `User` when there is no rollout to decide about.
+pub fn next_revision(
+    state: &State,
+    mut asked: Revision,
+    wish: &SubmitOptions<'_>,
+) -> Result<Option<Revision>, ApiError> {
+    let winner = state.winner(&asked.app);
+    if let Some(expected) = wish.expected
+        && winner.is_none_or(|winner| winner.id() != expected)
+    {
+        if winner.is_some_and(|winner| is_retry(winner, expected, &asked, wish)) {
+            return Ok(None);
+        }
+        return Err(ApiError {
+            kind: ErrorKind::Conflict,
+            message: format!("app `{}` was changed by somebody else in the meantime", asked.app),
+            hint: Some("review the current state with `muster plan`, then try again".to_owned()),
+        });
+    }
+    if asked.origin.host.as_str().is_empty() {
+        asked.origin.host = wish.host.clone();
+    }
+    asked.origin.command = wish.command.to_owned();
+    asked.origin.at = wish.at;
+    asked.origin.by = wish.by.map(str::to_owned);
+    asked.origin.asked = wish.asked.filter(|asker| **asker != asked.origin.host).cloned();
+    let Some(winner) = winner else {
+        if asked.intent != Intent::Run {
+            return Err(ApiError::unknown_app(&asked.app));
+        }
+        for rules in asked.deployments.values_mut().filter_map(|d| d.autoscale.as_mut()) {
+            rules.asked = rules.asked.map(|new| ManualReplicas { number: 1, ..new });
+        }
+        for request in asked.deployments.values_mut().filter_map(|one| one.request.as_mut()) {
+            request.number = 1;
+        }
+        asked.sequence = 1;
+        asked.parents = Vec::new();
+        return Ok(Some(asked));
+    };
+    carry_over_rollouts(state, winner, &mut asked, wish)?;
+    carry_over_scale(winner, &mut asked);
+    carry_over_requests(winner, &mut asked);
+    check_hold_support(state, winner, &asked)?;
+    let conflicts = state.conflicts(&asked.app);
+    asked.sequence = winner.sequence.saturating_add(1);
+    asked.parents = std::iter::once(winner.id().clone()).chain(conflicts.iter().cloned()).collect();
+    let same = Revision {
+        sequence: winner.sequence,
+        parents: winner.parents.clone(),
+        origin: winner.origin.clone(),
+        ..asked.clone()
+    };
+    // If files are mounted from the host, the same Compose file from another host is a change.
+    let moved = asked.origin.host != winner.origin.host
+        && asked.all_deployments().any(|(_, deployment)| deployment.has_binds());
+    // Fields of the winner that this version cannot read may differ.
+    let same = winner.open().is_ok_and(|winner| winner == same);
+    let hands_over = wish.command == HANDOVER_COMMAND
+        && state.plan(&asked.app).is_some_and(|plan| !plan.behind_proxy.is_empty());
+    if same && conflicts.is_empty() && !moved && !hands_over {
+        return Ok(None);
+    }
+    Ok(Some(asked))
+}
+
+/// Returns true if the same request already turned `expected` into this Revision: a retry after a lost answer.
+fn is_retry(
+    winner: &SealedRevision,
+    expected: &RevisionId,
+    asked: &Revision,
+    wish: &SubmitOptions<'_>,
+) -> bool {
+    let origin = &winner.origin;
+    let is_from_the_same = origin.command == wish.command && origin.by.as_deref() == wish.by;
+    // Set by the coordinator, not by the request.
+    let plain = |revision: &Revision| {
+        let mut plain = Revision {
+            sequence: 0,
+            parents: Vec::new(),
+            origin: origin.clone(),
+            ..revision.clone()
+        };
+        for deployment in plain.deployments.values_mut() {
+            (deployment.attempt, deployment.order, deployment.request) = (0, None, None);
+            deployment.placement.offered.clear();
+            if let Some(rules) = &mut deployment.autoscale {
+                rules.asked = None;
+            }
+        }
+        plain
+    };
+    winner.parents.contains(expected)
+        && is_from_the_same
+        && winner.open().is_ok_and(|winner| plain(&winner) == plain(asked))
+}
+
+/// Unchanged deployments keep their rollout and the decisions about it.
+fn carry_over_rollouts(
+    state: &State,
+    winner: &SealedRevision,
+    asked: &mut Revision,
+    wish: &SubmitOptions<'_>,
+) -> Result<(), ApiError> {
+    let plan = state.plan(&asked.app);
+    let hashes = asked.container_hashes();
+    for (service, deployment) in &mut asked.deployments {
+        let hash = &hashes[service];
+        let before = winner.deployments.get(service);
+        let before = before.filter(|_| winner.container_hash(service) == Some(hash));
+        deployment.attempt = before.map_or(0, |before| before.attempt);
+        // Keep the known digest while the registry is unreachable.
+        if let Some(before) = before.filter(|_| deployment.placement.offered.is_empty()) {
+            deployment.placement.offered.clone_from(&before.placement.offered);
+        }
+        deployment.order = before.and_then(|before| before.order);
+        let rollout = plan.and_then(|plan| plan.rollouts.get(service));
+        let rollout = rollout.filter(|r| r.spec_hash == *hash && r.attempt >= deployment.attempt);
+        if let Some(decided) = wish.order.filter(|decided| decided.service == *service) {
+            let rollout = rollout.filter(|r| r.attempt == deployment.attempt);
+            deployment.order = Some(decision(decided, rollout)?);
+        } else if wish.retry && rollout.is_some_and(|rollout| needs_retry(rollout.stage)) {
+            deployment.attempt = rollout.map_or(0, |rollout| rollout.attempt) + 1;
+            deployment.order = None;
+        } else if wish.retry
+            && (plan.is_some_and(|plan| has_failed(plan, service, hash))
+                || rollout.is_none() && is_out_of_restarts(state, &asked.app, service, hash))
+        {
+            deployment.attempt += 1;
+        }
+    }
+    match wish.order {
+        Some(decided) if !asked.deployments.contains_key(&decided.service) => {
+            let (app, service) = (&asked.app, &decided.service);
+            Err(ApiError::user(format!("app `{app}` has no service `{service}`")))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Keeps the manual replica count of an autoscaled service unless the submit has a newer one. Counts are numbered;
+/// 0 marks a new one without a number.
+fn carry_over_scale(winner: &SealedRevision, asked: &mut Revision) {
+    for (service, deployment) in &mut asked.deployments {
+        let Some(rules) = &mut deployment.autoscale else { continue };
+        let before = winner.deployments.get(service).and_then(|d| d.autoscale.as_ref());
+        let before = before.and_then(|rules| rules.asked);
+        let last = before.map_or(0, |before| before.number);
+        rules.asked = match rules.asked {
+            Some(new) if new.number == 0 => Some(ManualReplicas { number: last + 1, ..new }),
+            Some(old) if old.number > last => Some(old),
+            Some(_) | None => before,
+        };
+    }
+}
+
+/// Assigns numbers to new container requests. Services without a new request keep their last one.
+fn carry_over_requests(winner: &SealedRevision, asked: &mut Revision) {
+    for (service, deployment) in &mut asked.deployments {
+        let before = winner.deployments.get(service).and_then(|before| before.request.clone());
+        deployment.request = match deployment.request.take() {
+            Some(new) if new.number == 0 => {
+                Some(ContainerRequest { number: winner.sequence.saturating_add(1), ..new })
+            }
+            Some(_) | None => before,
+        };
+    }
+}
+
+/// Checks that all hosts of a service can stop, pause or restart its containers.
+///
+/// # Errors
+///
+/// If a host runs an older version, which would ignore the request.
+fn check_hold_support(
+    state: &State,
+    winner: &SealedRevision,
+    asked: &Revision,
+) -> Result<(), ApiError> {
+    let is_new = |service: &ServiceName| {
+        let (before, now) = (winner.deployments.get(service), asked.deployments.get(service));
+        let wish = |one: Option<&Deployment>| one.map(|one| (one.held, one.request.clone()));
+        now.is_some_and(|now| now.held.is_some() || now.request.is_some())
+            && wish(before) != wish(now)
+    };
+    let assignments = state.plan(&asked.app).map(|plan| plan.assignments.as_slice());
+    let mut affected =
+        assignments.unwrap_or_default().iter().filter(|a| is_new(&a.replica.service));
+    let old = affected.find_map(|assignment| {
+        let mut hosts = state.hosts();
+        hosts.find(|(host, facts)| **host == assignment.host && !facts.holds)
+    });
+    match old {
+        Some((_, facts)) => Err(too_old(&facts.name)),
+        None => Ok(()),
+    }
+}
+
+/// Returns true if a one-shot service failed and only runs again on request.
+fn has_failed(plan: &Plan, service: &ServiceName, hash: &str) -> bool {
+    let gang = plan.gangs.get(service).filter(|gang| gang.spec_hash == hash);
+    let has_ended = gang.is_some_and(|gang| match gang.stage {
+        GangStage::Failed | GangStage::TimedOut => true,
+        GangStage::Waiting | GangStage::Running | GangStage::Done => false,
+    });
+    let mut mine = plan.assignments.iter().filter(|a| a.replica.service == *service);
+    has_ended || mine.any(|a| a.failed && a.spec_hash == hash)
+}
+
+/// Returns true if a replica has used up the attempts of its restart policy.
+fn is_out_of_restarts(state: &State, app: &AppName, service: &ServiceName, hash: &str) -> bool {
+    let is_it = |status: &ReplicaStatus| {
+        status.replica.app == *app
+            && status.replica.service == *service
+            && status.spec_hash == hash
+            && status.phase == Phase::Failed
+            && status.exit_code.is_some()
+    };
+    let mut facts = state.facts();
+    facts.any(|(_, _, fact)| matches!(fact, Fact::Replicas(all) if all.iter().any(is_it)))
+}
+
+/// Returns true if a rollout needs a retry to continue.
+fn needs_retry(stage: Stage) -> bool {
+    match stage {
+        Stage::Paused | Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack => true,
+        Stage::Rolling | Stage::Canary => false,
+    }
+}
+
+/// Returns the decision to store, depending on the progress of the rollout.
+fn decision(
+    decided: &RolloutDecision,
+    rollout: Option<&Rollout>,
+) -> Result<RolloutOrder, ApiError> {
+    let service = &decided.service;
+    let Some(rollout) = rollout else {
+        return Err(ApiError::user(format!("service `{service}` is not being updated"))
+            .hint("run `muster rollout status` to see current updates"));
+    };
+    match (decided.order, rollout.stage) {
+        (RolloutOrder::Abort, Stage::Rolling | Stage::Canary | Stage::Paused) => {
+            Ok(RolloutOrder::Abort)
+        }
+        (RolloutOrder::Promote, Stage::Rolling | Stage::Canary) => Ok(RolloutOrder::Promote),
+        (RolloutOrder::Promote, Stage::Paused)
+        | (RolloutOrder::Force, Stage::Rolling | Stage::Canary | Stage::Paused) => {
+            Ok(RolloutOrder::Force)
+        }
+        (_, Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack) => Err(ApiError::user(
+            format!("the update of service `{service}` is already being rolled back"),
+        )
+        .hint("run `muster up` to retry it")),
+    }
+}

@@ -1,0 +1,313 @@
+//! Stores configs and secrets for Compose files with `external: true`, and puts their contents into submitted revisions.
+//! Never shows the content of a secret.
+
+pub(crate) mod managed;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use data_encoding::BASE64;
+
+use super::preview::unseal;
+use crate::access::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{
+    ApiError, ConfigContent, ErrorKind, Principal, Refusal, StoreRequest, StoredChanged,
+    StoredFiles, StoredView, UnstoreRequest, did_you_mean,
+};
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event};
+use muster_logic::state::State;
+use muster_model::limits::{BYTES_MAX, Limit};
+use muster_model::{
+    AppName, FileSpec, Intent, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind,
+    StoredName, WallSeconds,
+};
+
+#[async_trait]
+impl StoredFiles for Agent {
+    async fn stored(&self) -> Result<Vec<StoredView>, ApiError> {
+        self.cluster()?.core.query(|core| views(core.state())).await
+    }
+
+    async fn config_content(&self, name: &str) -> Result<ConfigContent, ApiError> {
+        let name = StoredName { kind: StoredKind::Config, name: name.to_owned() };
+        let look = move |core: &Core| {
+            let content = content(core.state(), &name).map_err(|refusal| ApiError {
+                kind: ErrorKind::NotFound,
+                message: refusal.message,
+                hint: refusal.hint,
+            });
+            content.map(|content| ConfigContent { content })
+        };
+        self.cluster()?.core.query(look).await?
+    }
+
+    async fn store(
+        &self,
+        asker: &Principal,
+        request: StoreRequest,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        if request.name.kind == StoredKind::Login {
+            self.check_login(&request).await?;
+        }
+        let verb = if request.replace { "rotate" } else { "create" };
+        let what = format!("{} {verb} {}", request.name.kind, request.name.name);
+        let now = cluster.core.now().wall;
+        let change =
+            cluster.core.query(move |core| next_change(core.state(), request, now)).await?;
+        let result = match change {
+            Ok(changes) => self.change_stored(&cluster, changes.into_iter().collect()).await,
+            Err(error) => Err(error),
+        };
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    async fn unstore(
+        &self,
+        asker: &Principal,
+        request: UnstoreRequest,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("{} rm {}", request.kind, request.names.join(" "));
+        let result = match cluster.core.query(move |core| removals(core.state(), request)).await? {
+            Ok(changes) => self.change_stored(&cluster, changes).await,
+            Err(error) => Err(error),
+        };
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+}
+
+impl Agent {
+    /// Writes changes here and to the disk of another host.
+    pub(crate) async fn change_stored(
+        &self,
+        cluster: &Cluster,
+        changes: Vec<StoredChange>,
+    ) -> Result<StoredChanged, ApiError> {
+        if changes.is_empty() {
+            return Ok(StoredChanged { changed: false, stored: 0, alive: 0 });
+        }
+        let mut written = Delta::default();
+        for change in changes {
+            written
+                .records
+                .extend(cluster.changes.apply(Event::Stored(Box::new(change))).await?.records);
+        }
+        let (stored, alive) = self.replicate(cluster, written).await?;
+        Ok(StoredChanged { changed: true, stored, alive })
+    }
+
+    /// Returns a submitted revision with the contents of the stored configs and secrets that it uses, and what is
+    /// missing.
+    pub(crate) async fn with_stored(
+        &self,
+        cluster: &Cluster,
+        revision: SealedRevision,
+    ) -> Result<(SealedRevision, Vec<Refusal>), ApiError> {
+        if !files(&revision).any(|(_, file)| lacks_content(file)) {
+            return Ok((revision, Vec::new()));
+        }
+        let mut filled = unseal(&revision)?;
+        let fill = move |core: &Core| {
+            check_fill(core.state(), &filled)?;
+            let missing = fill(core.state(), &mut filled);
+            Ok((SealedRevision::new(filled), missing))
+        };
+        cluster.core.on_snapshot(fill).await?
+    }
+}
+
+/// Returns the change for a request, or `None` if the content is the same already.
+fn next_change(
+    state: &State,
+    request: StoreRequest,
+    now: WallSeconds,
+) -> Result<Option<StoredChange>, ApiError> {
+    let StoreRequest { name, content, labels, replace } = request;
+    check_kind(name.kind)?;
+    check_name(&name)?;
+    let bytes = BASE64.decode(content.as_bytes());
+    let size = bytes.map_err(|_| ApiError::user("the content is not valid base64"))?.len();
+    if size == 0 {
+        return Err(ApiError::user(format!("the content of {name} is empty"))
+            .hint("name a file that is not empty, or write the content to standard input"));
+    }
+    if size > name.kind.kib_max() * 1024 {
+        let (kind, max) = (name.kind, name.kind.kib_max());
+        return Err(ApiError::user(format!("the content of {name} is larger than {max} KiB"))
+            .hint(format!("split it into several {kind}s, or use a volume")));
+    }
+    let known = state.stored_info(&name);
+    let info = match (known, replace) {
+        (Some(_), false) => {
+            let hint =
+                format!("run `{} rotate {} FILE` to change it", name.kind.command(), name.name);
+            return Err(ApiError::user(format!("{name} already exists")).hint(hint));
+        }
+        (None, true) => return Err(not_found(state, &name)),
+        (Some(known), true) => known.clone(),
+        (None, false) => StoredInfo { created: now, labels, ..StoredInfo::default() },
+    };
+    if replace && state.stored_text(&name).as_ref() == Some(&content) {
+        return Ok(None);
+    }
+    let info = StoredInfo { updated: now, size: size as u64, ..info };
+    Ok(Some(StoredChange { name, file: Some((info, content)) }))
+}
+
+/// Returns the removals for a request.
+///
+/// # Errors
+///
+/// If one does not exist, or if an app uses one.
+fn removals(state: &State, request: UnstoreRequest) -> Result<Vec<StoredChange>, ApiError> {
+    let UnstoreRequest { kind, names } = request;
+    check_kind(kind)?;
+    let names: BTreeSet<StoredName> =
+        names.into_iter().map(|name| StoredName { kind, name }).collect();
+    let users = users(state);
+    for name in &names {
+        if state.stored_info(name).is_none() {
+            return Err(not_found(state, name));
+        }
+        if let Some(apps) = users.get(name) {
+            let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
+            let noun = if apps.len() == 1 { "app" } else { "apps" };
+            return Err(ApiError::user(format!("{name} is used by {noun} {}", apps.join(", ")))
+                .hint("remove it from their Compose files and run `muster up`, or `muster down`"));
+        }
+    }
+    Ok(names.into_iter().map(|name| StoredChange { name, file: None }).collect())
+}
+
+/// Rejects a name that cannot be stored.
+pub(crate) fn check_name(name: &StoredName) -> Result<(), ApiError> {
+    if name.is_valid() {
+        return Ok(());
+    }
+    let message = format!("`{}` is not a valid name for a {}", name.name, name.kind);
+    Err(ApiError::user(message).hint(
+        "use up to 64 letters, digits, `-`, `_` and `.`, with a letter or digit at both ends",
+    ))
+}
+
+/// Returns the error for an object that does not exist.
+pub(crate) fn not_found(state: &State, name: &StoredName) -> ApiError {
+    let known = state.stored().filter(|(one, _)| one.kind == name.kind);
+    let known = known.map(|(one, _)| one.name.as_str());
+    let otherwise = format!("run `{} ls` to see all", name.kind.command());
+    ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!("the cluster has no {name}"),
+        hint: Some(did_you_mean(&name.name, known, &otherwise)),
+    }
+}
+
+fn views(state: &State) -> Vec<StoredView> {
+    let users = users(state);
+    let view = |(name, info): (&StoredName, &StoredInfo)| {
+        let StoredInfo { created, updated, size, pieces: _, labels } = info;
+        StoredView {
+            name: name.clone(),
+            created: created.0,
+            updated: updated.0,
+            size: *size,
+            labels: labels.clone(),
+            apps: users.get(name).into_iter().flatten().cloned().collect(),
+        }
+    };
+    state.stored().filter(|(name, _)| !is_managed(name.kind)).map(view).collect()
+}
+
+/// Returns true for kinds that agents manage themselves.
+fn is_managed(kind: StoredKind) -> bool {
+    match kind {
+        StoredKind::Config | StoredKind::Secret | StoredKind::Login => false,
+        StoredKind::Image
+        | StoredKind::Backup
+        | StoredKind::Ingress
+        | StoredKind::Certificate
+        | StoredKind::Channel
+        | StoredKind::Alert
+        | StoredKind::Sink
+        | StoredKind::Project
+        | StoredKind::Git
+        | StoredKind::Dashboard => true,
+    }
+}
+
+/// Rejects kinds that have a command with checks of its own. Some contain programs that agents run.
+fn check_kind(kind: StoredKind) -> Result<(), ApiError> {
+    if !is_managed(kind) {
+        return Ok(());
+    }
+    let hint = format!("use `{}`", kind.command());
+    Err(ApiError::user(format!("a {kind} cannot be stored or removed like a secret")).hint(hint))
+}
+
+/// Returns the running apps that use each stored config and secret.
+fn users(state: &State) -> BTreeMap<StoredName, BTreeSet<AppName>> {
+    let mut users: BTreeMap<StoredName, BTreeSet<AppName>> = BTreeMap::new();
+    let running = state.apps().filter_map(|app| Some((app, state.winner(app)?)));
+    for (app, revision) in running.filter(|(_, revision)| revision.intent == Intent::Run) {
+        for (name, _) in files(revision) {
+            users.entry(name).or_default().insert(app.clone());
+        }
+    }
+    users
+}
+
+/// Returns all files of a revision that come from stored configs and secrets.
+fn files(revision: &Revision) -> impl Iterator<Item = (StoredName, &FileSpec)> {
+    revision.files().filter_map(|file| Some((file.stored_name()?, file)))
+}
+
+fn lacks_content(file: &FileSpec) -> bool {
+    file.external.is_some() && file.content.is_empty()
+}
+
+/// Checks the size of the missing contents before they are copied, since a revision can name one thousands of times.
+fn check_fill(state: &State, revision: &Revision) -> Result<(), ApiError> {
+    let missing = files(revision).filter(|(_, file)| lacks_content(file));
+    let sizes = missing.filter_map(|(name, _)| Some(state.stored_info(&name)?.size));
+    // In whole blocks, so that a refusal does not reveal the length of a password.
+    let bytes = sizes.map(|size| size.next_multiple_of(3 * 1024) / 3 * 4).sum();
+    Ok(Limit::Bytes.check(bytes, BYTES_MAX)?)
+}
+
+/// Adds the missing contents. Returns why some are still missing.
+fn fill(state: &State, revision: &mut Revision) -> Vec<Refusal> {
+    let mut missing = BTreeMap::new();
+    for file in revision.files_mut().filter(|file| lacks_content(file)) {
+        let Some(name) = file.stored_name() else { continue };
+        match content(state, &name) {
+            Ok(content) => file.content = content,
+            Err(refusal) => _ = missing.insert(name, refusal),
+        }
+    }
+    missing.into_values().collect()
+}
+
+/// Returns the content in base64, or why there is none.
+fn content(state: &State, name: &StoredName) -> Result<String, Refusal> {
+    let refusal = |message, hint| Refusal { message, hint: Some(hint), image: None };
+    if state.stored_info(name).is_none() {
+        let hint = format!("run `{} create {} FILE` to create it", name.kind.command(), name.name);
+        return Err(refusal(format!("the cluster has no {name}"), hint));
+    }
+    let arriving = || {
+        let hint = "try again in a few seconds".to_owned();
+        refusal(format!("part of {name} has not reached this host yet"), hint)
+    };
+    state.stored_text(name).ok_or_else(arriving)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,369 @@
+//! Accepts a new revision: previews and checks it, sets it at the app's coordinator with a compare-and-set, and copies
+//! it to other disks before reporting success.
+
+mod addresses;
+mod asking;
+mod fixed;
+mod handover;
+mod images;
+mod ports;
+mod proxies;
+mod published;
+mod runs;
+mod templates;
+
+pub(crate) use self::images::not_in_registry;
+pub(crate) use self::runs::check_extras;
+
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+
+use super::preview::{self, SubmitOptions, next_revision, unseal};
+use super::views;
+use crate::access::audit::AuditChange;
+use crate::access::projects::confine;
+use crate::cluster::Cluster;
+use crate::event_loop::changes::Draft;
+use crate::handle::Agent;
+use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
+use crate::rpc::{Request, Response};
+use crate::volumes::locate::PathOrigin;
+use crate::volumes::standby;
+use muster_api::{
+    ApiError, PlanPreview, PlanQuery, Principal, Refusal, SubmitRequest, Submitted, forbidden,
+};
+use muster_logic::Delta;
+use muster_logic::core::{Core, Event};
+use muster_model::{
+    HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
+    limits,
+};
+use muster_swarm::Actor;
+
+/// Total timeout of a submit. A dead coordinator is detected much earlier.
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout per attempt: the coordinator writes to disk and copies to another host.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
+/// Pause between attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Number of hosts that must have a revision on disk before `up` succeeds, if enough are alive.
+const REPLICATION_FACTOR: u32 = 2;
+/// Maximum length of the command of a submit in bytes. The history and the audit log keep it.
+const COMMAND_MAX: usize = 64 * 1024;
+
+impl Agent {
+    /// Sends a user's submit to the app's coordinator, unless it is rejected.
+    pub(crate) async fn handle_submit(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        mut request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
+        request.by = asker.name();
+        request.asked = Some(cluster.host.clone());
+        if request.command.len() > COMMAND_MAX {
+            return Err(ApiError::user(format!("`command` is longer than {COMMAND_MAX} bytes")));
+        }
+        if asker.member().is_some() {
+            asker.me(self).await?.require_submit(&request.revision)?;
+            // What a member may keep depends on the revision that is replaced, so it must not change in between.
+            let current = self.current_id(cluster, &request.revision).await?;
+            if current.is_none() && request.revision.intent != Intent::Run {
+                // A coordinator with an older version would suggest the names of other apps.
+                return Err(ApiError::unknown_app(&request.revision.app));
+            }
+            request.expected = request.expected.or(current);
+        }
+        if request.command == HANDOVER_COMMAND {
+            handover::check_permitted(asker)?;
+            let revision = request.revision.clone();
+            cluster
+                .core
+                .query(move |core| handover::check_supported(&core.view(), &revision))
+                .await??;
+        }
+        // Other hosts fetch images from here that were just built or loaded.
+        cluster.observer.refresh().await;
+        let revision = self.with_digests(cluster, request.revision).await?;
+        let (filled, missing) = self.with_stored(cluster, revision).await?;
+        check_size(cluster, &filled).await?;
+        let outside =
+            self.project_violations(cluster, asker, &filled, request.expected.clone()).await?;
+        if let Some(refusal) = outside.into_iter().next() {
+            return Err(forbidden(refusal.message).hint_if(refusal.hint));
+        }
+        if let Some(refusal) = missing.into_iter().next() {
+            return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
+        }
+        request.revision = filled;
+        let folder = request.folder.take();
+        let typed = PathOrigin::new(&cluster.host, asker, &request.revision, folder);
+        // Both query other hosts. In parallel, a hanging host costs its timeout only once.
+        let (found, refusals) = tokio::try_join!(
+            self.find_data(cluster, &request.revision, typed),
+            self.refusals(cluster, &request.revision),
+        )?;
+        if let Some(refusal) = refusals.into_iter().chain(found.refusals()).next() {
+            return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
+        }
+        (request.revision, request.located) = (found.0.revision, true);
+        if request.revision.origin.host.as_str().is_empty() {
+            let mut revision = unseal(&request.revision)?;
+            revision.origin.host = cluster.host.clone();
+            request.revision = revision.into();
+        }
+        if let Some(revision) = self.with_platforms(cluster, &request.revision).await? {
+            request.revision = revision.into();
+        }
+        // The coordinator may have just died without being noticed. Another host takes over within seconds.
+        let deadline = Instant::now() + SUBMIT_TIMEOUT;
+        loop {
+            match self.submit_to_coordinator(cluster, asker, &request).await {
+                Err(RpcError::Silent(error)) if Instant::now() < deadline => {
+                    tracing::info!(%error, "no response from the app's coordinator; trying again");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                answer => return answer.map_err(ApiError::from),
+            }
+        }
+    }
+
+    /// Returns the effects of a submit, and why it would be rejected.
+    pub(crate) async fn handle_plan(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        revision: SealedRevision,
+        query: PlanQuery,
+    ) -> Result<PlanPreview, ApiError> {
+        let me = asker.me(self).await?;
+        me.require(&revision.app, ProjectRole::Viewer)?;
+        let revision = self.with_digests(cluster, revision).await?;
+        let (revision, missing) = self.with_stored(cluster, revision).await?;
+        // A refusal must not tell a viewer how long the secrets are.
+        check_size(cluster, &me.redact(revision.clone())).await?;
+        let from = self.current_id(cluster, &revision).await?;
+        let refusals = self.project_violations(cluster, asker, &revision, from.clone()).await?;
+        if !refusals.is_empty() {
+            // The other checks would tell a member about the hosts' files and about other projects.
+            let (app, changes, notes) = (revision.app.clone(), Vec::new(), Vec::new());
+            return Ok(PlanPreview { app, from, changes, refusals, notes });
+        }
+        let typed = PathOrigin::new(&cluster.host, asker, &revision, query.folder);
+        let (found, refusals) = tokio::try_join!(
+            self.find_data(cluster, &revision, typed),
+            self.refusals(cluster, &revision),
+        )?;
+        let refusals = missing.into_iter().chain(refusals).chain(found.refusals()).collect();
+        let known = self.with_platforms(cluster, &found.0.revision).await?;
+        let revision = known.map_or_else(|| unseal(&found.0.revision), Ok)?;
+        let wall = cluster.core.now().wall;
+        let is_member = asker.member().is_some();
+        let shown = move |core: &Core| {
+            let preview = preview::plan_changes(core, revision, query.retry, wall)?;
+            let mut preview = found.explain(preview);
+            preview.notes.extend(standby::advice(&core.view(), &found.0.revision, wall));
+            if !is_member {
+                preview.notes.extend(handover::advice(&core.view(), &found.0.revision));
+            }
+            Ok(PlanPreview { refusals, ..preview })
+        };
+        cluster.core.on_snapshot(shown).await?
+    }
+
+    /// Returns the id of the revision that `asked` would replace.
+    async fn current_id(
+        &self,
+        cluster: &Cluster,
+        asked: &Revision,
+    ) -> Result<Option<RevisionId>, ApiError> {
+        let app = asked.app.clone();
+        cluster.core.query(move |core| Some(core.state().winner(&app)?.id().clone())).await
+    }
+
+    /// Returns a refusal for each setting that reaches outside a member's project.
+    async fn project_violations(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        asked: &SealedRevision,
+        from: Option<RevisionId>,
+    ) -> Result<Vec<Refusal>, ApiError> {
+        if asker.member().is_none() {
+            return Ok(Vec::new());
+        }
+        // Fails for settings of a newer version, which this one cannot check.
+        let asked = unseal(asked)?;
+        let refused = move |core: &Core| confine::violations(core.state(), &asked, from.as_ref());
+        cluster.core.on_snapshot(refused).await
+    }
+
+    async fn submit_to_coordinator(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        request: &SubmitRequest,
+    ) -> Result<Submitted, RpcError> {
+        let app = request.revision.app.clone();
+        let coordinator = cluster.core.query(move |core| core.coordinator(&app).clone()).await?;
+        if coordinator == cluster.host {
+            return Ok(self.submit_local(cluster, &asker.by(), request.clone()).await?);
+        }
+        let request = Box::new(request.clone());
+        let request = match asker {
+            Principal::Local => Request::Submit(request),
+            Principal::Operator(_) => Request::SubmitFor(asker.by(), request),
+        };
+        let answer = self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await?;
+        let Response::Submitted(submitted) = answer else {
+            let message = "unexpected response from the app's coordinator";
+            return Err(ApiError::cluster(message).into());
+        };
+        Ok(submitted)
+    }
+
+    /// Accepts, at the coordinator, a submit that another host forwarded. Locates the data first if that host did not.
+    pub(crate) async fn submit_forwarded(
+        &self,
+        cluster: &Cluster,
+        by: &Actor,
+        mut request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
+        // The other host may have a version without limits.
+        check_size(cluster, &request.revision).await?;
+        if !request.located {
+            // An older version always means the files on the host that it names.
+            let host = request.revision.origin.host.clone();
+            let typed = PathOrigin::On { host, folder: Some("/".to_owned()) };
+            let found = self.find_data(cluster, &request.revision, typed).await?;
+            if let Some(refusal) = found.refusals().next() {
+                return Err(ApiError::user(refusal.message).hint_if(refusal.hint));
+            }
+            request.revision = found.0.revision;
+        }
+        self.submit_local(cluster, by, request).await
+    }
+
+    /// Processes a submit at the coordinator, and records it in the audit log.
+    pub(crate) async fn submit_local(
+        &self,
+        cluster: &Cluster,
+        by: &Actor,
+        request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
+        let app = request.revision.app.clone();
+        let what = format!("{} {app}", request.command);
+        let old = cluster
+            .core
+            .query(move |core| core.state().winner(&app).map(|winner| winner.id().clone()));
+        let old = old.await?;
+        let submitted = self.commit_revision(cluster, request).await;
+        let new = submitted.as_ref().map(|submitted| submitted.revision.to_string());
+        let old = old.map(|id| id.to_string()).unwrap_or_default();
+        let changed = AuditChange { what, old, new: new.unwrap_or_default() };
+        self.audit_change(by, changed, &submitted).await;
+        submitted
+    }
+
+    /// Applies the revision with a compare-and-set, then copies it to other disks.
+    async fn commit_revision(
+        &self,
+        cluster: &Cluster,
+        request: SubmitRequest,
+    ) -> Result<Submitted, ApiError> {
+        self.detect_proxies(cluster, &request.revision).await?;
+        let app = request.revision.app.clone();
+        let wall = cluster.core.now().wall;
+        let next = move |core: &Core| build_revision(core, &request, wall);
+        let (changed, _) = cluster.changes.apply_with(next).await?;
+        let name = app.clone();
+        let revision =
+            cluster.core.query(move |core| views::revision(core.state(), &name)).await??;
+        let delta = Delta { records: Vec::new(), revisions: vec![revision.clone()] };
+        let (stored, alive) = self.replicate(cluster, delta).await?;
+        let (id, sequence) = (revision.id().clone(), revision.sequence);
+        Ok(Submitted { revision: id, sequence, changed, stored, alive })
+    }
+
+    /// Sends data to other hosts until enough of them have it on disk. Returns the number of hosts that have it, and of
+    /// live hosts.
+    pub(crate) async fn replicate(
+        &self,
+        cluster: &Cluster,
+        delta: Delta,
+    ) -> Result<(u32, u32), ApiError> {
+        let peers = cluster.core.query(live_members).await?;
+        let live = peers.len() as u32;
+        let mut stored = 1;
+        let request = &Request::Store(Box::new(delta));
+        let others: Vec<_> = peers.into_iter().filter(|peer| *peer != cluster.host).collect();
+        // Two at a time, so that a hanging host does not block the rest.
+        let mut answers = stream::iter(others)
+            .map(|peer| async move {
+                let answer = self.call(cluster, &peer, request, RPC_TIMEOUT).await;
+                (peer, answer)
+            })
+            .buffer_unordered(REPLICATION_FACTOR as usize);
+        while stored < REPLICATION_FACTOR.min(live)
+            && let Some((peer, answer)) = answers.next().await
+        {
+            match answer {
+                Ok(_) => stored += 1,
+                Err(error) => tracing::warn!(%peer, %error, "cannot store a copy on another host"),
+            }
+        }
+        Ok((stored, live))
+    }
+
+    /// Returns why a revision cannot run: limits of the project, unavailable ports or images, or hosts with an older
+    /// version.
+    pub(crate) async fn refusals(
+        &self,
+        cluster: &Cluster,
+        revision: &Revision,
+    ) -> Result<Vec<Refusal>, ApiError> {
+        if revision.intent != Intent::Run {
+            return Ok(Vec::new());
+        }
+        let asked = revision.clone();
+        let (limits, ports, fixed, images) = tokio::try_join!(
+            self.exceeded_limits(cluster, revision),
+            self.port_refusals(cluster, revision),
+            cluster.core.on_snapshot(move |core| {
+                let old = templates::check(&core.view(), &asked);
+                fixed::check(core, &asked).into_iter().chain(old).collect::<Vec<_>>()
+            }),
+            self.image_refusals(cluster, revision),
+        )?;
+        Ok([limits, ports, fixed, images].concat())
+    }
+}
+
+/// Checks a revision against the limits for all apps. Nothing may plan it before that.
+async fn check_size(cluster: &Cluster, revision: &SealedRevision) -> Result<(), ApiError> {
+    let revision = revision.clone();
+    let check = move |core: &Core| limits::check(&revision, core.state().hosts().count());
+    Ok(cluster.core.on_snapshot(check).await??)
+}
+
+/// Returns the revision for a request, and whether anything changes.
+fn build_revision(
+    core: &Core,
+    request: &SubmitRequest,
+    wall: WallSeconds,
+) -> Result<Draft<bool>, ApiError> {
+    let asked = unseal(&request.revision)?;
+    let wish = SubmitOptions {
+        expected: request.expected.as_ref(),
+        retry: request.retry,
+        order: request.order.as_ref(),
+        by: request.by.as_deref(),
+        asked: request.asked.as_ref(),
+        ..SubmitOptions::new(core.me(), &request.command, wall)
+    };
+    let next = next_revision(core.state(), asked, &wish)?;
+    let next = next.map(|next| Event::Submitted(Box::new(SealedRevision::new(next))));
+    let changed = next.is_some();
+    Ok((next, changed))
+}

@@ -1,0 +1,43 @@
+//! Checks that the addresses of published ports exist.
+
+use super::asking::query_all;
+use super::ports;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::RPC_TIMEOUT;
+use crate::rpc::{Request, Response};
+use muster_model::{HostId, PublishedPort};
+
+impl Agent {
+    /// Returns those of `ports` whose address no live host has. Hosts that do not respond or do not support the request
+    /// may have it.
+    pub(super) async fn unknown_addresses(
+        &self,
+        cluster: &Cluster,
+        peers: &[HostId],
+        ports: &[PublishedPort],
+    ) -> Vec<PublishedPort> {
+        let mut left = ports::addresses(ports);
+        let held = muster_network::addresses_held(&left);
+        left.retain(|address| !held.contains(address));
+        if left.is_empty() {
+            return Vec::new();
+        }
+        let request = &Request::CheckAddresses(left.clone());
+        let others = peers.iter().filter(|peer| **peer != cluster.host);
+        let ask = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
+        let mut is_known = true;
+        for answer in query_all(others, RPC_TIMEOUT, ask).await {
+            match answer {
+                Some(Ok(Response::AddressesHeld(held))) => {
+                    left.retain(|address| !held.contains(address));
+                }
+                Some(Ok(_) | Err(_)) | None => is_known = false,
+            }
+        }
+        let is_left = |port: &&PublishedPort| {
+            is_known && port.host_ip.is_some_and(|at| left.contains(&at.to_canonical()))
+        };
+        ports.iter().filter(is_left).cloned().collect()
+    }
+}

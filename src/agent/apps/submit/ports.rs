@@ -1,0 +1,118 @@
+//! Checks published ports against the cluster's state. Pure.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use muster_api::Refusal;
+use muster_logic::core::Core;
+use muster_logic::plan::targets::run_ports;
+use muster_logic::view::{ClusterView, HostView};
+use muster_model::{AppName, Liveness, Plan, Protocol, PublishedPort};
+
+/// Returns the ports that need SCTP, with the live hosts that lack it. Older agents that do not report it count as
+/// supporting it.
+pub(super) fn without_sctp(
+    view: &ClusterView<'_>,
+    wanted: &BTreeSet<PublishedPort>,
+) -> Vec<(PublishedPort, String)> {
+    let lacks = |host: &&HostView<'_>| host.liveness != Liveness::Dead && !host.facts.sctp;
+    let names: Vec<String> =
+        view.hosts.values().filter(lacks).map(|host| format!("`{}`", host.facts.name)).collect();
+    let needs = wanted.iter().filter(|port| port.protocol == Protocol::Sctp && !names.is_empty());
+    needs.map(|port| (port.clone(), names.join(", "))).collect()
+}
+
+/// Returns the addresses of published ports, except for wildcard addresses and those of this host.
+pub(super) fn addresses(ports: &[PublishedPort]) -> BTreeSet<IpAddr> {
+    let addresses = ports.iter().filter_map(|port| port.host_ip).map(|at| at.to_canonical());
+    addresses.filter(|at| !at.is_unspecified() && !at.is_loopback()).collect()
+}
+
+/// Returns why a port with an address that no host has is rejected.
+pub(super) fn unknown_address(port: PublishedPort) -> Refusal {
+    let address = port.host_ip.map(|at| at.to_string()).unwrap_or_default();
+    let (published, protocol) = (port.published, port.protocol.as_str());
+    Refusal {
+        message: format!(
+            "cannot publish port {published}/{protocol} on `{address}`: no live host has this \
+             address"
+        ),
+        hint: Some(
+            "use the address of a host, or remove it to publish the port on all hosts".to_owned(),
+        ),
+        image: None,
+    }
+}
+
+/// Returns the ports that an app currently publishes, including its one-off containers.
+pub(super) fn ports_of(core: &Core, app: &AppName) -> BTreeSet<PublishedPort> {
+    let Some(winner) = core.state().winner(app) else { return BTreeSet::new() };
+    let ports = winner.deployments.values().flat_map(|deployment| deployment.ports.iter().cloned());
+    let runs = core.state().plan(app).into_iter().flat_map(Plan::open_runs);
+    ports.chain(runs.flat_map(|(_, run)| run_ports(winner, &run.of, &run.variant.extras))).collect()
+}
+
+/// Returns those of `wanted` that another app publishes, with the app.
+pub(super) fn port_conflicts(
+    core: &Core,
+    app: &AppName,
+    wanted: &BTreeSet<PublishedPort>,
+) -> Vec<(PublishedPort, AppName)> {
+    let mut taken = Vec::new();
+    for other in core.state().apps().filter(|other| *other != app) {
+        for port in ports_of(core, other) {
+            let clash = wanted.iter().find(|wanted| wanted.collides(&port));
+            taken.extend(clash.map(|clash| (clash.clone(), other.clone())));
+        }
+    }
+    taken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::Cluster;
+    use muster_model::PortMode;
+
+    #[test]
+    fn only_host_specific_addresses_must_exist() {
+        let at = |text: Option<&str>| PublishedPort {
+            host_ip: text.map(|text| text.parse().unwrap()),
+            published: 80,
+            target: 80,
+            protocol: Protocol::Tcp,
+            mode: PortMode::Ingress,
+        };
+        let all = [None, Some("0.0.0.0"), Some("::"), Some("127.0.0.1"), Some("::1")];
+        let ports: Vec<PublishedPort> =
+            all.into_iter().chain([Some("192.0.2.7"), Some("::ffff:192.0.2.8")]).map(at).collect();
+        let expected = ["192.0.2.7", "192.0.2.8"].map(|text| text.parse().unwrap());
+        assert_eq!(addresses(&ports), BTreeSet::from(expected));
+        let refusal = unknown_address(at(Some("192.0.2.7"))).message;
+        assert_eq!(
+            refusal,
+            "cannot publish port 80/tcp on `192.0.2.7`: no live host has this address"
+        );
+    }
+
+    #[test]
+    fn sctp_is_refused_if_a_live_host_lacks_support() {
+        let port = |protocol| PublishedPort {
+            host_ip: None,
+            published: 3868,
+            target: 3868,
+            protocol,
+            mode: PortMode::Ingress,
+        };
+        let wanted = BTreeSet::from([port(Protocol::Tcp), port(Protocol::Sctp)]);
+        let mut cluster = Cluster::new(3);
+        cluster.change(1, |facts| facts.sctp = true);
+        let lacking = |cluster: &Cluster| cluster.look(|view| without_sctp(view, &wanted));
+        let expected = "`name2`, `name3`".to_owned();
+        assert_eq!(lacking(&cluster), [(port(Protocol::Sctp), expected)]);
+        cluster.liveness.insert(muster_logic::testing::host(3), Liveness::Dead);
+        assert_eq!(lacking(&cluster)[0].1, "`name2`");
+        cluster.change(2, |facts| facts.sctp = true);
+        assert_eq!(lacking(&cluster), []);
+    }
+}

@@ -1,0 +1,127 @@
+//! Checks that the published ports of a revision are available. Queries all live hosts in parallel.
+
+use std::collections::BTreeSet;
+
+use super::asking::query_all;
+use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::{RPC_TIMEOUT, live_members};
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, Refusal};
+use muster_model::{AppName, HostId, PortMode, PublishedPort, Revision};
+
+impl Agent {
+    /// Returns why ports of a revision are unavailable: first by cluster state, then by the answers of all live hosts.
+    pub(super) async fn port_refusals(
+        &self,
+        cluster: &Cluster,
+        revision: &Revision,
+    ) -> Result<Vec<Refusal>, ApiError> {
+        let wanted: BTreeSet<PublishedPort> =
+            revision.deployments.values().flat_map(|d| d.ports.iter().cloned()).collect();
+        self.unavailable_ports(cluster, revision.app.clone(), wanted).await
+    }
+
+    /// Returns why an app cannot publish these ports.
+    pub(super) async fn unavailable_ports(
+        &self,
+        cluster: &Cluster,
+        app: AppName,
+        wanted: BTreeSet<PublishedPort>,
+    ) -> Result<Vec<Refusal>, ApiError> {
+        let asked = wanted.clone();
+        let (lacking, others, ours, peers) = cluster
+            .core
+            .on_snapshot(move |core| {
+                let lacking = without_sctp(&core.view(), &asked);
+                (
+                    lacking,
+                    port_conflicts(core, &app, &asked),
+                    ports_of(core, &app),
+                    live_members(core),
+                )
+            })
+            .await?;
+        let lacking = lacking.into_iter().map(|(port, hosts)| {
+            Refusal {
+            message: format!(
+                "cannot publish port {}/sctp: the kernel on host {hosts} does not support SCTP",
+                port.published
+            ),
+            hint: Some(
+                "load the kernel module there (`modprobe sctp`) and restart the agent, or use `tcp`"
+                    .to_owned(),
+            ),
+            image: None,
+        }
+        });
+        let mut refusals: Vec<Refusal> = lacking
+            .chain(others.into_iter().map(|(port, owner)| Refusal {
+                message: format!(
+                    "port {}/{} is already published by app `{owner}`",
+                    port.published,
+                    port.protocol.as_str()
+                ),
+                hint: Some("publish another port, or stop that app".to_owned()),
+                image: None,
+            }))
+            .collect();
+        // Ports that this app already publishes are reserved by muster itself.
+        let is_ours = |port: &&PublishedPort| ours.iter().any(|ours| ours.collides(port));
+        let new: Vec<PublishedPort> = wanted.iter().filter(|p| !is_ours(p)).cloned().collect();
+        if new.is_empty() || !refusals.is_empty() {
+            return Ok(refusals);
+        }
+        let ask = |host| self.ports_in_use_on(cluster, host, &new);
+        let addresses = self.unknown_addresses(cluster, &peers, &new);
+        let (unheld, taken) = tokio::join!(addresses, query_all(&peers, RPC_TIMEOUT, ask));
+        refusals.extend(unheld.into_iter().map(unknown_address));
+        let n_peers = peers.len();
+        let names = cluster.core.query(move |core| {
+            let view = core.view();
+            peers.iter().map(|peer| view.host_name(peer)).collect::<Vec<_>>()
+        });
+        // A host that timed out reports no port as taken.
+        let taken = taken.into_iter().map(Option::unwrap_or_default);
+        let found: Vec<_> = names.await?.into_iter().zip(taken).collect();
+        let on = |port: &PublishedPort| {
+            found.iter().filter(|(_, taken)| taken.iter().any(|(one, _)| one == port)).count()
+        };
+        // In host mode, replicas are placed on hosts where the port is free.
+        let matters = |port: &PublishedPort| port.mode == PortMode::Ingress || on(port) == n_peers;
+        for (host, taken) in &found {
+            let taken = taken.iter().filter(|(port, _)| matters(port));
+            refusals.extend(taken.map(|(port, detail)| Refusal {
+                message: format!(
+                    "port {}/{} is already in use on host `{host}`: {detail}",
+                    port.published,
+                    port.protocol.as_str()
+                ),
+                hint: Some("stop the program that uses it, or publish another port".to_owned()),
+                image: None,
+            }));
+        }
+        Ok(refusals)
+    }
+
+    /// Returns the ports that are in use on a host, or nothing if it does not respond in time.
+    async fn ports_in_use_on(
+        &self,
+        cluster: &Cluster,
+        host: &HostId,
+        ports: &[PublishedPort],
+    ) -> Vec<(PublishedPort, String)> {
+        if *host == cluster.host {
+            return cluster.ports_in_use(ports);
+        }
+        match self.call(cluster, host, &Request::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await {
+            Ok(Response::PortsTaken(taken)) => taken,
+            Ok(_) => Vec::new(),
+            Err(error) => {
+                tracing::warn!(%error, "cannot check the ports of a host");
+                Vec::new()
+            }
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
+//! another one continued. Pure.
+
+use crate::volumes::standby::format_age;
+use muster_api::ReplicaView;
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::standby::{groups, successor};
+use muster_model::{Plan, SealedRevision, Waiting, WallSeconds};
+
+/// Seconds for which a takeover is mentioned.
+const RECENT_SECONDS: u64 = 24 * 3600;
+
+pub(super) fn annotate_standbys(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    plan: Option<&Plan>,
+    wall: WallSeconds,
+    replicas: &mut [ReplicaView],
+) {
+    let Some(plan) = plan.filter(|plan| !plan.pins.is_empty()) else { return };
+    for group in groups(revision) {
+        let takeover = group.volumes.keys().find_map(|volume| plan.takeovers.get(volume));
+        let takeover = takeover.filter(|one| wall.0.saturating_sub(one.at.0) < RECENT_SECONDS);
+        let from = group.host(&plan.pins);
+        let number = group.number(&plan.takeovers);
+        let copy = from.and_then(|from| successor(view, (revision, &group), (from, number), None));
+        let mine = replicas.iter_mut().filter(|one| group.services.contains(&one.replica.service));
+        for replica in mine {
+            let waits = plan.waiting.get(&replica.replica.to_string());
+            let (name, is_waiting) =
+                (group.name(), matches!(waits, Some(Waiting::DataOnDeadHost { .. })));
+            if let Some((host, copy)) = copy.filter(|_| is_waiting) {
+                let age = format_age(wall.0.saturating_sub(copy.at.0));
+                let host = view.host_name(host);
+                replica.reason.get_or_insert_default().push_str(&format!(
+                    "; `muster volume promote {name}` continues with the copy on `{host}`, which is \
+                     {age} old"
+                ));
+            } else if let Some(takeover) = takeover {
+                let age = format_age(takeover.at.0.saturating_sub(takeover.copied.0));
+                let from = view.host_name(&takeover.from);
+                // The reason why it is not running is more important.
+                replica.reason.get_or_insert_with(|| {
+                    format!("continued after a failure of `{from}`, without the last {age}")
+                });
+            }
+        }
+    }
+}

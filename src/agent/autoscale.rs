@@ -1,0 +1,379 @@
+//! Collects the metrics for autoscaling rules and reports them to the core. Each host measures its own replicas and the
+//! connections it creates; the host of a replica runs metric commands in it; the coordinator fetches pages. Makes no
+//! scaling decisions.
+
+pub(crate) mod custom_metrics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::sleep;
+
+use self::custom_metrics::{Source, fetch};
+use super::ingress::Ingress;
+use crate::containers::usage::{ResourceUsage, UsageMonitor};
+use crate::event_loop::core_handle::CoreHandle;
+use muster_docker::dynamic::Engine;
+use muster_logic::autoscale::vertical::with_sizes;
+use muster_logic::autoscale::{Basis, aim, rounded, serving, with_rules};
+use muster_logic::core::{Core, Event};
+use muster_logic::view::ClusterView;
+use muster_model::{
+    AppName, Autoscale, Bounds, ContainerState, Fetched, Generation, HttpUrl, Intent, Measured,
+    MeasuredReplica, Moment, Peak, Plan, ReplicaId, Resources, Revision, ScaleMetric, ServiceName,
+    Size, Vertical,
+};
+use muster_runtime::supervisor::Supervisor;
+
+/// Reporting interval: a third of the decision interval, within these bounds.
+const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// Interval between checks for rules while there are none.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of consecutive failures after which an old value is no longer reported.
+const FAILURES_MAX: u32 = 3;
+/// Maximum number of metrics fetched in parallel.
+const CONCURRENCY: usize = 8;
+
+/// Starts to collect metrics.
+pub(super) fn start(
+    engine: Arc<dyn Engine>,
+    core: CoreHandle,
+    measures: UsageMonitor,
+    ingress: Ingress,
+    supervisor: &Supervisor,
+) {
+    let gauge = Collector { engine, core, measures, ingress };
+    supervisor.spawn_essential("scaling", gauge.run());
+}
+
+struct Collector {
+    engine: Arc<dyn Engine>,
+    core: CoreHandle,
+    measures: UsageMonitor,
+    ingress: Ingress,
+}
+
+/// The metrics to collect on this host.
+#[derive(Debug, Default)]
+struct CollectionPlan {
+    /// Interval between measurements.
+    every: Duration,
+    replicas: Vec<UsageTarget>,
+    connections: Vec<(AppName, ServiceName, f64)>,
+    requests: Vec<(AppName, ServiceName, f64)>,
+    numbers: Vec<MetricTarget>,
+    /// Autoscaled services with replicas on this host.
+    here: Vec<(AppName, ServiceName)>,
+}
+
+/// A replica on this host whose resource usage is measured.
+#[derive(Debug)]
+struct UsageTarget {
+    replica: ReplicaId,
+    generation: Generation,
+    container: String,
+    /// The target values of its rules.
+    cpus: Option<f64>,
+    memory: Option<f64>,
+}
+
+/// A custom metric to fetch.
+#[derive(Debug)]
+struct MetricTarget {
+    app: AppName,
+    service: ServiceName,
+    metric: ScaleMetric,
+    aim: f64,
+    source: Source,
+}
+
+impl Collector {
+    async fn run(mut self) {
+        // Other hosts may still have values reported by the previous agent.
+        let mut told = true;
+        loop {
+            // The core only stops with the agent.
+            let Ok(wishes) = self.core.query(collection_plan).await else { return };
+            if wishes.is_empty() {
+                if std::mem::take(&mut told) {
+                    self.core.event(Event::Measured(BTreeMap::new())).await;
+                }
+                sleep(IDLE_INTERVAL).await;
+                continue;
+            }
+            let every = wishes.every;
+            let measured = self.collect(wishes).await;
+            told = true;
+            self.core.event(Event::Measured(measured)).await;
+            tokio::select! {
+                () = sleep(every) => {}
+                () = self.ingress.await_wakeup() => {}
+            }
+        }
+    }
+
+    async fn collect(&self, wishes: CollectionPlan) -> BTreeMap<AppName, Measured> {
+        let CollectionPlan { every, replicas, connections, requests, numbers, here } = wishes;
+        let mut all: BTreeMap<AppName, Measured> = BTreeMap::new();
+        if !(replicas.is_empty() && connections.is_empty()) {
+            self.measures.refresh().await;
+        }
+        let now = self.core.now().moment;
+        let age = u64::try_from((every * FAILURES_MAX).as_millis()).unwrap_or(u64::MAX);
+        let since = Moment(now.0.saturating_sub(age));
+        for wish in replicas {
+            let taken = self.measures.usage(&wish.container, every, since);
+            let one = measured(&wish, taken);
+            all.entry(wish.replica.app).or_default().replicas.push(one);
+        }
+        for (app, service, aim) in connections {
+            let rate = self.measures.connection_rate((&app, &service), every, since);
+            if let Some(rate) = rate {
+                all.entry(app).or_default().connections.insert(service, rounded(rate, aim));
+            }
+        }
+        if !requests.is_empty() {
+            let traffic = self.ingress.traffic().await;
+            for (app, service, aim) in requests {
+                let own = traffic.get(&(app.clone(), service.clone())).copied().unwrap_or_default();
+                let measured = all.entry(app).or_default();
+                if own.is_awaited {
+                    measured.awaited.insert(service.clone());
+                }
+                measured.requests.insert(service, rounded(own.per_second, aim));
+            }
+        }
+        for (app, service) in here {
+            if let Some(Peak { cpus, memory }) = self.measures.peak(&app, &service) {
+                let peak = Peak { cpus: rounded(cpus, cpus), memory: rounded(memory, memory) };
+                all.entry(app).or_default().peaks.insert(service, peak);
+            }
+        }
+        let fetched = stream::iter(numbers).map(async |wanted| {
+            let fetched = fetch(&*self.engine, &wanted.metric, &wanted.source).await;
+            (wanted, fetched)
+        });
+        let fetched: Vec<_> = fetched.buffer_unordered(CONCURRENCY).collect().await;
+        for (MetricTarget { app, service, metric, aim, source: _ }, fetched) in fetched {
+            let fetched = match fetched {
+                Fetched::Number(number) => Fetched::of(rounded(number, aim)),
+                Fetched::Failed(reason) => Fetched::Failed(reason),
+            };
+            let numbers = &mut all.entry(app).or_default().numbers;
+            numbers.entry(service).or_default().insert(metric.key(), fetched);
+        }
+        all
+    }
+}
+
+impl CollectionPlan {
+    fn is_empty(&self) -> bool {
+        let Self { every: _, replicas, connections, requests, numbers, here } = self;
+        replicas.is_empty()
+            && connections.is_empty()
+            && requests.is_empty()
+            && numbers.is_empty()
+            && here.is_empty()
+    }
+}
+
+fn measured(wish: &UsageTarget, taken: ResourceUsage) -> MeasuredReplica {
+    let part = |taken: Option<f64>, aim: Option<f64>| Some(rounded(taken?, aim?));
+    MeasuredReplica {
+        replica: wish.replica.clone(),
+        generation: wish.generation,
+        cpus: part(taken.cpus, wish.cpus),
+        memory: part(taken.memory, wish.memory),
+    }
+}
+
+/// Returns true if the service is autoscaled.
+fn is_autoscaled(revision: &Revision) -> bool {
+    with_rules(revision).next().is_some() || with_sizes(revision).next().is_some()
+}
+
+/// Returns the metrics that this host has to collect for all rules.
+fn collection_plan(core: &Core) -> CollectionPlan {
+    let mut wishes = CollectionPlan { every: REPORT_INTERVAL_MAX, ..CollectionPlan::default() };
+    let state = core.state();
+    // Most clusters have no rules, so return early.
+    let apps: Vec<&AppName> = state
+        .apps()
+        .filter(|app| {
+            let revision = state.winner(app).filter(|winner| winner.intent == Intent::Run);
+            revision.is_some_and(|revision| is_autoscaled(revision))
+        })
+        .collect();
+    if apps.is_empty() {
+        return wishes;
+    }
+    let view = core.view();
+    for app in apps {
+        let Some(revision) = state.winner(app) else { continue };
+        let plan = view.plans.get(app).copied();
+        let scene = AppContext { core, view: &view, app, revision, plan };
+        let sized = with_sizes(revision).map(|(service, ..)| service);
+        let all: BTreeSet<_> = with_rules(revision).map(|(s, ..)| s).chain(sized).collect();
+        for service in all {
+            scene.add(service, &mut wishes);
+        }
+    }
+    wishes
+}
+
+/// The context of one app.
+struct AppContext<'a> {
+    core: &'a Core,
+    view: &'a ClusterView<'a>,
+    app: &'a AppName,
+    revision: &'a Revision,
+    plan: Option<&'a Plan>,
+}
+
+impl AppContext<'_> {
+    fn add(&self, service: &ServiceName, wishes: &mut CollectionPlan) {
+        let deployment = &self.revision.deployments[service];
+        let (rules, vertical) = (deployment.autoscale.as_ref(), deployment.vertical);
+        let intervals = [rules.map(Autoscale::interval), vertical.map(|one| one.interval())];
+        for interval in intervals.into_iter().flatten() {
+            wishes.every = wishes.every.min((interval / 3).max(REPORT_INTERVAL_MIN));
+        }
+        let resources = &deployment.container.resources;
+        let basis = Basis::of(resources);
+        let of = |metric: &ScaleMetric| {
+            let rule = rules?.rules.iter().find(|rule| rule.metric == *metric)?;
+            basis.aim(rule)
+        };
+        let given = vertical.map(|vertical| self.limits(service, resources, vertical));
+        let cpus = of(&ScaleMetric::Cpu).or(given.map(|given| given.cpus));
+        let memory = of(&ScaleMetric::Memory).or(given.map(|given| given.memory));
+        let here = self.core.machine().seen().containers.iter().filter(|container| {
+            let replica = &container.replica;
+            replica.app == *self.app
+                && replica.service == *service
+                && container.state == ContainerState::Running
+        });
+        if here.clone().next().is_some() {
+            wishes.here.push((self.app.clone(), service.clone()));
+        }
+        if cpus.is_some() || memory.is_some() {
+            wishes.replicas.extend(here.map(|container| UsageTarget {
+                replica: container.replica.clone(),
+                generation: container.generation,
+                container: container.id.clone(),
+                cpus,
+                memory,
+            }));
+        }
+        if let Some(aim) = of(&ScaleMetric::Connections) {
+            wishes.connections.push((self.app.clone(), service.clone(), aim));
+        }
+        if let Some(aim) = of(&ScaleMetric::Requests) {
+            wishes.requests.push((self.app.clone(), service.clone(), aim));
+        }
+        for rule in rules.iter().flat_map(|rules| &rules.rules) {
+            if let Some(source) = self.source(service, &rule.metric) {
+                wishes.numbers.push(MetricTarget {
+                    app: self.app.clone(),
+                    service: service.clone(),
+                    metric: rule.metric.clone(),
+                    aim: aim(rule),
+                    source,
+                });
+            }
+        }
+    }
+
+    /// Returns the limits of the replicas, to which their usage is compared.
+    fn limits(&self, service: &ServiceName, file: &Resources, vertical: Vertical) -> Peak {
+        let given = self.plan.map(|plan| plan.size(service)).unwrap_or_default();
+        let given = given.or(Size::of(file));
+        let most = |given: Option<u64>, bounds: Option<Bounds>, else_: u64| {
+            given.or(bounds.map(|bounds| bounds.max)).unwrap_or(else_) as f64
+        };
+        Peak {
+            cpus: most(given.cpu_millis, vertical.cpu_millis, 1_000) / 1_000.0,
+            memory: most(given.memory, vertical.memory, 256 << 20),
+        }
+    }
+
+    /// Returns from where this host gets a metric, or `None` if another host collects it.
+    fn source(&self, service: &ServiceName, metric: &ScaleMetric) -> Option<Source> {
+        match metric {
+            ScaleMetric::Cpu
+            | ScaleMetric::Memory
+            | ScaleMetric::Connections
+            | ScaleMetric::Requests => None,
+            ScaleMetric::Prometheus { url, .. } | ScaleMetric::Json { url, .. } => {
+                let is_mine = self.core.coordinator(self.app) == self.core.me();
+                is_mine.then(|| self.pages(service, url))
+            }
+            ScaleMetric::Exec { service: of, command } => self.command(of, command),
+        }
+    }
+
+    /// A service name in the URL refers to its replicas. For the autoscaled service itself, all are queried, as each
+    /// may report its own share. For another service, only the first one is, as its replicas may all report the same
+    /// value.
+    fn pages(&self, service: &ServiceName, url: &str) -> Source {
+        let url = match HttpUrl::parse(url) {
+            Ok(url) => url,
+            Err(reason) => return Source::Nowhere(reason.to_owned()),
+        };
+        let Some(named) = self.resolve_service(&url.host) else {
+            return Source::Pages { url, of: Vec::new() };
+        };
+        let mut of: Vec<IpAddr> = self.addresses(named);
+        if of.is_empty() {
+            return Source::Nowhere(format!("no replica of `{named}` is ready"));
+        }
+        if named != service {
+            of.truncate(1);
+        }
+        Source::Pages { url, of }
+    }
+
+    /// Returns the service to which a host name refers: by its name, with or without the app's name, or by a network
+    /// alias.
+    fn resolve_service(&self, host: &str) -> Option<&ServiceName> {
+        let bare = host.strip_suffix(".internal").unwrap_or(host);
+        let bare = bare.strip_suffix(&format!(".{}", self.app)).unwrap_or(bare);
+        let has = |(name, deployment): &(&ServiceName, &muster_model::Deployment)| {
+            let mut aliases = deployment.networks.values().flat_map(|network| &network.aliases);
+            [host, bare].contains(&name.as_str()) || aliases.any(|alias| alias == host)
+        };
+        self.revision.deployments.iter().find(has).map(|(name, _)| name)
+    }
+
+    fn addresses(&self, service: &ServiceName) -> Vec<IpAddr> {
+        let serving = self.plan.map(|plan| serving(self.view, plan, service)).unwrap_or_default();
+        let address = |assignment| self.view.status(assignment)?.addresses.values().next().copied();
+        serving.into_iter().filter_map(address).map(IpAddr::V4).collect()
+    }
+
+    /// The host of the first replica runs the command.
+    fn command(&self, of: &ServiceName, command: &[String]) -> Option<Source> {
+        let serving = self.plan.map(|plan| serving(self.view, plan, of)).unwrap_or_default();
+        let Some(first) = serving.first() else {
+            let is_mine = self.core.coordinator(self.app) == self.core.me();
+            return is_mine.then(|| Source::Nowhere(format!("no replica of `{of}` is ready")));
+        };
+        if first.host != *self.core.me() {
+            return None;
+        }
+        let seen = &self.core.machine().seen().containers;
+        let container = seen.iter().find(|container| {
+            container.replica == first.replica
+                && container.generation == first.generation
+                && container.state == ContainerState::Running
+        })?;
+        Some(Source::Command { container: container.id.clone(), command: command.to_vec() })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,265 @@
+//! Executes an operation on the engine and reports the result. Makes no decisions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_dns::ResolvConf;
+use tokio::time::Instant;
+
+use super::adoption::Adoptions;
+use super::observer::ObserverHandle;
+use super::requests::{add_search_domain, container, keep_anonymous, networks, volumes};
+use crate::event_loop::core_handle::CoreHandle;
+use crate::event_loop::progress::Progress;
+use crate::images::logins::login;
+use crate::images::{ImageFetcher, ImageRequest};
+use crate::monitoring::logs::archive::Archive;
+use crate::volumes::aside::set_aside;
+use crate::volumes::shares::{check_restart, check_start};
+use crate::volumes::standby::takeover;
+use crate::volumes::{Mover, await_release};
+use muster_docker::dynamic::Engine;
+use muster_docker::{CreateContainer, CreateNetwork, CreateVolume, EngineError, Exec, ExecEnd};
+use muster_logic::autoscale::vertical;
+use muster_logic::core::Core;
+use muster_logic::host::operation::{Failure, Operation, RunReplica};
+use muster_logic::plan::runs::is_run_name;
+use muster_model::{Hook, Phase, PreStopHooks, Resize};
+
+/// Timeout of a `post_start` hook. Longer work does not belong into the startup.
+const POST_START_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Maximum time until Docker no longer lists a stopped container as running.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Dependencies of operations.
+#[derive(Debug)]
+pub(crate) struct Executor {
+    /// The container engine.
+    pub(crate) engine: Arc<dyn Engine>,
+    /// Fetches images.
+    pub(crate) images: ImageFetcher,
+    /// Copies volumes from other hosts.
+    pub(crate) mover: Arc<Mover>,
+    /// Projects of Docker Compose whose containers muster replaces.
+    pub(crate) adoptions: Arc<Adoptions>,
+    /// Reports the state of the engine to the core.
+    pub(crate) observer: ObserverHandle,
+    /// Keeps the output of removed containers.
+    pub(crate) archive: Archive,
+    /// The cluster's id, for labels.
+    pub(crate) cluster: String,
+}
+
+impl Executor {
+    /// Executes an operation and reports each phase to `progress`.
+    ///
+    /// # Errors
+    ///
+    /// The reason for users. The next attempt detects and continues what was already done.
+    pub(crate) async fn execute(
+        &self,
+        operation: Operation,
+        progress: &Progress,
+    ) -> Result<(), Failure> {
+        match operation {
+            Operation::Run(run) => self.run(*run, progress).await,
+            Operation::Start { container, secrets } => {
+                check_restart(&progress.core, &container).await?;
+                let _starting = self.mover.starts.begin().await;
+                let _turn = self.adoptions.take_over_for(&container).await?;
+                self.engine.write_secrets(&container, &secrets).await?;
+                self.engine.start(&container).await.map_err(Failure::from)
+            }
+            Operation::Greet { container, hooks } => self.run_post_start(&container, hooks).await,
+            Operation::Restart { container, farewell, timeout } => {
+                progress.report(Phase::Stopping).await;
+                self.run_pre_stop(&container, farewell).await;
+                self.engine.stop_within(&container, timeout).await?;
+                progress.report(Phase::Starting).await;
+                check_restart(&progress.core, &container).await?;
+                let _starting = self.mover.starts.begin().await;
+                self.engine.start(&container).await.map_err(Failure::from)
+            }
+            Operation::Stop { container, farewell, timeout } => {
+                self.run_pre_stop(&container, farewell).await;
+                self.engine.stop_within(&container, timeout).await.map_err(Failure::from)
+            }
+            Operation::Pause { container, paused } => {
+                self.engine.pause(&container, paused).await.map_err(Failure::from)
+            }
+            Operation::Signal { container, signal } => {
+                self.engine.signal(&container, &signal).await.map_err(Failure::from)
+            }
+            Operation::Rename { container, name } => {
+                self.engine.rename(&container, &name).await.map_err(Failure::from)
+            }
+            Operation::Resize { container, to } => self.resize(&container, to).await,
+            Operation::Reload { container, files } => {
+                self.engine.reload(&container, &files).await.map_err(Failure::from)
+            }
+            Operation::Remove { container, farewell } => {
+                self.run_pre_stop(&container, farewell).await;
+                self.engine.stop_within(&container, None).await?;
+                self.save_logs(&container, &progress.core).await;
+                self.engine.remove(&container).await.map_err(Failure::from)
+            }
+            Operation::RemoveNetwork { name } => {
+                self.engine.remove_network(&name).await.map_err(Failure::from)
+            }
+            Operation::RemoveVolume { name } => {
+                self.adoptions.check_removal(&name)?;
+                self.engine.remove_volume(&name).await.map_err(Failure::from)
+            }
+            Operation::SetVolumeAside { name, reason } => {
+                self.adoptions.check_removal(&name)?;
+                set_aside(&*self.engine, &name, reason, progress.core.now().wall).await.map(drop)
+            }
+        }
+    }
+
+    /// Saves the output of a container that is about to be removed. The output of runs is deleted with them.
+    async fn save_logs(&self, id: &str, core: &CoreHandle) {
+        let id = id.to_owned();
+        let find = move |core: &Core| {
+            let seen = core.machine().seen();
+            let found = seen.containers.iter().chain(&seen.steps).find(|one| one.id == id)?;
+            let revision = core.state().winner(&found.replica.app);
+            let is_run = revision.is_some_and(|one| is_run_name(one, &found.replica.service));
+            (!is_run).then(|| found.clone())
+        };
+        if let Ok(Some(container)) = core.query(find).await {
+            self.archive.save(Arc::clone(&self.engine), container).await;
+        }
+    }
+
+    /// Changes limits, but never to less memory than the container currently uses.
+    async fn resize(&self, container: &str, to: Resize) -> Result<(), Failure> {
+        if let Some(memory) = to.memory
+            && let Some(usage) = self.engine.usage(container).await?
+        {
+            vertical::fits(memory.limit, &usage)?;
+        }
+        self.engine.resize(container, &to).await.map_err(Failure::from)
+    }
+
+    /// Runs the `post_start` hooks. If one fails, stops the container.
+    async fn run_post_start(&self, container: &str, hooks: Vec<Hook>) -> Result<(), Failure> {
+        let count = hooks.len();
+        for (index, hook) in hooks.into_iter().enumerate() {
+            let exec = Exec { hook, limit: POST_START_TIMEOUT };
+            let result = self.engine.exec(container, &exec).await;
+            // The container has exited, which its state reports.
+            if matches!(result, Err(EngineError::Refused { status: 404 | 409, .. })) {
+                return Ok(());
+            }
+            let Some(reason) = failure_reason(result) else { continue };
+            self.engine.stop_within(container, None).await?;
+            let which = if count > 1 { format!(" {}", index + 1) } else { String::new() };
+            return Err(Failure::from(format!("post_start{which} {reason}")));
+        }
+        Ok(())
+    }
+
+    /// Runs the `pre_stop` hooks, at most for the grace period. The container is stopped regardless of the result.
+    async fn run_pre_stop(&self, container: &str, farewell: Option<PreStopHooks>) {
+        let Some(farewell) = farewell else { return };
+        let deadline = Instant::now() + farewell.limit();
+        for hook in farewell.hooks {
+            let limit = deadline.saturating_duration_since(Instant::now());
+            if limit.is_zero() {
+                tracing::warn!(container, "`pre_stop` used up the grace period");
+                return;
+            }
+            match self.engine.exec(container, &Exec { hook, limit }).await {
+                Ok(end) if end.code == 0 => {}
+                Ok(end) => {
+                    tracing::warn!(container, code = end.code, output = end.output, "`pre_stop`");
+                }
+                Err(error) => tracing::warn!(container, %error, "`pre_stop`"),
+            }
+        }
+    }
+
+    async fn run(&self, run: RunReplica, progress: &Progress) -> Result<(), Failure> {
+        check_start(&progress.core, &run.replica, run.generation).await?;
+        let is_adopted = self.adoptions.replaces(&run.replica.app).await?;
+        progress.report(Phase::Pulling).await;
+        let request = ImageRequest {
+            reference: run.container.image.clone(),
+            policy: run.container.pull_policy,
+            sources: run.image_sources.clone(),
+            login: login(&progress.core, &run.container.image).await,
+        };
+        self.images.fetch(request, progress).await?;
+        progress.report(Phase::Starting).await;
+        for network in networks(&run) {
+            let network = CreateNetwork { beside: is_adopted, ..network };
+            self.engine.ensure_network(&network).await?;
+        }
+        for one in &run.continues {
+            let agent = (&*self.mover, &progress.core, &self.observer);
+            takeover::complete(&*self.engine, agent, &run.replica.app, one).await?;
+        }
+        for spec in run.volumes.values().filter(|spec| spec.external) {
+            // Docker would create an empty one.
+            if self.engine.volume(&spec.name).await?.is_none() {
+                return Err(
+                    format!("external volume `{}` does not exist on this host", spec.name).into()
+                );
+            }
+        }
+        for volume in volumes(&run) {
+            if let Some(from) = &run.data_from {
+                self.mover.complete(&volume, from, &progress.core, Some(progress)).await?;
+            }
+            self.engine.ensure_volume(&volume).await?;
+        }
+        let mut container = container(&run, &self.cluster);
+        let own = match run.keeps_data {
+            true => self.keep_anonymous(&mut container).await?,
+            false => Vec::new(),
+        };
+        // Fetching the image and the volumes may have taken long.
+        check_start(&progress.core, &run.replica, run.generation).await?;
+        add_search_domain(&mut container, &ResolvConf::of_host().unwrap_or_default());
+        let _starting = self.mover.starts.begin().await;
+        match is_adopted {
+            true => self.adoptions.replace(container, &own).await,
+            false => self.engine.run(&container).await.map(|_| ()).map_err(Failure::from),
+        }
+    }
+
+    /// Mounts the anonymous volumes of the previous container on this host, which must have stopped. Returns them.
+    async fn keep_anonymous(
+        &self,
+        container: &mut CreateContainer,
+    ) -> Result<Vec<CreateVolume>, Failure> {
+        let image = self.engine.image(&container.spec.image).await?;
+        let Some(image) = image else { return Ok(Vec::new()) };
+        let own = keep_anonymous(container, &image);
+        for volume in &own {
+            await_release(&*self.engine, &volume.spec.name, RELEASE_TIMEOUT).await?;
+            self.engine.ensure_volume(volume).await?;
+        }
+        Ok(own)
+    }
+}
+
+/// Returns why a command in a container failed, if it did.
+pub(crate) fn failure_reason(result: Result<ExecEnd, EngineError>) -> Option<String> {
+    match result {
+        Ok(end) if end.code == 0 => None,
+        Ok(end) => Some(format!("exited with code {}{}", end.code, tail(&end.output))),
+        Err(EngineError::TimedOut { limit, .. }) => {
+            Some(format!("timed out after {} s", limit.as_secs()))
+        }
+        Err(error) => Some(error.sentence()),
+    }
+}
+
+/// Returns the last non-empty line in parentheses.
+fn tail(output: &str) -> String {
+    let last = output.lines().rev().map(str::trim).find(|line| !line.is_empty());
+    last.map(|line| format!(" ({line})")).unwrap_or_default()
+}

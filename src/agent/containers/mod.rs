@@ -1,0 +1,11 @@
+//! The containers of this host: runs operations on the engine, and reports their state, health and resource usage.
+
+pub(crate) mod adoption;
+pub(crate) mod devices;
+pub(crate) mod executor;
+pub(crate) mod host_load;
+pub(crate) mod observer;
+pub(crate) mod probes;
+pub(crate) mod processes;
+pub mod requests;
+pub(crate) mod usage;

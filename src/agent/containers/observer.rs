@@ -1,0 +1,374 @@
+//! Observes the engine: after each hint about a change, after each operation, and periodically. Runs one observation at
+//! a time, so that an older result never overwrites a newer one.
+
+mod handle;
+mod ports;
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+pub(crate) use self::handle::{ObserverHandle, channel};
+use self::handle::{RefreshScope, Request, Requests};
+use super::adoption::Adoptions;
+use super::devices;
+use super::host_load::LoadSampler;
+use super::processes::Processes;
+use super::requests::owner;
+use crate::event_loop::core_handle::CoreHandle;
+use crate::hosts::boot;
+use crate::volumes::standby::pauses::PausedContainers;
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, EngineInfo, Labelled, Offers};
+use muster_doctor::space_of;
+use muster_logic::core::Event;
+use muster_logic::host::disk_pressure::DiskPressure;
+use muster_logic::host::load::LoadAverage;
+use muster_logic::host::operation::Observation;
+use muster_model::{AppName, Capacity, HostFacts, Inventory, Subnets};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Store, Transport};
+
+/// Interval of periodic observations, as the event stream may lose events.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Time for which to collect events, as engine changes occur in bursts. Short enough to remove the endpoint of a
+/// stopped container on every host within a quarter of a second.
+const DEBOUNCE_WINDOW: Duration = Duration::from_millis(50);
+
+/// Interval between checks of the containers' processes while the engine does not respond.
+const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What the observer uses to observe.
+#[derive(Debug)]
+pub(crate) struct ObserverDeps {
+    /// The engine.
+    pub(crate) engine: Arc<dyn Engine>,
+    /// Provides the authority that this host uses.
+    pub(crate) transport: Transport,
+    /// Knows whether writes fail.
+    pub(crate) store: Store,
+    /// Subnets of this host.
+    pub(crate) subnets: Subnets,
+    /// Knows ports that muster takes over.
+    pub(crate) adoptions: Arc<Adoptions>,
+    /// Containers that are paused briefly.
+    pub(crate) pauses: Arc<PausedContainers>,
+}
+
+/// Starts the observer's task.
+pub(crate) fn start(
+    eyes: ObserverDeps,
+    core: CoreHandle,
+    facts: watch::Sender<HostFacts>,
+    requests: Requests,
+    supervisor: &Supervisor,
+) {
+    let observer = Observer {
+        eyes,
+        core,
+        facts,
+        seen: Observation::default(),
+        room: DiskPressure::default(),
+        gauge: LoadSampler::default(),
+        processes: Processes::default(),
+        busy: LoadAverage::default(),
+        folder: PathBuf::new(),
+        is_away: false,
+        is_adapted: false,
+    };
+    supervisor.spawn_essential("observer", observer.run(requests.0));
+}
+
+struct Observer {
+    eyes: ObserverDeps,
+    core: CoreHandle,
+    facts: watch::Sender<HostFacts>,
+    /// The last observed state.
+    seen: Observation,
+    room: DiskPressure,
+    gauge: LoadSampler,
+    processes: Processes,
+    busy: LoadAverage,
+    /// Folder with the engine's images; empty while unknown.
+    folder: PathBuf,
+    /// The engine did not respond to the last request. It may return with another version.
+    is_away: bool,
+    /// Whether our networks match the current version of the engine.
+    is_adapted: bool,
+}
+
+enum Trigger {
+    Asked(Request),
+    Hint,
+    Resync,
+    Pulse,
+}
+
+impl Observer {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
+        let mut hints = self.eyes.engine.changes();
+        // Observe first, so that the response to the first request is based on complete data.
+        self.observe_host().await;
+        self.observe().await;
+        // Docker may stop before the next look at the host.
+        self.processes.detect_visibility(&self.seen).await;
+        let mut resync =
+            tokio::time::interval_at(Instant::now() + RESYNC_INTERVAL, RESYNC_INTERVAL);
+        resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut pulse = tokio::time::interval(PROCESS_CHECK_INTERVAL);
+        pulse.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            // All branches are cancel-safe.
+            let cause = tokio::select! {
+                asked = inbox.recv() => match asked {
+                    Some(request) => Trigger::Asked(request),
+                    None => return,
+                },
+                Some(()) = hints.next() => Trigger::Hint,
+                _ = resync.tick() => Trigger::Resync,
+                _ = pulse.tick(), if self.is_away => Trigger::Pulse,
+            };
+            if matches!(cause, Trigger::Pulse) {
+                self.observe_processes().await;
+                continue;
+            }
+            let mut requests = Vec::new();
+            let is_hint = matches!(cause, Trigger::Hint);
+            let is_host_due = matches!(cause, Trigger::Resync) || self.is_away;
+            match cause {
+                Trigger::Asked(request) => requests.push(request),
+                Trigger::Hint => tokio::time::sleep(DEBOUNCE_WINDOW).await,
+                Trigger::Resync | Trigger::Pulse => {}
+            }
+            if is_host_due {
+                self.observe_host().await;
+            }
+            while let Ok(request) = inbox.try_recv() {
+                requests.push(request);
+            }
+            if requests.iter().any(|request| request.what == RefreshScope::Shutdown) {
+                self.set_facts(|facts| facts.boot.shutting_down = true).await;
+            }
+            // The following observation covers all pending hints.
+            while hints.next().now_or_never().flatten().is_some() {}
+            // If the engine hangs, each request times out.
+            if !self.is_away {
+                self.refresh(is_hint, &requests).await;
+                if self.is_away {
+                    // Other hosts stop placing replicas here.
+                    self.observe_host().await;
+                }
+            }
+            if requests.iter().any(|request| request.what == RefreshScope::Room) {
+                self.observe_disk_space(true).await;
+            }
+            for request in requests {
+                // The requester may be gone.
+                let _ = request.reply.send(());
+            }
+        }
+    }
+
+    /// Refreshes what a caller requested or what an event may have changed.
+    async fn refresh(&mut self, is_hint: bool, requests: &[Request]) {
+        if is_hint && requests.is_empty() {
+            self.observe_containers().await;
+        } else {
+            self.observe().await;
+        }
+        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Images) {
+            self.observe_images().await;
+        }
+        if !self.is_away && requests.iter().any(|request| request.what == RefreshScope::Host) {
+            self.observe_host().await;
+        }
+    }
+
+    /// Detects exited containers while the engine does not respond. Containers keep running with `live-restore`, or if
+    /// the daemon was killed.
+    async fn observe_processes(&mut self) {
+        if self.processes.mark_exited(&mut self.seen).await {
+            self.core.event(Event::Observed(self.seen.clone())).await;
+        }
+    }
+
+    /// Observes containers, networks and volumes.
+    async fn observe(&mut self) {
+        let all = tokio::try_join!(
+            self.eyes.engine.containers(),
+            self.eyes.engine.networks(),
+            self.eyes.engine.volumes()
+        );
+        let app = |name: &str| AppName::from(name);
+        match all {
+            Ok((mut containers, networks, volumes)) => {
+                self.eyes.pauses.hide(&mut containers);
+                let own = volumes.iter().filter_map(|one| Some((one.name.clone(), owner(one)?)));
+                let own_volumes = own.collect();
+                let volumes = volumes.into_iter().filter(|volume| owner(volume).is_none());
+                let volumes: Vec<Labelled> = volumes.collect();
+                let names = volumes.iter().map(|volume| volume.name.clone()).collect();
+                self.set_facts(|facts| facts.volumes = names).await;
+                self.seen = Observation {
+                    networks: networks.into_iter().map(|n| (n.name, app(&n.app))).collect(),
+                    volumes: volumes.into_iter().map(|v| (v.name, app(&v.app))).collect(),
+                    own_volumes,
+                    ..Observation::default()
+                };
+                self.seen.set_containers(containers);
+                self.core.event(Event::Observed(self.seen.clone())).await;
+            }
+            Err(error) => self.mark_unreachable(&error),
+        }
+    }
+
+    /// Observes only containers. Networks and volumes do not change by themselves.
+    async fn observe_containers(&mut self) {
+        match self.eyes.engine.containers().await {
+            Ok(mut containers) => {
+                self.eyes.pauses.hide(&mut containers);
+                self.seen.set_containers(containers);
+                self.core.event(Event::Observed(self.seen.clone())).await;
+            }
+            Err(error) => self.mark_unreachable(&error),
+        }
+    }
+
+    fn mark_unreachable(&mut self, error: &EngineError) {
+        self.is_away = true;
+        self.is_adapted = false;
+        tracing::warn!(%error, "cannot query the engine");
+    }
+
+    /// Adapts our networks to the engine's current version and to this host's subnet. Runs before the core receives the
+    /// containers, because it would start them on the old networks.
+    async fn adapt_networks(&mut self, version: &str) {
+        self.is_adapted &= self.facts.borrow().engine_version == version;
+        if self.is_adapted {
+            return;
+        }
+        match self.eyes.engine.adapt_networks(&self.eyes.subnets).await {
+            Ok(()) => self.is_adapted = true,
+            Err(error) => tracing::warn!(%error, "cannot adapt the networks to this engine"),
+        }
+    }
+
+    /// Observes the engine itself and its images.
+    async fn observe_host(&mut self) {
+        let info = match self.query_engine().await {
+            Ok(info) => {
+                self.is_away = false;
+                self.adapt_networks(&info.version).await;
+                info
+            }
+            Err(error) => {
+                self.is_away = true;
+                self.is_adapted = false;
+                tracing::warn!(%error, "Docker does not respond");
+                unknown_engine()
+            }
+        };
+        let offers = info.offers;
+        let (resources, labels) = (offers.resources.clone(), offers.labels.clone());
+        let (no_pids_limit, root) = (offers.no_pids_limit, PathBuf::from("/"));
+        let taken_ports = ports::in_use(&self.core, &self.eyes.adoptions).await;
+        let busy = match self.gauge.utilization() {
+            Some(part) => self.busy.measured(part),
+            None => self.facts.borrow().inventory.busy,
+        };
+        // Reading files of a hanging device may block.
+        let devices = tokio::task::spawn_blocking(move || devices::find(&root, &offers)).await;
+        let store_failing = self.eyes.store.is_failing();
+        self.set_facts(|facts| {
+            facts.store_failing = store_failing;
+            facts.boot.reboot_required = boot::is_reboot_required();
+            facts.engine_version.clone_from(&info.version);
+            if !info.version.is_empty() {
+                facts.platform.clone_from(&info.platform);
+                facts.capacity = Capacity { cpu_millis: info.cpu_millis, memory: info.memory };
+                facts.inventory = Inventory {
+                    devices: devices.unwrap_or_default(),
+                    resources,
+                    engine_labels: labels,
+                    no_pids_limit,
+                    busy,
+                    taken_ports,
+                    // The caller informs the core.
+                    provider: None,
+                };
+            }
+        })
+        .await;
+        if !info.folder.as_os_str().is_empty() {
+            self.folder = info.folder;
+        }
+        self.observe_disk_space(false).await;
+        if !self.is_away {
+            self.processes.detect_visibility(&self.seen).await;
+            self.observe_images().await;
+        }
+    }
+
+    /// Queries the engine's own state. Keeps checking for exited containers if the engine is slow to respond after an
+    /// outage.
+    async fn query_engine(&mut self) -> Result<EngineInfo, EngineError> {
+        let engine = Arc::clone(&self.eyes.engine);
+        let mut answer = pin!(engine.info());
+        loop {
+            tokio::select! {
+                info = &mut answer => return info,
+                () = tokio::time::sleep(PROCESS_CHECK_INTERVAL), if self.is_away => self.observe_processes().await,
+            }
+        }
+    }
+
+    /// Measures free space in Docker's data folder, if the agent can access it.
+    async fn observe_disk_space(&mut self, refused: bool) {
+        let folder = self.folder.clone();
+        // A network file system may be slow.
+        let measured = tokio::task::spawn_blocking(move || space_of(&folder)).await;
+        let Ok(Some(space)) = measured else { return };
+        let full = if refused { self.room.refused(space) } else { self.room.measured(space) };
+        if full != self.facts.borrow().disk_full {
+            tracing::warn!(full, free = space.free, "measured the free space on Docker's disk");
+        }
+        self.set_facts(|facts| facts.disk_full = full).await;
+    }
+
+    async fn observe_images(&self) {
+        match self.eyes.engine.images().await {
+            Ok(images) => self.set_facts(|facts| facts.images = images).await,
+            Err(error) => tracing::debug!(%error, "cannot list images"),
+        }
+    }
+
+    async fn set_facts(&self, change: impl FnOnce(&mut HostFacts)) {
+        let changed = self.facts.send_if_modified(|facts| {
+            let before = facts.clone();
+            facts.authority = Some(self.eyes.transport.identity().authority_id());
+            change(facts);
+            *facts != before
+        });
+        if changed {
+            let facts = self.facts.borrow().clone();
+            self.core.event(Event::Facts(Box::new(facts))).await;
+        }
+    }
+}
+
+fn unknown_engine() -> EngineInfo {
+    EngineInfo {
+        version: String::new(),
+        api_version: String::new(),
+        platform: String::new(),
+        cpu_millis: 0,
+        memory: 0,
+        folder: PathBuf::new(),
+        offers: Offers::default(),
+    }
+}

@@ -1,0 +1,124 @@
+//! Runs health checks of replicas. Each has a timeout and reads a limited amount of data. [`muster_logic::host::health`]
+//! evaluates the results.
+//!
+//! Probes run in parallel without a limit. With one, replicas that hang could delay the checks of others. The number
+//! stays small, because each check has at most one request in flight.
+
+mod http;
+mod tls;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use self::http::GetRequest;
+use crate::event_loop::core_handle::CoreHandle;
+use muster_docker::dynamic::Engine;
+use muster_docker::{EngineError, Exec};
+use muster_logic::core::Event;
+use muster_logic::host::health::{Probe, ProbeResult};
+use muster_model::{Hook, ProbeAction};
+use muster_runtime::supervisor::Supervisor;
+
+/// Runs health checks.
+#[derive(Debug)]
+pub(crate) struct Prober {
+    engine: Arc<dyn Engine>,
+}
+
+impl Prober {
+    /// Creates the prober of this host.
+    pub(crate) fn new(engine: Arc<dyn Engine>) -> Self {
+        Self { engine }
+    }
+
+    /// Runs a health check and reports the result to the core.
+    pub(crate) fn probe(self: &Arc<Self>, probe: Probe, core: CoreHandle, supervisor: &Supervisor) {
+        let prober = Arc::clone(self);
+        supervisor.spawn_until_stop("probe", async move {
+            let id = probe.id;
+            let answer = prober.check(probe).await;
+            core.event(Event::Answered(id, answer)).await;
+        });
+    }
+
+    async fn check(&self, probe: Probe) -> ProbeResult {
+        let Probe { id: _, container, address, ask, timeout: limit } = probe;
+        let result = match (ask, address.map(IpAddr::V4)) {
+            (ProbeAction::Exec { command }, _) => {
+                return self.run(&container, command, limit).await;
+            }
+            (ProbeAction::Tcp { .. } | ProbeAction::Http { .. }, None) => {
+                Err("the container has no address".to_owned())
+            }
+            (ProbeAction::Tcp { port }, Some(address)) => {
+                let connection = TcpStream::connect(SocketAddr::new(address, port));
+                match timeout(limit, connection).await {
+                    Ok(Ok(_)) => Ok(()),
+                    Ok(Err(error)) => Err(format!("port {port}: {}", error_message(&error))),
+                    Err(_) => Err(format!("port {port}: {}", timeout_message(limit))),
+                }
+            }
+            (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
+                let to = SocketAddr::new(address, port);
+                let get = GetRequest { to, path, headers };
+                let asked =
+                    async { if tls { tls::status(&get).await } else { http::status(&get).await } };
+                let said =
+                    timeout(limit, asked).await.unwrap_or_else(|_| Err(timeout_message(limit)));
+                let about = |why: String| format!("GET {} on port {port}: {why}", get.path);
+                match said {
+                    Ok(said) if (status.0..=status.1).contains(&said) => Ok(()),
+                    Ok(said) => Err(about(format!("status {said}"))),
+                    Err(why) => Err(about(why)),
+                }
+            }
+        };
+        result.map_or_else(ProbeResult::Bad, |()| ProbeResult::Good)
+    }
+
+    async fn run(&self, container: &str, command: Vec<String>, limit: Duration) -> ProbeResult {
+        let program = command.first().cloned().unwrap_or_default();
+        let exec = Exec { hook: Hook { command, ..Hook::default() }, limit };
+        match self.engine.exec(container, &exec).await {
+            Ok(end) if end.code == 0 => ProbeResult::Good,
+            Ok(end) => {
+                let last = end.output.lines().rev().map(str::trim).find(|line| !line.is_empty());
+                let last = last.map(|line| format!(" ({line})")).unwrap_or_default();
+                ProbeResult::Bad(format!("`{program}` exited with code {}{last}", end.code))
+            }
+            Err(EngineError::TimedOut { limit: passed, .. }) if passed == limit => {
+                ProbeResult::Bad(format!("`{program}`: {}", timeout_message(limit)))
+            }
+            // The container is stopping, which its state reports.
+            Err(EngineError::Refused { status: 404 | 409, .. }) => ProbeResult::Unknown,
+            Err(error @ EngineError::Refused { .. }) => ProbeResult::Bad(error.sentence()),
+            Err(
+                EngineError::TimedOut { .. }
+                | EngineError::Unreachable { .. }
+                | EngineError::NoImage { .. }
+                | EngineError::Denied { .. }
+                | EngineError::Version { .. },
+            ) => ProbeResult::Unknown,
+        }
+    }
+}
+
+fn timeout_message(limit: Duration) -> String {
+    format!("no response within {} s", limit.as_secs_f64())
+}
+
+/// Returns the system's error message without its error code.
+fn error_message(error: &std::io::Error) -> String {
+    match error.kind() {
+        std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        std::io::ErrorKind::ConnectionReset => "connection reset".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,179 @@
+//! Lets all hosts check themselves for `muster doctor`, and repair what is safe to repair.
+
+mod targets;
+mod traffic;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use crate::access::audit::AuditChange;
+use crate::access::dashboard::stored::Settings;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::hosts::boot;
+use crate::monitoring::alerts::problems::describe;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
+use muster_doctor::{AgentState, Port, Subject};
+use muster_logic::alerts::standbys::{Overdue, overdue, without_failover};
+use muster_logic::volumes::standby::{MEMBERS_MAX, MEMBERS_MIN};
+use muster_model::StoredName;
+use muster_runtime::supervisor::TaskState;
+
+/// Timeout per host. Detecting a hung Docker daemon takes 20 s.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
+
+#[async_trait]
+impl Checks for Agent {
+    async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
+        let cluster = self.cluster()?;
+        let mut all =
+            self.check_all_hosts(&cluster, self.check_local(&cluster), &Request::Check).await?;
+        let now = cluster.core.now().wall;
+        let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
+        all.extend(late.iter().map(unprotected));
+        for volume in cluster.core.query(|core| without_failover(&core.view())).await? {
+            let found =
+                format!("volume `{volume}` has `failover: auto`, but no host can take over");
+            let remedy = format!(
+                "use {MEMBERS_MIN} to {MEMBERS_MAX} hosts, with another one that suits its services \
+                 and is not drained"
+            );
+            all.push(Finding::warning("standby", found, remedy));
+        }
+        Ok(all)
+    }
+
+    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.check_all_hosts(&cluster, self.fix_local(&cluster), &Request::Fix).await;
+        let fixed = result.iter().flatten().filter(|one| one.verdict == Verdict::Ok);
+        let fixed =
+            fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
+        let (what, new) = ("doctor --fix".to_owned(), fixed.collect::<Vec<_>>().join("; "));
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
+        result
+    }
+}
+
+impl Agent {
+    /// Returns the findings of all hosts.
+    async fn check_all_hosts(
+        &self,
+        cluster: &Cluster,
+        here: impl Future<Output = Vec<Finding>>,
+        request: &Request,
+    ) -> Result<Vec<Finding>, ApiError> {
+        let read = |answer| match answer {
+            Response::Findings(findings) => Some(findings),
+            _ => None,
+        };
+        let here = async { Ok(here.await) };
+        let (hosts, silent) = self.call_all(cluster, here, request, CHECK_TIMEOUT, read).await?;
+        let found = hosts.into_iter().flat_map(|(host, findings)| {
+            findings.into_iter().map(move |finding| finding.on(&host))
+        });
+        let unchecked = silent.into_iter().map(|SilentHost { host, reason }| {
+            let remedy = "start its agent, or run `muster upgrade` if it has an older version";
+            Finding::warning("agent", format!("not checked: {reason}"), remedy).on(&host)
+        });
+        Ok(found.chain(unchecked).collect())
+    }
+
+    /// Checks this host.
+    pub(crate) async fn check_local(&self, cluster: &Cluster) -> Vec<Finding> {
+        let subject = Subject {
+            data_dir: self.config.data_dir.clone(),
+            docker: self.config.docker.clone(),
+            listen: self.config.listen,
+            pool: cluster.settings.pool,
+            overlay: cluster.settings.overlay,
+            agent: AgentState::Member,
+        };
+        let (mut findings, resolver, traffic) = tokio::join!(
+            muster_doctor::examine(&subject),
+            self.probe_resolver(cluster),
+            traffic::check_traffic(cluster)
+        );
+        findings.extend(muster_doctor::check_ports(web_ports(cluster).await).await);
+        findings.extend(muster_doctor::judge_resolver(None, &resolver));
+        findings.extend(traffic);
+        findings.extend(check_tasks(&cluster.supervisor.task_states()));
+        if boot::is_reboot_required() {
+            let remedy = format!("run `muster node reboot {}`", cluster.settings.name);
+            findings.push(Finding::warning("reboot", "installed updates need a reboot", remedy));
+        }
+        findings.extend(cluster.failures.all().into_iter().map(undelivered));
+        findings
+    }
+
+    /// Repairs what `doctor --fix` can repair on this host.
+    pub(crate) async fn fix_local(&self, cluster: &Cluster) -> Vec<Finding> {
+        let mut ports = Port::for_agent(self.config.listen.port()).to_vec();
+        ports.extend(web_ports(cluster).await);
+        [muster_doctor::fix(AgentState::Member).await, muster_doctor::open_ports(ports).await]
+            .concat()
+    }
+}
+
+/// Returns the ports of the ingress and the dashboard, if they are in use.
+async fn web_ports(cluster: &Cluster) -> Vec<Port> {
+    let has_ingress = cluster.ingress.report().await.is_some_and(|report| report.is_listening);
+    let dashboard = cluster.core.query(|core| Settings::of(core.state())).await.ok().flatten();
+    let ingress = has_ingress.then(Port::for_ingress).into_iter().flatten();
+    ingress.chain(dashboard.map(|settings| Port::for_dashboard(settings.served.port))).collect()
+}
+
+fn check_tasks(tasks: &BTreeMap<&str, TaskState>) -> Vec<Finding> {
+    let failed = tasks.iter().filter(|(_, state)| state.failures > 0);
+    let finding = |(name, TaskState { failures, is_running }): (&&str, &TaskState)| {
+        let found = |state| format!("the background task `{name}` {state}; failures: {failures}");
+        let remedy = "report a bug with the agent's log, from `journalctl -u muster`";
+        match is_running {
+            true => Finding::warning("tasks", found("was restarted"), remedy),
+            false => Finding::problem("tasks", found("is waiting to restart"), remedy),
+        }
+    };
+    let mut findings: Vec<Finding> = failed.map(finding).collect();
+    if findings.is_empty() {
+        findings.push(Finding::ok("tasks", "all supervised tasks are running"));
+    }
+    findings
+}
+
+fn unprotected(overdue: &Overdue) -> Finding {
+    let remedy = match overdue.hosts.first() {
+        Some(host) => format!("check the free disk space and the agent's log on `{host}`"),
+        None => "add a host on which its services can run, or remove `x-standby`".to_owned(),
+    };
+    Finding::problem("standby", describe(overdue), remedy)
+}
+
+fn undelivered((name, reason): (StoredName, String)) -> Finding {
+    let command = name.kind.command();
+    let remedy =
+        format!("check the receiver, or replace the settings with `{command} add {}`", name.name);
+    Finding::problem("delivery", format!("cannot send to {name}: {reason}"), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_task_is_reported_until_it_restarts() {
+        for (failures, is_running, expected) in
+            [(0, true, Verdict::Ok), (1, false, Verdict::Problem), (1, true, Verdict::Warning)]
+        {
+            let findings = check_tasks(&[("git", TaskState { failures, is_running })].into());
+            assert_eq!(Vec::from_iter(findings.iter().map(|one| one.verdict)), [expected]);
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! The checks that an agent runs for `muster doctor`.
+
+pub(crate) mod checks;
+pub(crate) mod dns_check;
+pub(crate) mod paths;
+pub(crate) mod peers;

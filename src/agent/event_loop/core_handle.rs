@@ -1,0 +1,138 @@
+//! Interface to the task that owns the core, [`super::driver`].
+
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::clock::Clock;
+use muster_api::ApiError;
+use muster_logic::core::{Core, Event, Now};
+
+/// Capacity of the core's queue. When it is full, senders wait.
+const QUEUE_SIZE: usize = 1024;
+/// Maximum number of concurrent snapshots. Each takes a thread and the memory for a plan.
+const SNAPSHOTS_MAX: usize = 4;
+
+/// A function that reads the core.
+pub(crate) type Query = Box<dyn FnOnce(&Core) + Send>;
+
+/// A request to the task that owns the core.
+pub(crate) enum Command {
+    /// Process an event.
+    Event(Event),
+    /// Read the core's state.
+    Look(Query),
+    /// Process an event, and respond once its records are on disk.
+    Keep(Event, oneshot::Sender<Result<(), String>>),
+}
+
+/// Sends requests to the task that owns the core.
+#[derive(Clone)]
+pub(crate) struct CoreHandle {
+    commands: mpsc::Sender<Command>,
+    clock: Clock,
+    snapshots: Arc<Semaphore>,
+}
+
+impl std::fmt::Debug for CoreHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("CoreHandle")
+    }
+}
+
+impl CoreHandle {
+    /// Returns a handle, and the receiver for the task.
+    pub(crate) fn new(clock: Clock) -> (Self, mpsc::Receiver<Command>) {
+        let (commands, inbox) = mpsc::channel(QUEUE_SIZE);
+        (Self { commands, clock, snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }, inbox)
+    }
+
+    /// Sends an event. Waits while the queue is full.
+    pub(crate) async fn event(&self, event: Event) {
+        // The core only stops with the agent, when the event no longer matters.
+        let _ = self.commands.send(Command::Event(event)).await;
+    }
+
+    /// Sends an event that has to come before all others, while the agent starts.
+    pub(crate) fn first_event(&self, event: Event) {
+        // The queue is still empty.
+        let _ = self.commands.try_send(Command::Event(event));
+    }
+
+    /// Reads the core's state between two events.
+    ///
+    /// # Errors
+    ///
+    /// If the agent is stopping, or `look` panics.
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Core) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let (reply, answer) = oneshot::channel();
+        let look: Query = Box::new(move |core| {
+            // The requester may be gone.
+            let _ = reply.send(look(core));
+        });
+        self.commands.send(Command::Look(look)).await.map_err(|_| stopping())?;
+        answer.await.map_err(|_| match self.commands.is_closed() {
+            true => stopping(),
+            false => panicked(),
+        })
+    }
+
+    /// Like [`Self::query`], but reads a copy of the core on another thread. For work whose duration depends on a request,
+    /// such as a preview: the core keeps processing events in the meantime.
+    ///
+    /// # Errors
+    ///
+    /// If the agent is stopping, or `work` panics.
+    pub(crate) async fn on_snapshot<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Core) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let turn = Arc::clone(&self.snapshots).acquire_owned().await.map_err(|_| stopping())?;
+        let snapshot = self.query(Core::clone).await?;
+        // The work continues if the client disconnects, so it holds the permit.
+        let work = move || {
+            let _turn = turn;
+            work(&snapshot)
+        };
+        tokio::task::spawn_blocking(work).await.map_err(|_| panicked())
+    }
+
+    /// Sends an event, and returns once its records are on disk.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be stored.
+    pub(crate) async fn commit(&self, event: Event) -> Result<(), ApiError> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::Keep(event, reply);
+        self.commands.send(command).await.map_err(|_| stopping())?;
+        answer.await.map_err(|_| stopping())?.map_err(ApiError::cluster)
+    }
+
+    /// Returns a handle to a core that accepts requests but never responds.
+    #[cfg(test)]
+    pub(crate) fn stalled() -> Self {
+        let (handle, inbox) = Self::new(Clock::new());
+        // Dropping it would reject the request.
+        std::mem::forget(inbox);
+        handle
+    }
+
+    /// Returns the current time on this host's clocks.
+    pub(crate) fn now(&self) -> Now {
+        self.clock.now()
+    }
+}
+
+/// Returns the error for requests during shutdown.
+pub(crate) fn stopping() -> ApiError {
+    ApiError::cluster("the agent is stopping")
+}
+
+fn panicked() -> ApiError {
+    ApiError::cluster("the agent panicked while processing the request")
+        .hint("see the agent log for details")
+}

@@ -1,0 +1,272 @@
+//! The task that owns the core: processes one event at a time, and passes its effects on in order.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::sync::{mpsc, watch};
+
+use super::clock::Clock;
+use super::core_handle::{Command, CoreHandle};
+use super::counters::GossipCounters;
+use super::effect_queue::{CommitAck, Disk, EffectQueue, EffectSink};
+use super::progress::Progress;
+use super::stop_reason::ExitReason;
+use crate::containers::executor::Executor;
+use crate::containers::observer::ObserverHandle;
+use crate::containers::probes::Prober;
+use crate::monitoring::events::Reporter;
+use crate::rpc::encode;
+use muster_logic::autoscale::hosts::{ProviderRequest, Reply};
+use muster_logic::core::{Core, Effect, Event};
+use muster_logic::host::operation::{Failure, Operation, OperationId};
+use muster_logic::state::quarantine::{self, Suspect, attempt};
+use muster_model::{HostId, NameTable, NetworkIntent, StoreWrite};
+use muster_runtime::supervisor::Supervisor;
+use muster_swarm::{Durability, Store, Transport, tcp_probe};
+
+/// Maximum time that the start of a container waits for the first firewall rules.
+const FIREWALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The components that execute the core's effects.
+#[derive(Debug)]
+pub(crate) struct EffectHandlers {
+    /// Executes operations.
+    pub(crate) executor: Arc<Executor>,
+    /// Probes replicas.
+    pub(crate) prober: Arc<Prober>,
+    /// Observes the engine.
+    pub(crate) observer: ObserverHandle,
+    /// Sends messages.
+    pub(crate) transport: Transport,
+    /// Receives the desired network configuration.
+    pub(crate) network: watch::Sender<Option<NetworkIntent>>,
+    /// Whether the firewall rules were applied since the agent started.
+    pub(crate) has_firewall: watch::Receiver<bool>,
+    /// Receives the names for the DNS resolver.
+    pub(crate) names: watch::Sender<Arc<NameTable>>,
+    /// Id of this host.
+    pub(crate) host: HostId,
+    /// Counts sent messages.
+    pub(crate) counts: Arc<GossipCounters>,
+    /// Runs the provider.
+    pub(crate) provider: mpsc::Sender<ProviderRequest>,
+    /// Set when this host was removed from the cluster.
+    pub(crate) removed: watch::Sender<bool>,
+    /// Supervises tasks.
+    pub(crate) supervisor: Supervisor,
+}
+
+/// Starts the task that owns the core. Records are written to `store`, `reporter` records events, and `end` is set if
+/// the core panics. After a panic, the next core [is more cautious](quarantine::handle).
+pub(crate) fn start(
+    core: Core,
+    clock: Clock,
+    store: Store,
+    reporter: Reporter,
+    hands: EffectHandlers,
+    (end, is_wary): (watch::Sender<Option<ExitReason>>, bool),
+) -> CoreHandle {
+    let (handle, inbox) = CoreHandle::new(clock);
+    let supervisor = hands.supervisor.clone();
+    let core_handle = handle.clone();
+    let host = hands.host.clone();
+    let (writable, disk) = watch::channel(true);
+    supervisor.spawn_until_stop("disk state", report_writable(disk, handle.clone()));
+    let outlet = Arc::new(EffectDispatcher { hands, core: core_handle, writable });
+    let ledger = EffectQueue::start(host, Arc::new(store), outlet, &supervisor);
+    let driver = Driver { core, is_wary, clock, reporter, ledger };
+    supervisor.spawn_until_stop("core", async move {
+        let ended = AssertUnwindSafe(driver.run(inbox)).catch_unwind().await;
+        // A panic elsewhere in this task also leaves the host without a core.
+        if let Err(quarantine) = ended.unwrap_or_else(|_| Err(BTreeSet::new())) {
+            end.send_replace(Some(ExitReason::Panicked(quarantine)));
+        }
+    });
+    handle
+}
+
+struct Driver {
+    core: Core,
+    /// See [`quarantine::handle`].
+    is_wary: bool,
+    clock: Clock,
+    reporter: Reporter,
+    ledger: EffectQueue,
+}
+
+/// Tells the core whether the disk accepts writes.
+async fn report_writable(mut writable: watch::Receiver<bool>, core: CoreHandle) {
+    while writable.changed().await.is_ok() {
+        let now = *writable.borrow_and_update();
+        core.event(Event::Writable(now)).await;
+    }
+}
+
+/// Executes effects on behalf of the core.
+struct EffectDispatcher {
+    hands: EffectHandlers,
+    core: CoreHandle,
+    writable: watch::Sender<bool>,
+}
+
+impl EffectSink for EffectDispatcher {
+    fn carry_out(&self, effect: Effect) {
+        self.hands.dispatch(effect, &self.core);
+    }
+
+    fn set_writable(&self, writable: bool) {
+        self.writable.send_replace(writable);
+    }
+}
+
+impl Driver {
+    /// Runs until all handles are dropped. If the core panics, returns what the next one has to ignore.
+    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) -> Result<(), BTreeSet<Suspect>> {
+        loop {
+            let deadline = self.clock.instant(self.core.next_deadline());
+            // Both branches are cancel-safe: commands stay in the channel until they are received.
+            let command = tokio::select! {
+                command = inbox.recv() => match command {
+                    Some(command) => command,
+                    None => return Ok(()),
+                },
+                () = tokio::time::sleep_until(deadline.into()) => Command::Event(Event::Timer),
+            };
+            match command {
+                Command::Event(event) => self.handle_event(event, None).await?,
+                Command::Look(look) => {
+                    // Reading changes nothing. The requester is notified when the reply is dropped.
+                    let _ = attempt(|| look(&self.core));
+                }
+                Command::Keep(event, reply) => self.handle_event(event, Some(reply)).await?,
+            }
+        }
+    }
+
+    /// Processes an event. Its effects are executed in order, starting with writes to disk.
+    async fn handle_event(
+        &mut self,
+        event: Event,
+        kept: Option<CommitAck>,
+    ) -> Result<(), BTreeSet<Suspect>> {
+        let (now, mut effects) = (self.clock.now(), Vec::new());
+        let known = self.core.state().quarantine().clone();
+        quarantine::handle(&mut self.core, now, event, &mut effects, Core::handle, self.is_wary)?;
+        for suspect in self.core.state().quarantine().difference(&known) {
+            tracing::error!("this agent {suspect}");
+        }
+        self.reporter.record(&self.core, now.wall);
+        self.ledger.push(effects, kept).await;
+        Ok(())
+    }
+}
+
+impl Disk for Store {
+    fn write(&self, writes: &[StoreWrite], durability: Durability) -> Result<(), String> {
+        Store::write(self, writes, durability)
+            .map_err(|error| muster_runtime::telemetry::chain(&error))
+    }
+}
+
+impl EffectHandlers {
+    fn dispatch(&self, effect: Effect, core: &CoreHandle) {
+        match effect {
+            Effect::Send { to, address, message } => {
+                let bytes = encode(&message);
+                if message.is_probe() {
+                    self.counts.probes_sent.add(bytes.len());
+                    self.transport.send_datagram(&to, address, bytes);
+                } else {
+                    self.counts.messages_sent.add(bytes.len());
+                    self.transport.send(&to, address, bytes);
+                }
+            }
+            Effect::Knock { to, address } => self.tcp_probe(to, address, core.clone()),
+            Effect::Execute(id, operation) => self.execute(id, operation, core.clone()),
+            Effect::Probe(probe) => self.prober.probe(probe, core.clone(), &self.supervisor),
+            Effect::Network(intent) => {
+                self.network.send_replace(Some(intent));
+            }
+            Effect::Names(names) => {
+                self.names.send_replace(names);
+            }
+            Effect::Know(hosts) => self.transport.set_known(hosts),
+            Effect::Provide(ask) => self.call_provider(*ask, core.clone()),
+            Effect::Refuse(hosts) => {
+                if hosts.contains(&self.host) && !self.removed.send_replace(true) {
+                    tracing::warn!(
+                        "this host was removed from its cluster: its containers are being removed, \
+                         but volumes are kept; to join again as a new host, run `muster join TOKEN`"
+                    );
+                }
+                self.transport.set_refused(hosts);
+            }
+            Effect::Persist { .. } => {
+                debug_assert!(false, "bug: records are written before this point");
+            }
+        }
+    }
+
+    fn call_provider(&self, ask: ProviderRequest, core: CoreHandle) {
+        // The core sends one probe at a time per replica, so it needs a response even if the limit is reached.
+        if let Err(refused) = self.provider.try_send(ask) {
+            let ask = Box::new(refused.into_inner());
+            let reply =
+                Reply::Refused { reason: "the agent is busy".to_owned(), retry_after: None };
+            self.supervisor.spawn_until_stop("provider", async move {
+                core.event(Event::Provided(ask, reply)).await;
+            });
+        }
+    }
+
+    fn tcp_probe(&self, host: HostId, address: SocketAddr, core: CoreHandle) {
+        self.supervisor.spawn_until_stop("knock", async move {
+            let answered = tcp_probe(address).await;
+            core.event(Event::Knocked { host, answered }).await;
+        });
+    }
+
+    fn execute(&self, id: OperationId, operation: Operation, core: CoreHandle) {
+        let executor = Arc::clone(&self.executor);
+        let observer = self.observer.clone();
+        let has_firewall = self.has_firewall.clone();
+        tracing::debug!(?operation, "operation");
+        self.supervisor.spawn_until_stop("operation", async move {
+            let progress = Progress { id, core: core.clone() };
+            let result = match await_firewall(has_firewall, &operation).await {
+                Ok(()) => executor.execute(operation, &progress).await,
+                Err(failure) => Err(failure),
+            };
+            if let Err(failure) = &result {
+                tracing::warn!(reason = failure.reason, "operation failed");
+            }
+            // Report the engine's current state first; otherwise the core would repeat the operation.
+            match &result {
+                Err(failure) if failure.no_room => observer.report_disk_full().await,
+                Ok(()) | Err(_) => observer.observe().await,
+            }
+            core.event(Event::Finished(id, result)).await;
+        });
+    }
+}
+
+/// Delays the start of a container until the firewall rules exist. After a reboot there are none, and Docker
+/// does not protect our bridges.
+async fn await_firewall(
+    mut has_firewall: watch::Receiver<bool>,
+    operation: &Operation,
+) -> Result<(), Failure> {
+    if !matches!(operation, Operation::Run(_) | Operation::Start { .. }) {
+        return Ok(());
+    }
+    let applied = tokio::time::timeout(FIREWALL_TIMEOUT, has_firewall.wait_for(|has| *has)).await;
+    if applied.is_ok_and(|applied| applied.is_ok()) {
+        return Ok(());
+    }
+    let reason = "the firewall rules of this host could not be applied; see the log of its agent";
+    Err(Failure::from(reason.to_owned()))
+}

@@ -1,0 +1,368 @@
+//! Interactive sessions: connects a user to a program on this host, or on another host through its agent. File copies
+//! work the same way. All buffers are limited, so a slow side slows down the other. A session ends with the program,
+//! the user's connection or the agent, whichever ends first.
+
+mod copies;
+mod fill;
+mod forward;
+pub(crate) mod limiter;
+mod pump;
+mod relay;
+mod target;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use self::copies::{CopyOperation, CopySession, run};
+use self::fill::{FillSession, fill};
+use self::forward::{ForwardSession, forward};
+use self::pump::{Pump, pump};
+use self::target::{ReplicaLocation, ReplicaSelector, RequiredState};
+use super::cluster::Cluster;
+use super::handle::Agent;
+use super::rpc::{ExecOperation, RemoteExec};
+use crate::access::audit::AuditChange;
+use crate::access::projects::confine;
+use crate::apps::jobs::not_found;
+use crate::event_loop::core_handle::CoreHandle;
+use muster_api::{
+    ApiError, AttachRequest, Consoles, CopyRequest, ExecRequest, FillVolume, ForwardRequest, Frame,
+    Frames, Principal, forbidden,
+};
+use muster_docker::{Console, EngineError, Program, stream_of};
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ContainerState, Hook, ProjectRole, ReplicaId, ServiceName};
+
+/// Capacity of channels between two tasks, in frames.
+const FRAME_QUEUE_SIZE: usize = 4;
+/// Time within which a container that the coordinator knows becomes visible on its own host.
+const CONTAINER_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Polling interval for that.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum length of a program name in logs, in bytes. Users may type something else by mistake.
+const NAME_MAX: usize = 64;
+
+/// A started operation.
+enum StartedOperation {
+    /// It is already complete.
+    Said(Vec<Frame>),
+    /// A program.
+    Console(Console),
+    /// A file copy.
+    Copy(CopyOperation),
+    /// Files for a new volume.
+    Fill(FillVolume),
+    /// Connections to a replica.
+    Forward {
+        replica: ReplicaId,
+        /// Whether new connections need a ready replica, not just a running one.
+        ready: bool,
+    },
+}
+
+#[async_trait]
+impl Consoles for Agent {
+    async fn exec(
+        &self,
+        asker: &Principal,
+        request: ExecRequest,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let cluster = self.cluster()?;
+        if request.hook.command.is_empty() {
+            return Err(ApiError::user("the command is empty"));
+        }
+        let ExecRequest { app, service, index, hook, terminal, detach } = request;
+        if asker.member().is_some() {
+            asker.me(self).await?.require(&app, ProjectRole::Deployer)?;
+            if hook.privileged {
+                return Err(forbidden("members may not run privileged commands")
+                    .hint("remove `--privileged`"));
+            }
+        }
+        let (place, replica) =
+            find(&cluster, asker, (&app, &service, index), RequiredState::Running).await?;
+        let what = format!("exec {app} {replica} {}", program_name(&hook));
+        let wish = ExecOperation::Exec { hook, terminal, detach };
+        self.open_session(&cluster, asker, (place, wish, Some(what)), input).await
+    }
+
+    async fn attach(
+        &self,
+        asker: &Principal,
+        request: AttachRequest,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let cluster = self.cluster()?;
+        authorize_exec(&cluster, asker, &request.app, &request.name).await?;
+        let what = format!("attach {} {}/{}", request.app, request.name, request.run);
+        let place =
+            cluster.core.query(move |core| target::find_run(&core.view(), &request)).await?;
+        self.open_session(&cluster, asker, (place, ExecOperation::Attach, Some(what)), input).await
+    }
+
+    async fn copy(
+        &self,
+        asker: &Principal,
+        request: CopyRequest,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let cluster = self.cluster()?;
+        let CopyRequest { app, service, index, step } = request;
+        step.check()?;
+        let (place, replica) =
+            find(&cluster, asker, (&app, &service, index), RequiredState::Container).await?;
+        let what = copies::audit_description(&step, app.as_str(), &replica);
+        self.open_session(&cluster, asker, (place, ExecOperation::Copy(step), what), input).await
+    }
+
+    async fn fill(
+        &self,
+        asker: &Principal,
+        request: FillVolume,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let cluster = self.cluster()?;
+        let FillVolume { app, service, host, name, .. } = request.clone();
+        let (of, volume) = (app.clone(), name.clone());
+        cluster.confine(asker, move |state, _| confine::check_volume(state, &of, &volume)).await?;
+        let replica = ReplicaId { app, service, index: 1 };
+        let place = cluster.core.query(move |core| target::on_host(&core.view(), &host, replica));
+        let (place, what) = (place.await?, format!("create volume {name}"));
+        self.open_session(&cluster, asker, (place, ExecOperation::Fill(request), Some(what)), input)
+            .await
+    }
+
+    async fn forward(
+        &self,
+        asker: &Principal,
+        request: ForwardRequest,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let cluster = self.cluster()?;
+        let ForwardRequest { app, service, index } = request;
+        // The user may want to debug a replica that is not ready.
+        let ready = index.is_none();
+        let need = if ready { RequiredState::Ready } else { RequiredState::Running };
+        let (place, replica) = find(&cluster, asker, (&app, &service, index), need).await?;
+        let what = format!("forward {app} {replica}");
+        self.open_session(
+            &cluster,
+            asker,
+            (place, ExecOperation::Forward { ready }, Some(what)),
+            input,
+        )
+        .await
+    }
+}
+
+/// Refuses members for containers with access to their host.
+async fn authorize_exec(
+    cluster: &Cluster,
+    asker: &Principal,
+    app: &AppName,
+    name: &ServiceName,
+) -> Result<(), ApiError> {
+    let (app, name) = (app.clone(), name.clone());
+    cluster.confine(asker, move |state, _| confine::check_console(state, &app, &name)).await
+}
+
+/// Returns the host of a replica, and the description for logs.
+async fn find(
+    cluster: &Cluster,
+    asker: &Principal,
+    (app, service, index): (&AppName, &ServiceName, Option<u32>),
+    need: RequiredState,
+) -> Result<(Result<ReplicaLocation, ApiError>, String), ApiError> {
+    authorize_exec(cluster, asker, app, service).await?;
+    // Remote operators are connected to an arbitrary host, so do not prefer its replicas.
+    let is_near = *asker == Principal::Local;
+    let sought =
+        ReplicaSelector { app: app.clone(), service: service.clone(), index, is_near, need };
+    let find = move |core: &Core| target::find_replica(&core.view(), &sought);
+    let place = cluster.core.query(find).await?;
+    let replica = match &place {
+        Ok(place) => format!("{service}/{}", place.replica.index),
+        Err(_) => service.to_string(),
+    };
+    Ok((place, replica))
+}
+
+/// Returns the first word of a command. The arguments may contain secrets.
+fn program_name(hook: &Hook) -> String {
+    let word = hook.command.first().map(String::as_str).unwrap_or_default();
+    let end = (0..=NAME_MAX.min(word.len())).rev().find(|at| word.is_char_boundary(*at));
+    word[..end.unwrap_or_default()].to_owned()
+}
+
+impl Agent {
+    async fn open_session(
+        &self,
+        cluster: &Arc<Cluster>,
+        asker: &Principal,
+        (place, wish, what): (Result<ReplicaLocation, ApiError>, ExecOperation, Option<String>),
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let name = place.as_ref().map(|place| place.name.clone()).unwrap_or_default();
+        let frames = match place {
+            Ok(place) => {
+                let by = match asker {
+                    Principal::Local => None,
+                    Principal::Operator(_) => Some(asker.by()),
+                };
+                let order = RemoteExec { by, replica: place.replica.clone(), wish };
+                if place.host == cluster.host {
+                    self.open_local_session(cluster, &order, input).await
+                } else {
+                    self.open_remote_session(cluster, &place, &order, input).await
+                }
+            }
+            Err(error) => Err(error),
+        };
+        if let Some(what) = what {
+            let changed = AuditChange { what, new: name, ..AuditChange::default() };
+            let result = frames.as_ref().map(|_| ()).map_err(Clone::clone);
+            self.audit_change(&asker.by(), changed, &result).await;
+        }
+        frames
+    }
+
+    /// Connects a user to a program on this host.
+    async fn open_local_session(
+        &self,
+        cluster: &Cluster,
+        order: &RemoteExec,
+        input: Frames,
+    ) -> Result<Frames, ApiError> {
+        let seat = self.seats.acquire_local()?;
+        let begun = start_operation(cluster, order).await?;
+        Ok(stream_of(self.run_session(cluster, (begun, seat), input)))
+    }
+
+    /// Runs a session to its end, and returns its output.
+    fn run_session(
+        &self,
+        cluster: &Cluster,
+        (begun, seat): (StartedOperation, OwnedSemaphorePermit),
+        input: Frames,
+    ) -> mpsc::Receiver<Result<Frame, ApiError>> {
+        let (output, inbox) = mpsc::channel(FRAME_QUEUE_SIZE);
+        let (engine, stop) = (Arc::clone(&self.engine), cluster.supervisor.stop_token());
+        let (core, mover) = (cluster.core.clone(), Arc::clone(&cluster.mover));
+        cluster.supervisor.spawn("console", async move {
+            match begun {
+                StartedOperation::Said(frames) => {
+                    for frame in frames {
+                        // The user may have disconnected.
+                        let _ = output.send(Ok(frame)).await;
+                    }
+                }
+                StartedOperation::Console(console) => {
+                    pump(Pump { engine, console, input, output, stop }).await;
+                }
+                StartedOperation::Fill(request) => {
+                    fill(FillSession { mover, request, input, output, stop }).await
+                }
+                StartedOperation::Copy(copy) => {
+                    run(CopySession { engine, copy, input, output, stop }).await
+                }
+                StartedOperation::Forward { replica, ready } => {
+                    forward(ForwardSession { core, replica, ready, input, output, stop }).await;
+                }
+            }
+            drop(seat);
+        });
+        inbox
+    }
+}
+
+/// Starts the requested operation in a replica on this host.
+async fn start_operation(
+    cluster: &Cluster,
+    order: &RemoteExec,
+) -> Result<StartedOperation, ApiError> {
+    let (engine, core, host) = (&*cluster.engine, &cluster.core, cluster.settings.name.as_str());
+    let ReplicaId { service, index, .. } = &order.replica;
+    match &order.wish {
+        ExecOperation::Copy(step) => {
+            copies::start(engine, core, host, (&order.replica, step)).await
+        }
+        ExecOperation::Fill(request) => Ok(StartedOperation::Fill(request.clone())),
+        ExecOperation::Forward { ready } => {
+            Ok(StartedOperation::Forward { replica: order.replica.clone(), ready: *ready })
+        }
+        ExecOperation::Exec { hook, terminal, detach } => {
+            let container = containers(core, &order.replica).await?.into_iter();
+            let mut running = container.filter(|one| one.state == ContainerState::Running);
+            let container = running.next().ok_or_else(|| {
+                let message = format!("replica {index} of `{service}` is not running on `{host}`");
+                ApiError::user(message)
+                    .hint(format!("run `muster ps {service}` to see where it is"))
+            })?;
+            // Docker refuses while the update of a standby copy has paused the container.
+            let _turn = cluster.pauses.turn.read().await;
+            if *detach {
+                engine.launch(&container.id, hook).await.map_err(api_error)?;
+                return Ok(StartedOperation::Said(vec![Frame::Begun, Frame::Ended(0)]));
+            }
+            let program = Program { hook: hook.clone(), terminal: *terminal };
+            engine
+                .open(&container.id, &program)
+                .await
+                .map(StartedOperation::Console)
+                .map_err(api_error)
+        }
+        ExecOperation::Attach => {
+            let seen = async {
+                loop {
+                    if let Some(newest) = containers(core, &order.replica).await?.into_iter().next()
+                    {
+                        return Ok::<_, ApiError>(newest);
+                    }
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            };
+            let nobody = || {
+                let message =
+                    format!("run {index} of `{service}` on `{host}` no longer accepts a terminal");
+                let hint = format!("`muster job logs {service} {index}` prints its output");
+                not_found(message, hint)
+            };
+            let container = tokio::time::timeout(CONTAINER_VISIBLE_TIMEOUT, seen)
+                .await
+                .map_err(|_| nobody())??;
+            let console = engine.attach(&container.id).await.map_err(api_error)?;
+            console.map(StartedOperation::Console).ok_or_else(nobody)
+        }
+    }
+}
+
+/// Returns the containers of a replica on this host, newest first.
+async fn containers(core: &CoreHandle, replica: &ReplicaId) -> Result<Vec<Container>, ApiError> {
+    let replica = replica.clone();
+    let look = move |core: &Core| {
+        let all = core.machine().seen().containers.iter();
+        let mut all: Vec<Container> = all.filter(|one| one.replica == replica).cloned().collect();
+        all.sort_by_key(|one| std::cmp::Reverse(one.generation));
+        all
+    };
+    core.query(look).await
+}
+
+fn api_error(error: EngineError) -> ApiError {
+    match error {
+        // The container was removed, or the command does not exist there.
+        EngineError::Refused { .. } => ApiError::user(error.sentence()),
+        EngineError::Unreachable { .. }
+        | EngineError::TimedOut { .. }
+        | EngineError::NoImage { .. }
+        | EngineError::Denied { .. }
+        | EngineError::Version { .. } => ApiError::cluster(error.sentence()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

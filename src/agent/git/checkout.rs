@@ -1,0 +1,195 @@
+//! Downloads a commit into a temporary folder, and plans or applies it with `muster deploy checkout`. A separate process
+//! can use the code of `muster up`, and keeps the memory for build contexts out of the agent.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::confined;
+use super::remote::folder_name;
+use super::repository::{Repository, with_clean_environment};
+use crate::handle::Agent;
+use crate::subprocess;
+use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
+use muster_model::AppName;
+
+/// Timeout for planning a commit.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// Timeout for building and submitting a commit.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// Maximum number of notes about a Compose file. They are stored on every host.
+const NOTES_MAX: usize = 12;
+/// Maximum length of a note in characters.
+const NOTE_MAX: usize = 400;
+/// Folder in a jail that contains the repository.
+const JAIL_FILES: &str = "checkout";
+/// The socket in a jail. The path of a socket can only have 107 bytes.
+const JAIL_SOCKET: &str = "api";
+
+/// Returns the folder that contains all checkouts.
+pub(super) fn folder(data_dir: &Path) -> PathBuf {
+    let folder = data_dir.join("git");
+    std::path::absolute(&folder).unwrap_or(folder)
+}
+
+/// A temporary folder for the commits of a repository.
+pub(super) struct Checkout<'a> {
+    folder: PathBuf,
+    agent: &'a Agent,
+    settings: &'a GitRequest,
+}
+
+impl<'a> Checkout<'a> {
+    /// Uses the folder of `app`, or one of its own. Creates nothing yet.
+    pub(super) fn new(agent: &'a Agent, settings: &'a GitRequest, app: Option<&AppName>) -> Self {
+        let name = app.map_or_else(|| agent.git.plan_folder(), AppName::to_string);
+        Self { folder: folder(&agent.config.data_dir).join(name), agent, settings }
+    }
+
+    /// Plans a commit of a branch, and applies it if there is a `command` for the history. Also returns its subject.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be downloaded, loaded or built, or the cluster refuses it.
+    pub(super) async fn run(
+        &self,
+        repository: &Repository<'_>,
+        commit: (&str, &str),
+        command: Option<String>,
+    ) -> Result<(String, CheckoutResult), ApiError> {
+        let subject = self.download(repository, commit).await?;
+        Ok((subject, self.run_job(self.settings.app.clone(), command).await?))
+    }
+
+    /// Returns the path of the repository's files below the folder. In a jail, a repository named `bin` or `etc` must not
+    /// become a folder in which programs are searched or configured.
+    fn inner_root(&self) -> PathBuf {
+        Path::new(if self.settings.confined { JAIL_FILES } else { "" })
+            .join(folder_name(&self.settings.url))
+    }
+
+    /// Downloads a commit of a branch, and returns its subject.
+    pub(super) async fn download(
+        &self,
+        repository: &Repository<'_>,
+        (branch, commit): (&str, &str),
+    ) -> Result<String, ApiError> {
+        self.remove().await;
+        let root = self.folder.join(self.inner_root());
+        run_blocking(&root, |root| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
+            .await?;
+        let subject = repository.download(branch, commit, &root).await?;
+        run_blocking(&root, normalise).await?;
+        Ok(subject)
+    }
+
+    /// Plans or applies the downloaded commit.
+    pub(super) async fn run_job(
+        &self,
+        app: Option<AppName>,
+        command: Option<String>,
+    ) -> Result<CheckoutResult, ApiError> {
+        let (root, project) = (self.folder.join(self.inner_root()), self.settings.project.clone());
+        let job = CheckoutJob { root, jail: None, project, app, command };
+        if !self.settings.confined {
+            return self.run_program(&job, &self.agent.config.socket).await;
+        }
+        let (top, jail) = (Path::new("/"), Some(self.folder.clone()));
+        let job = CheckoutJob { root: top.join(self.inner_root()), jail, ..job };
+        let (inside, outside) = (top.join(JAIL_SOCKET), self.folder.join(JAIL_SOCKET));
+        let run = self.run_program(&job, &inside);
+        confined::with_socket(self.agent, &outside, job.app.as_ref(), run).await
+    }
+
+    async fn run_program(
+        &self,
+        job: &CheckoutJob,
+        socket: &Path,
+    ) -> Result<CheckoutResult, ApiError> {
+        let input = serde_json::to_string(job)
+            .map_err(|error| ApiError::user(format!("cannot use the data folder: {error}")))?;
+        let mut command = with_clean_environment(&self.agent.git.program);
+        command.arg0("muster").arg("--socket").arg(socket).args(["deploy", "checkout"]);
+        if job.jail.is_some() {
+            command.env_clear().env("HOME", "/nonexistent").env("TMPDIR", "/");
+        }
+        let limit = if job.command.is_some() { APPLY_TIMEOUT } else { PLAN_TIMEOUT };
+        let ended = subprocess::run(command, "muster up", &input, limit).await;
+        let ended = ended.map_err(ApiError::cluster)?;
+        // Users know paths relative to the repository.
+        let root = job.root.display().to_string();
+        let text = |bytes: &[u8]| {
+            String::from_utf8_lossy(bytes).replace(&format!("{root}/"), "").replace(&root, ".")
+        };
+        let stderr = text(&ended.stderr);
+        let output = serde_json::from_str::<Result<CheckoutResult, ApiError>>(&text(&ended.stdout));
+        let mut done = output.map_err(|_| {
+            let last: String =
+                stderr.lines().last().unwrap_or_default().chars().take(NOTE_MAX).collect();
+            ApiError::cluster(format!("`muster up` ended without a result: {last}"))
+        })??;
+        let printed = stderr.lines().filter_map(|line| {
+            line.strip_prefix("warning: ").or_else(|| line.strip_prefix("note: "))
+        });
+        let notes = done.plan.notes.iter().map(String::as_str).chain(printed).take(NOTES_MAX);
+        done.plan.notes = notes.map(|note| note.chars().take(NOTE_MAX).collect()).collect();
+        Ok(done)
+    }
+
+    /// Deletes the files.
+    pub(super) async fn remove(&self) {
+        remove(&self.folder).await;
+    }
+}
+
+impl Drop for Checkout<'_> {
+    /// Deletes the files of a checkout that was cancelled. Otherwise, there are none left.
+    fn drop(&mut self) {
+        // What remains is deleted before the next checkout, or when the agent starts.
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Deletes a folder with checkouts, if it exists.
+pub(super) async fn remove(folder: &Path) {
+    if let Err(error) = tokio::fs::remove_dir_all(folder).await
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(folder = %folder.display(), %error, "cannot delete a Git checkout");
+    }
+}
+
+async fn run_blocking(root: &Path, work: fn(&Path) -> io::Result<()>) -> Result<(), ApiError> {
+    let path = root.to_owned();
+    let result = tokio::task::spawn_blocking(move || work(&path)).await;
+    result.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| {
+        ApiError::cluster(format!("cannot write to `{}`: {error}", root.display()))
+            .hint("check the free disk space on this host")
+    })
+}
+
+/// Deletes Git's own files, and sets permissions that do not depend on the agent's umask. Images and project files are
+/// then the same on every host.
+fn normalise(root: &Path) -> io::Result<()> {
+    let mut paths = vec![root.to_owned()];
+    while let Some(path) = paths.pop() {
+        let about = fs::symlink_metadata(&path)?;
+        if path.ends_with(".git") {
+            // In a submodule, it is a file.
+            if about.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }?;
+            continue;
+        }
+        if about.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                paths.push(entry?.path());
+            }
+        }
+        if !about.is_symlink() {
+            let mode = if about.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
+            fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        }
+    }
+    Ok(())
+}

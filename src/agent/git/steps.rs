@@ -1,0 +1,227 @@
+//! Decides what the polling host does with a commit, and when another host takes over. Pure.
+
+use std::time::Duration;
+
+use super::records::TrackedApp;
+use super::settings;
+use muster_api::{ApiError, ErrorKind, short_commit};
+use muster_logic::core::Core;
+use muster_logic::membership::coordinator::weight;
+use muster_model::{HostId, Liveness, RevisionId};
+
+/// Delay between the attempts of successive hosts to replace a polling host that is down. Hosts without Git or with an
+/// older version never try, so the others cannot wait for them.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
+/// Number of other hosts that try a repository that the polling host cannot read. More could trigger a rate limit.
+const FALLBACK_HOSTS: u32 = 2;
+/// Maximum pause before a commit that could not be submitted is tried again.
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+/// Minimum number of digits that identify a commit.
+const DIGITS_MIN: usize = 7;
+
+/// Returns the commit to apply. `may_retry` is true once the pause after a failure is over.
+///
+/// A commit that was submitted is only applied again on request, even if it was rolled back.
+pub(super) fn to_apply(followed: &TrackedApp, latest: &str, may_retry: bool) -> Option<String> {
+    let TrackedApp { source, requests, status, .. } = followed;
+    let is_forced = requests.sync > status.handled;
+    let commit = match source.settings.approve {
+        false => latest,
+        true => {
+            // An approval applies even if the branch has just moved on, but is then not retried.
+            let approval = requests.approval.as_ref();
+            let approval =
+                approval.filter(|one| one.number > status.handled || one.commit == latest);
+            approval.map(|one| one.commit.as_str()).or_else(|| deployed(followed))?
+        }
+    };
+    let is_due = deployed(followed) != Some(commit) && !is_paused(followed, commit, may_retry);
+    (is_forced || is_due).then(|| commit.to_owned())
+}
+
+/// Returns true if the newest commit needs an approval that it does not have.
+pub(super) fn awaits_approval(followed: &TrackedApp, latest: &str) -> bool {
+    let is_approved = followed.requests.approval.as_ref().is_some_and(|one| one.commit == latest);
+    followed.source.settings.approve && !is_approved && deployed(followed) != Some(latest)
+}
+
+/// Returns true if a commit that awaits approval has to be planned. `current` is the app's revision.
+pub(super) fn needs_plan(
+    followed: &TrackedApp,
+    latest: &str,
+    current: Option<&RevisionId>,
+    may_retry: bool,
+) -> bool {
+    let pending = followed.status.pending.as_ref();
+    let is_planned =
+        pending.is_some_and(|one| one.commit == latest && one.plan.from.as_ref() == current);
+    followed.has_request() || !is_planned && !is_paused(followed, latest, may_retry)
+}
+
+/// Returns the commit that was last submitted with the current settings.
+fn deployed(followed: &TrackedApp) -> Option<&str> {
+    let deployed = followed.status.deployed.as_ref()?;
+    (deployed.project == followed.source.project_hash()).then_some(deployed.commit.as_str())
+}
+
+fn is_paused(followed: &TrackedApp, commit: &str, may_retry: bool) -> bool {
+    let has_failed = followed.status.failure.as_ref().is_some_and(|one| one.commit == commit);
+    has_failed && !may_retry && !followed.has_request()
+}
+
+/// Returns the pause after a number of consecutive failures. A retry succeeds if, for example, an image was not pushed
+/// yet.
+pub(super) fn backoff(every: Duration, n_failures: u32) -> Duration {
+    every.saturating_mul(2_u32.saturating_pow(n_failures.saturating_sub(1))).min(BACKOFF_MAX)
+}
+
+/// Returns the full id of the pending commit.
+///
+/// # Errors
+///
+/// If `asked` is not the start of it.
+pub(super) fn approvable(followed: &TrackedApp, asked: &str) -> Result<String, ApiError> {
+    let app = &followed.app;
+    if asked.len() < DIGITS_MIN || !asked.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(ApiError::user(format!("invalid commit id `{asked}`"))
+            .hint(format!("use at least its first {DIGITS_MIN} hexadecimal digits")));
+    }
+    let message = match &followed.status.pending {
+        Some(pending) if pending.commit.starts_with(&asked.to_ascii_lowercase()) => {
+            return Ok(pending.commit.clone());
+        }
+        Some(pending) => {
+            let pending = short_commit(&pending.commit);
+            format!("commit {pending} of app `{app}` is waiting for approval, not {asked}")
+        }
+        None => format!("no commit of app `{app}` is waiting for approval"),
+    };
+    let hint = Some(format!("check with `muster deploy status {app}`"));
+    Err(ApiError { kind: ErrorKind::Conflict, message, hint })
+}
+
+/// Returns true unless a host is dead or no longer a member.
+pub(super) fn is_alive(core: &Core, host: &HostId) -> bool {
+    let member = core.membership().members().get(host);
+    host == core.me() || member.is_some_and(|member| member.liveness != Liveness::Dead)
+}
+
+/// Returns how long this host waits before it tries to replace the polling host, or `None` if it should not.
+pub(super) fn takeover_delay(core: &Core, followed: &TrackedApp) -> Option<Duration> {
+    let (poller, app) = (followed.poller(), followed.app.as_str());
+    let is_down = !is_alive(core, poller);
+    if poller == core.me() || !is_down && followed.status.unreadable.is_none() {
+        return None;
+    }
+    let others = core.membership().members().keys();
+    let ahead = others.filter(|host| {
+        *host != poller && is_alive(core, host) && weight(app, host) > weight(app, core.me())
+    });
+    let rank = u32::try_from(ahead.count()).unwrap_or(u32::MAX).saturating_add(1);
+    match is_down {
+        true => Some(TAKEOVER_DELAY.saturating_mul(rank)),
+        false => (rank <= FALLBACK_HOSTS)
+            .then(|| settings::poll_interval(&followed.source.settings) * (rank + 1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::records::{Approval, Deployed, Failure, Pending, Requests, Source, Status};
+    use super::*;
+    use muster_api::GitPlan;
+
+    const OLD: &str = "aaaaaaaaaa";
+    const NEW: &str = "bbbbbbbbbb";
+
+    /// Returns an app that runs the old commit and has no open request.
+    fn tracked_app(approve: bool) -> TrackedApp {
+        let settings = serde_json::json!({"url": "https://example.org/shop", "approve": approve});
+        let settings = serde_json::from_value(settings).unwrap();
+        let source = Source {
+            number: 5,
+            host: "h1".into(),
+            branch: "main".to_owned(),
+            settings,
+            by_member: false,
+        };
+        let deployed = Deployed {
+            commit: OLD.to_owned(),
+            subject: String::new(),
+            project: source.project_hash(),
+            revision: "r1".into(),
+            sequence: 1,
+            fingerprint: String::new(),
+            approved_by: None,
+        };
+        let status =
+            Status { source: 5, handled: 5, deployed: Some(deployed), ..Status::default() };
+        TrackedApp::new("shop".into(), source, Requests::default(), status)
+    }
+
+    fn approval(number: u64, commit: &str) -> Option<Approval> {
+        Some(Approval { number, commit: commit.to_owned(), by: None })
+    }
+
+    fn pending(commit: &str) -> Option<Pending> {
+        let (app, from) = ("shop".into(), Some("r1".into()));
+        let plan = GitPlan { app, from, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
+        Some(Pending { commit: commit.to_owned(), subject: String::new(), plan })
+    }
+
+    #[test]
+    fn commit_is_reapplied_only_on_sync_or_new_settings() {
+        let mut one = tracked_app(false);
+        assert_eq!(to_apply(&one, OLD, true), None);
+        assert_eq!(to_apply(&one, NEW, false).as_deref(), Some(NEW));
+        one.source.settings.every_seconds = Some(10);
+        assert_eq!(to_apply(&one, OLD, true), None);
+        one.requests.sync = 6;
+        assert_eq!(to_apply(&one, OLD, false).as_deref(), Some(OLD));
+        one.status.handled = 6;
+        one.source.settings.project.profiles.push("debug".to_owned());
+        assert_eq!(to_apply(&one, OLD, false).as_deref(), Some(OLD));
+    }
+
+    #[test]
+    fn failed_commit_is_retried_with_backoff() {
+        let mut one = tracked_app(false);
+        one.status.failure = Some(Failure { commit: NEW.to_owned(), reason: String::new() });
+        assert_eq!(to_apply(&one, NEW, false), None);
+        assert_eq!(to_apply(&one, NEW, true).as_deref(), Some(NEW));
+        let pauses = [1, 2, 3, 7, 99].map(|n| backoff(Duration::from_secs(60), n).as_secs());
+        assert_eq!(pauses, [60, 120, 240, 3600, 3600]);
+    }
+
+    #[test]
+    fn only_approved_commits_are_applied() {
+        let mut one = tracked_app(true);
+        assert!(to_apply(&one, NEW, true).is_none() && awaits_approval(&one, NEW));
+        assert!(!awaits_approval(&one, OLD));
+        one.requests.sync = 6;
+        assert_eq!(to_apply(&one, NEW, true).as_deref(), Some(OLD), "a sync approves nothing");
+        one.requests.approval = approval(7, NEW);
+        assert_eq!(to_apply(&one, "cccccccccc", false).as_deref(), Some(NEW));
+        assert!(awaits_approval(&one, "cccccccccc") && !awaits_approval(&one, NEW));
+    }
+
+    #[test]
+    fn new_settings_cancel_an_approval() {
+        let TrackedApp { app, source, status, .. } = tracked_app(true);
+        let requests = Requests { sync: 0, approval: approval(6, NEW) };
+        let status = Status { pending: pending(NEW), ..status };
+        let one = TrackedApp::new(app, Source { number: 7, ..source }, requests, status);
+        assert!(to_apply(&one, NEW, true).is_none() && approvable(&one, NEW).is_err());
+    }
+
+    #[test]
+    fn pending_commit_is_replanned_when_the_app_changes() {
+        let mut one = tracked_app(true);
+        one.status.pending = pending(NEW);
+        assert!(!needs_plan(&one, NEW, Some(&"r1".into()), true));
+        assert!(needs_plan(&one, NEW, Some(&"r2".into()), true));
+        assert_eq!(approvable(&one, "BBBBBBB").as_deref(), Ok(NEW));
+        assert_eq!(approvable(&one, OLD).unwrap_err().kind, ErrorKind::Conflict);
+        assert_eq!(approvable(&one, "bb").unwrap_err().kind, ErrorKind::User);
+    }
+}

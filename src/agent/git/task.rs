@@ -1,0 +1,148 @@
+//! Starts a [`SyncRound`] for each repository that this host polls when it is due, and replaces polling hosts that fail.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::records::{self, TrackedApp};
+use super::sync::SyncRound;
+use super::{checkout, settings, steps};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_logic::core::Core;
+use muster_model::AppName;
+
+/// Interval for noticing requests that other hosts have stored.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum number of concurrent rounds. Each may build images.
+const ROUNDS_MAX: usize = 4;
+
+/// The timers of one app on this host.
+#[derive(Debug, Default)]
+struct Schedule {
+    is_running: bool,
+    /// When the last round ended.
+    ended: Option<Instant>,
+    /// Number of the last request that a round has seen.
+    request: u64,
+    /// Since when the polling host needs a replacement.
+    vacant: Option<Instant>,
+    /// Number of consecutive attempts that failed, and when the last one ended.
+    failures: Option<(u32, Instant)>,
+}
+
+impl Schedule {
+    /// Returns true if a round should start. `takeover` is the result of [`steps::takeover_delay`].
+    fn is_due(
+        &mut self,
+        followed: &TrackedApp,
+        is_poller: bool,
+        takeover: Option<Duration>,
+    ) -> bool {
+        let every = settings::poll_interval(&followed.source.settings);
+        let has_rested = |pause| self.ended.is_none_or(|ended| ended.elapsed() >= pause);
+        self.vacant = takeover.and(self.vacant.or_else(|| Some(Instant::now())));
+        let is_due = match self.vacant.zip(takeover) {
+            Some((since, delay)) => since.elapsed() >= delay && has_rested(every.max(delay)),
+            None => is_poller && (followed.last_request() != self.request || has_rested(every)),
+        };
+        is_due && !self.is_running
+    }
+
+    /// Starts a round. Returns whether it may retry a commit that has failed.
+    fn start(&mut self, followed: &TrackedApp) -> bool {
+        (self.is_running, self.request) = (true, followed.last_request());
+        self.failures.take_if(|_| followed.status.failure.is_none() || followed.has_request());
+        let every = settings::poll_interval(&followed.source.settings);
+        self.failures.is_none_or(|(n, at)| at.elapsed() >= steps::backoff(every, n))
+    }
+
+    fn end(&mut self, has_failed: bool) {
+        (self.is_running, self.ended) = (false, Some(Instant::now()));
+        if has_failed {
+            let n_failures = self.failures.map_or(0, |(n, _)| n);
+            self.failures = Some((n_failures.saturating_add(1), Instant::now()));
+        }
+    }
+}
+
+/// Runs until the agent stops, or this host is removed from the cluster.
+pub(super) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+    checkout::remove(&checkout::folder(&agent.config.data_dir)).await;
+    cluster.await_members().await;
+    let mut schedules: BTreeMap<AppName, Schedule> = BTreeMap::new();
+    let mut rounds = FuturesUnordered::new();
+    // To a host that was removed, all others seem to be down.
+    while !is_removed(&cluster) {
+        let look = |core: &Core| {
+            let all = records::all(core.state()).into_iter();
+            all.map(|one| (steps::takeover_delay(core, &one), one)).collect::<Vec<_>>()
+        };
+        let Ok(mut all) = cluster.core.query(look).await else { return };
+        let is_followed = |app: &AppName| all.iter().any(|(_, one)| one.app == *app);
+        schedules.retain(|app, schedule| schedule.is_running || is_followed(app));
+        agent.git.retain_checks(is_followed);
+        // Those that have waited longest go first.
+        all.sort_by_key(|(_, one)| schedules.get(&one.app).and_then(|schedule| schedule.ended));
+        for (takeover, followed) in all {
+            let schedule = schedules.entry(followed.app.clone()).or_default();
+            let is_poller = *followed.poller() == cluster.host;
+            if schedule.is_due(&followed, is_poller, takeover) && rounds.len() < ROUNDS_MAX {
+                let may_retry = schedule.start(&followed);
+                rounds.push(Box::pin(run_round(&agent, &cluster, followed, may_retry)));
+            }
+        }
+        // All branches are cancel-safe: the rounds stay in their set.
+        let ended = tokio::select! {
+            Some(ended) = rounds.next() => Some(ended),
+            () = agent.git.woken() => None,
+            () = tokio::time::sleep(POLL_INTERVAL) => None,
+        };
+        if let Some((app, has_failed)) = ended {
+            schedules.entry(app).or_default().end(has_failed);
+        }
+    }
+}
+
+fn is_removed(cluster: &Cluster) -> bool {
+    *cluster.removed.borrow()
+}
+
+/// Runs a round unless it becomes obsolete. Returns its app, and whether it has failed.
+async fn run_round(
+    agent: &Agent,
+    cluster: &Cluster,
+    followed: TrackedApp,
+    may_retry: bool,
+) -> (AppName, bool) {
+    let round = SyncRound::new(agent, cluster, followed.clone(), may_retry);
+    // Dropping a round kills its programs. A revision or status that it has begun to store is still completed.
+    let result = tokio::select! {
+        result = round.run() => result,
+        () = until_obsolete(cluster, &followed) => Ok(false),
+    };
+    let has_failed = result.unwrap_or_else(|error| {
+        tracing::warn!(app = %followed.app, %error, "cannot store the status of a Git source");
+        true
+    });
+    (followed.app, has_failed)
+}
+
+/// Returns once the settings are replaced or removed, or a third host has taken over.
+async fn until_obsolete(cluster: &Cluster, followed: &TrackedApp) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let app = followed.app.clone();
+        let Ok(Ok(now)) = cluster.core.query(move |core| records::find(core.state(), &app)).await
+        else {
+            return;
+        };
+        let is_ours = [followed.poller(), &cluster.host].contains(&now.poller());
+        if now.source.number != followed.source.number || !is_ours {
+            return;
+        }
+    }
+}

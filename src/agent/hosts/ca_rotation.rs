@@ -1,0 +1,173 @@
+//! Rotates the cluster's certificate authority: creates a new one, sends it to all known members, and adopts one
+//! received from another member. Its private key is only sent over connections between members, and never stored in a
+//! record.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::access::audit::AuditChange;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::RPC_TIMEOUT;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, Authority, AuthorityHost};
+use muster_logic::core::Core;
+use muster_model::{AuthorityId, HostId, Liveness};
+use muster_swarm::{Actor, Succession, WallClock};
+
+/// Interval between checks for members with an older authority.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns all known keys that were not removed: members including this host, and operators.
+fn known_keys(core: &Core) -> BTreeSet<HostId> {
+    let members = core.membership().members().keys().cloned();
+    let operators = core.state().operators().into_keys().cloned();
+    let all = members.chain(operators).chain([core.me().clone()]);
+    all.filter(|id| !core.state().is_removed(id)).collect()
+}
+
+/// Returns the authority that each member reports; `None` if it has not reported any.
+fn host_authorities(core: &Core) -> Vec<(HostId, String, Liveness, Option<AuthorityId>)> {
+    let view = core.view();
+    let hosts = view.hosts.iter().map(|(id, host)| {
+        let name = host.facts.name.clone();
+        ((*id).clone(), name, host.liveness, host.facts.authority.clone())
+    });
+    hosts.collect()
+}
+
+impl Agent {
+    /// Creates a new authority, starts to use it on this host, and sends it to all reachable members.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be created or stored; then nothing has changed.
+    pub(crate) async fn rotate(
+        &self,
+        cluster: &Arc<Cluster>,
+        by: &Actor,
+    ) -> Result<Authority, ApiError> {
+        let known = cluster.core.query(known_keys).await?;
+        let now = WallClock::system().now();
+        let old = cluster.transport.identity().authority_id();
+        let made = cluster.keys.update(move |identity| identity.rotated(known, now).map(Some));
+        let made = made.await;
+        let new = made.as_ref().map(|(identity, _)| identity.authority_id());
+        let changed = AuditChange {
+            what: "ca rotate".to_owned(),
+            old: old.fingerprint,
+            new: new.map(|new| new.fingerprint).unwrap_or_default(),
+        };
+        self.audit_change(by, changed, &made).await;
+        made?;
+        tracing::warn!("using a new authority; sending it to the other members");
+        let handed = self.distribute(cluster).await?;
+        self.authority_status(cluster, &handed).await
+    }
+
+    /// Returns the authority and which hosts use it. Those in `handed` have just confirmed it.
+    ///
+    /// # Errors
+    ///
+    /// When the agent is stopping.
+    pub(crate) async fn authority_status(
+        &self,
+        cluster: &Cluster,
+        handed: &BTreeSet<HostId>,
+    ) -> Result<Authority, ApiError> {
+        let identity = cluster.transport.identity();
+        let mine = identity.authority_id();
+        let hosts = cluster.core.query(host_authorities).await?.into_iter();
+        let hosts = hosts.map(|(id, name, liveness, says)| {
+            let has_it = id == cluster.host || handed.contains(&id) || says.as_ref() == Some(&mine);
+            AuthorityHost { id, name, liveness, has_it }
+        });
+        let mut hosts: Vec<AuthorityHost> = hosts.collect();
+        hosts.sort_by(|a, b| a.name.cmp(&b.name));
+        let (begins, ends) = identity.authority_dates().unwrap_or_default();
+        let AuthorityId { number, fingerprint } = mine;
+        Ok(Authority { number, fingerprint, begins, ends, hosts })
+    }
+
+    /// Sends this host's authority to every live member that reports an older one. Returns the members that adopted it.
+    pub(crate) async fn distribute(&self, cluster: &Cluster) -> Result<BTreeSet<HostId>, ApiError> {
+        let identity = cluster.transport.identity();
+        let mine = identity.authority_id();
+        if mine.number == 1 {
+            // Every host has the first authority.
+            return Ok(BTreeSet::new());
+        }
+        let hosts = cluster.core.query(host_authorities).await?.into_iter();
+        let behind = hosts.filter(|(id, _, liveness, says)| {
+            *id != cluster.host && *liveness == Liveness::Alive && says.as_ref() < Some(&mine)
+        });
+        let request = Request::Authority(Box::new(identity.succession()));
+        let asked = behind.map(|(id, name, ..)| {
+            let request = &request;
+            async move {
+                match self.call(cluster, &id, request, RPC_TIMEOUT).await {
+                    Ok(_) => Some(id),
+                    Err(error) => {
+                        tracing::warn!(
+                            host = name, %error,
+                            "could not send the authority to a member"
+                        );
+                        None
+                    }
+                }
+            }
+        });
+        let handed = futures_util::future::join_all(asked).await;
+        Ok(handed.into_iter().flatten().collect())
+    }
+
+    /// Adopts an authority from another member, unless this host's takes precedence.
+    pub(crate) async fn adopt(
+        &self,
+        cluster: &Cluster,
+        from: &HostId,
+        succession: Succession,
+    ) -> Response {
+        let known = match cluster.core.query(known_keys).await {
+            Ok(known) => known,
+            Err(error) => return Response::Refused(error),
+        };
+        let now = WallClock::system().now();
+        let old = cluster.transport.identity().authority_id();
+        let change =
+            move |identity: &muster_swarm::Identity| identity.adopting(&succession, known, now);
+        let adopted = cluster.keys.update(change).await;
+        if !matches!(&adopted, Ok((_, false))) {
+            let new = adopted.as_ref().map(|(identity, _)| identity.authority_id().fingerprint);
+            let (what, new) = ("ca adopt".to_owned(), new.unwrap_or_default());
+            let changed = AuditChange { what, old: old.fingerprint, new };
+            self.audit_change(&Actor::host(from), changed, &adopted).await;
+        }
+        match adopted {
+            Ok((_, is_new)) => {
+                if is_new {
+                    tracing::warn!(%from, "adopted a new authority");
+                }
+                Response::Stored
+            }
+            Err(error) => Response::Refused(error),
+        }
+    }
+}
+
+/// Sends this host's authority to members that come back with an older one, until the agent stops.
+pub(crate) async fn keep_distributing(agent: Agent, cluster: Arc<Cluster>) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match agent.distribute(&cluster).await {
+            Ok(handed) if handed.is_empty() => {}
+            Ok(handed) => tracing::info!(
+                hosts = handed.len(),
+                "sent the authority to members that had an older one"
+            ),
+            // The agent is stopping.
+            Err(_) => return,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Runs the provider's program when `logic::fleet` requests it, and checks whether it is installed. Makes no decisions.
+//!
+//! [`protocol`] defines requests and responses, and [`setting`] changes and shows the settings.
+
+mod protocol;
+mod setting;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+
+use crate::cluster::Cluster;
+use crate::subprocess::{Secret, call, check_executable};
+use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
+use muster_logic::core::Event;
+use muster_swarm::{Actor, Purpose};
+
+/// Capacity of the request queue. The core sends one request at a time.
+pub(crate) const QUEUE_SIZE: usize = 4;
+/// Interval between checks whether the program is installed.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Processes requests from `asks`, and reports to the core whether the program is installed here.
+pub(crate) async fn serve(cluster: Arc<Cluster>, mut asks: mpsc::Receiver<ProviderRequest>) {
+    let mut looks = tokio::time::interval(POLL_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        // Both branches are cancel-safe.
+        let ask = tokio::select! {
+            ask = asks.recv() => match ask {
+                Some(ask) => Some(ask),
+                None => return,
+            },
+            _ = looks.tick() => None,
+        };
+        match ask {
+            Some(ask) => {
+                let one = Arc::clone(&cluster);
+                cluster.supervisor.spawn_until_stop("provider call", async move {
+                    let reply = handle_request(&one, &ask).await;
+                    one.core.event(Event::Provided(Box::new(ask), reply)).await;
+                });
+            }
+            None => {
+                // The core only stops with the agent.
+                let wanted = cluster.core.query(|core| {
+                    core.state().provider().and_then(|provider| provider.command.clone())
+                });
+                let Ok(wanted) = wanted.await else { return };
+                let here = wanted.filter(|program| check_executable(program).is_ok());
+                cluster.core.event(Event::Provides(here)).await;
+            }
+        }
+    }
+}
+
+async fn handle_request(cluster: &Cluster, ask: &ProviderRequest) -> Reply {
+    let refused = |reason: String| Reply::Refused { reason, retry_after: None };
+    if let Err(reason) = check_executable(&ask.command) {
+        return refused(reason);
+    }
+    let token = match ask.verb {
+        Verb::Add => {
+            let by = Actor { who: "provider".to_owned(), from: "agent".to_owned() };
+            let lifetime = ask.limit + ask.join_within;
+            match cluster.create_token(lifetime, Purpose::Host, 1, by, <_>::default()).await {
+                Ok(token) => Some(token),
+                Err(error) => return refused(error.to_string()),
+            }
+        }
+        Verb::Remove | Verb::List => None,
+    };
+    let name = cluster.identity.cluster();
+    let input = protocol::request(name, ask, token.as_deref());
+    let secret = Secret(token.unwrap_or_default());
+    tracing::info!(verb = ?ask.verb, machine = ask.machine, "calling the provider");
+    let reply = match call(&ask.command, &[], &input, ask.limit).await {
+        Ok(ended) => protocol::reply(name, ask.verb, &secret.redact(ended)),
+        Err(reason) => Reply::Unclear(reason),
+    };
+    tracing::info!(?reply, "the provider responded");
+    reply
+}

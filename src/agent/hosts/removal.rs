@@ -1,0 +1,277 @@
+//! Permanently removes a host from the cluster: shows the effects, checks whether it is allowed, and removes the host.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::unknown_host_hint;
+use crate::apps::preview;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::live_members;
+use crate::rpc::{Request, Response, decode, encode};
+use muster_api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
+use muster_logic::core::{Core, Event};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::handover::moved_to;
+use muster_logic::volumes::uses::current_on;
+use muster_model::{HostId, Plan};
+
+/// Interval between attempts to notify removed hosts.
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);
+
+impl Agent {
+    /// Removes a host, or only returns the effects. Without `force`, rejects hosts that are alive or have the only copy
+    /// of data.
+    pub(crate) async fn remove_from(
+        &self,
+        cluster: &Cluster,
+        request: RemoveRequest,
+    ) -> Result<Removal, ApiError> {
+        let RemoveRequest { host, force, dry_run } = request;
+        let looked = cluster.core.on_snapshot(move |core| plan_removal(core, &host)).await?;
+        let (mut removal, volumes) = looked?;
+        if !force {
+            check_removable(&removal, &volumes)?;
+            let id = removal.id.clone();
+            cluster
+                .core
+                .query(move |core| crate::volumes::shares::check_removal(&core.view(), &id))
+                .await??;
+        }
+        if dry_run {
+            return Ok(removal);
+        }
+        let id = removal.id.clone();
+        (removal.stored, removal.alive) = self.revoke_key(cluster, id.clone()).await?;
+        removal.removed = true;
+        tracing::warn!(host = %id, name = removal.name, "removed a host from the cluster");
+        Ok(removal)
+    }
+
+    /// Permanently rejects the key of a host or operator on all hosts. Returns the number of hosts that have stored
+    /// this, and of live hosts.
+    pub(crate) async fn revoke_key(
+        &self,
+        cluster: &Cluster,
+        id: HostId,
+    ) -> Result<(u32, u32), ApiError> {
+        let removal = cluster.changes.apply(Event::Removed(id)).await?;
+        self.replicate(cluster, removal).await
+    }
+}
+
+/// A volume that an app uses on the host to be removed.
+#[derive(Debug, PartialEq, Eq)]
+struct LostVolume {
+    name: String,
+    /// The host whose copy is used from then on, if there is one.
+    copy_on: Option<String>,
+    /// The host with the newest standby copy, if there is one.
+    standby_on: Option<String>,
+}
+
+/// Returns the effects of removing a host, and the volumes that apps use there.
+fn plan_removal(core: &Core, wanted: &str) -> Result<(Removal, Vec<LostVolume>), ApiError> {
+    let (id, name) = find(core, wanted)?;
+    let after = core.without(&id);
+    let mut changes = Vec::new();
+    let mut volumes = Vec::new();
+    let view_after = after.view();
+    for app in core.state().apps() {
+        changes.extend(preview::moves(core, &after, app));
+        let plan = core.state().plan(app);
+        volumes.extend(plan.into_iter().flat_map(|plan| lost_volumes(&view_after, plan, &id)));
+    }
+    // Several apps may mount a volume.
+    volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    volumes.dedup();
+    changes.extend(volumes.iter().map(|volume| {
+        let next = match &volume.copy_on {
+            Some(host) => format!(
+                "uses the volume of the same name on `{host}`, which has older or other data"
+            ),
+            None => "starts with an empty volume".to_owned(),
+        };
+        let standby = volume.standby_on.as_ref();
+        let standby = standby.map(|host| format!("; the standby copy on `{host}` is set aside"));
+        Change {
+            action: muster_api::Action::Remove,
+            subject: format!("volume {}", volume.name),
+            host: name.clone(),
+            reason: format!(
+                "its data stays on that host's disk; the new replica {next}{}",
+                standby.unwrap_or_default()
+            ),
+            reload: false,
+        }
+    }));
+    let removal = Removal {
+        liveness: core.membership().liveness(&id),
+        id,
+        name,
+        changes,
+        removed: false,
+        stored: 0,
+        alive: live_members(core).len() as u32,
+    };
+    Ok((removal, volumes))
+}
+
+/// Returns the volumes that an app uses on a host. `after` is the cluster without it.
+fn lost_volumes(after: &ClusterView<'_>, plan: &Plan, host: &HostId) -> Vec<LostVolume> {
+    let volumes = current_on(after, plan, host).into_iter().map(|name| {
+        let other = after.volume_host(&name).filter(|other| *other != host);
+        // Of several old copies, the last one counts again.
+        let other = other.map(|other| moved_to(after, &name, other).unwrap_or(other));
+        let copies = after.state.standbys().flat_map(|(keeper, report)| {
+            let copies = report.copies.values();
+            let copies = copies.filter(|copy| copy.from == *host && copy.volumes.contains(&name));
+            copies.map(move |copy| (copy.at, keeper))
+        });
+        let standby_on = copies.max().map(|(_, keeper)| after.host_name(keeper));
+        LostVolume { name, copy_on: other.map(|host| after.host_name(host)), standby_on }
+    });
+    volumes.collect()
+}
+
+/// Returns a host by name, or by id if the name is ambiguous or unknown.
+fn find(core: &Core, wanted: &str) -> Result<(HostId, String), ApiError> {
+    let view = core.view();
+    let id = HostId::from(wanted);
+    if core.state().is_removed(&id) {
+        return Err(ApiError::user(format!("host `{wanted}` was already removed")));
+    }
+    let named: Vec<&HostId> = view
+        .hosts
+        .iter()
+        .filter(|(id, host)| host.facts.name == wanted || id.as_str() == wanted)
+        .map(|(id, _)| *id)
+        .collect();
+    let found = match named.as_slice() {
+        [found] => (*found).clone(),
+        [] if core.membership().members().contains_key(&id) => id,
+        [] => {
+            return Err(ApiError {
+                kind: ErrorKind::NotFound,
+                message: format!("no host `{wanted}` in this cluster"),
+                hint: Some(unknown_host_hint(&view, wanted)),
+            });
+        }
+        several => {
+            let ids: Vec<&str> = several.iter().map(|id| id.as_str()).collect();
+            return Err(ApiError::user(format!("several hosts are called `{wanted}`"))
+                .hint(format!("use the id of one of them: {}", ids.join(", "))));
+        }
+    };
+    if found == *core.me() {
+        return Err(ApiError::user("a host cannot remove itself from the cluster")
+            .hint("stop muster on this host, then run `muster node rm` on another one"));
+    }
+    let name = view.host_name(&found);
+    Ok((found, name))
+}
+
+/// Returns why a host cannot be removed without force.
+fn check_removable(removal: &Removal, volumes: &[LostVolume]) -> Result<(), ApiError> {
+    let name = &removal.name;
+    if removal.liveness != Liveness::Dead {
+        return Err(ApiError::user(format!("host `{name}` is alive"))
+            .hint("stop muster on it first, or use `--force`, which also removes its containers"));
+    }
+    let standby = volumes.iter().find_map(|one| Some((&one.name, one.standby_on.as_ref()?)));
+    if let Some((volume, host)) = standby {
+        let message =
+            format!("host `{name}` has the data of `{volume}`, and `{host}` a standby copy");
+        return Err(ApiError::user(message)
+            .hint(format!("continue with the copy first: `muster volume promote {volume}`")));
+    }
+    // Without any copy, a service would start with an empty volume, so name that one first.
+    let volume = volumes.iter().min_by_key(|volume| volume.copy_on.is_some());
+    match volume {
+        None => Ok(()),
+        Some(LostVolume { name: volume, copy_on: None, .. }) => {
+            Err(ApiError::user(format!("host `{name}` has the only copy of `{volume}`")).hint(
+                "bring the host back to save the data, or use `--force` to start with empty \
+                 volumes",
+            ))
+        }
+        Some(LostVolume { name: volume, copy_on: Some(host), .. }) => {
+            let message = format!(
+                "host `{name}` has the data of `{volume}`; the volume of that name on `{host}` is \
+                 another one and may be out of date"
+            );
+            Err(ApiError::user(message).hint(format!(
+                "bring the host back to save the data, or use `--force` to continue with the \
+                 volume on `{host}`"
+            )))
+        }
+    }
+}
+
+/// Notifies hosts from before a restore that they were removed, once they are back. All members that they know are
+/// gone, so they would otherwise continue as a separate cluster.
+pub(crate) async fn notify_removed(cluster: Arc<Cluster>) {
+    let mut told = BTreeSet::new();
+    loop {
+        // Fails if the agent is stopping.
+        let removed = cluster.core.query(|core| core.state().removed().clone());
+        let Ok(removed) = removed.await else { return };
+        let hosts = cluster.settings.members.iter();
+        for (host, address) in hosts.filter(|(host, _)| removed.contains(host)) {
+            if told.contains(host) {
+                continue;
+            }
+            match notify(&cluster, host, *address).await {
+                Ok(()) => {
+                    tracing::info!(
+                        %host,
+                        "notified a host from before the restore that it was removed"
+                    );
+                    told.insert(host.clone());
+                }
+                Err(error) => tracing::debug!(%host, %error, "cannot notify a removed host"),
+            }
+        }
+        tokio::time::sleep(NOTIFY_INTERVAL).await;
+    }
+}
+
+async fn notify(cluster: &Cluster, host: &HostId, address: SocketAddr) -> Result<(), ApiError> {
+    let removal = cluster.changes.apply(Event::Removed(host.clone())).await?;
+    let request = Request::Store(Box::new(removal));
+    let identity = cluster.transport.identity();
+    let answer = muster_swarm::ask_removed(&identity, host, address, encode(&request)).await;
+    let answer = answer.map_err(|error| ApiError::cluster(error.to_string()))?;
+    match decode(&answer) {
+        Ok(Response::Refused(error)) => Err(error),
+        Ok(_) => Ok(()),
+        Err(error) => Err(ApiError::cluster(error.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_logic::testing::{Cluster, deployment, host, revision, volume};
+
+    #[test]
+    fn same_named_volume_elsewhere_is_not_reported_empty() {
+        let mut cluster = Cluster::new(2);
+        let mut db = deployment("db", 1);
+        db.container.mounts = vec![volume("data")];
+        cluster.submit(revision(1, &[("db", db)]));
+        let plan = cluster.settle();
+        let (name, on) = plan.pins.first_key_value().expect("it has a volume");
+        let other = if *on == host(1) { 2 } else { 1 };
+        let found = |cluster: &Cluster| cluster.look(|view| lost_volumes(view, &plan, on));
+        assert_eq!(
+            found(&cluster),
+            [LostVolume { name: name.clone(), copy_on: None, standby_on: None }]
+        );
+        cluster.change(other, |facts| _ = facts.volumes.insert(name.clone()));
+        let copy_on = Some(cluster.look(|view| view.host_name(&host(other))));
+        assert_eq!(found(&cluster), [LostVolume { name: name.clone(), copy_on, standby_on: None }]);
+    }
+}

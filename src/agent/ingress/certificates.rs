@@ -1,0 +1,101 @@
+//! Certificates for web addresses. [`muster_logic::ingress::certificates`] decides which ones are used and when they are ordered.
+//!
+//! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
+//! (`own`), from the cluster's authority (`authority`, `constraints`, `local`), or from an ACME authority: `orders`
+//! carries out one order, `acme` speaks the protocol over `client`, `proofs` answers the authority's challenges on all
+//! hosts, and `account` registers the account. `stored` reads and writes what all hosts share, `held` has what this one
+//! keeps in memory, and `x509` reads certificates.
+
+mod account;
+mod acme;
+mod ca;
+pub(crate) mod cache;
+mod challenges;
+mod client;
+mod constraints;
+mod custom;
+pub(crate) mod local;
+mod orders;
+mod stored;
+pub(crate) mod task;
+mod views;
+mod x509;
+
+pub(crate) use self::views::{expiries, view};
+
+use async_trait::async_trait;
+
+use crate::access::audit::AuditChange;
+use crate::handle::Agent;
+use muster_api::{
+    AcmeView, AddCertificate, ApiError, CertificateAdded, LocalAuthorityRotated,
+    LocalAuthorityView, Principal, RemoveCertificate, RotateLocalAuthority, SetAcme, StoredChanged,
+    WebAddresses, WebAddressesView,
+};
+
+#[async_trait]
+impl WebAddresses for Agent {
+    async fn web_addresses(&self) -> Result<WebAddressesView, ApiError> {
+        views::view(&*self.cluster()?).await
+    }
+
+    async fn local_authority(&self) -> Result<LocalAuthorityView, ApiError> {
+        views::authority(&*self.cluster()?).await
+    }
+
+    async fn rotate_local_authority(
+        &self,
+        asker: &Principal,
+        request: RotateLocalAuthority,
+    ) -> Result<LocalAuthorityRotated, ApiError> {
+        let cluster = self.cluster()?;
+        let result = local::rotate(self, &cluster, request).await;
+        let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
+        let what = "ingress ca rotate".to_owned();
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
+        let (authority, stored) = result?;
+        let authority = views::authority_view(&cluster, authority).await?;
+        Ok(LocalAuthorityRotated { authority, stored })
+    }
+
+    async fn set_acme(&self, asker: &Principal, request: SetAcme) -> Result<AcmeView, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.update_acme(&cluster, asker, request).await;
+        let new = result.as_ref().ok().and_then(|view| view.directory.clone());
+        let what = "ingress set".to_owned();
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
+        result
+    }
+
+    async fn add_certificate(
+        &self,
+        asker: &Principal,
+        request: AddCertificate,
+    ) -> Result<CertificateAdded, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.store_certificate(&cluster, request).await;
+        let new = result.as_ref().map(|added| added.certificate.name.clone());
+        let what = "ingress certificate add".to_owned();
+        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        self.audit_change(&asker.by(), changed, &result).await;
+        result
+    }
+
+    async fn remove_certificate(
+        &self,
+        asker: &Principal,
+        request: RemoveCertificate,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("ingress certificate rm {}", request.name);
+        let result = self.delete_certificate(&cluster, request).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests;

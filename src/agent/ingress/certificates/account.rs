@@ -1,0 +1,227 @@
+//! The account with an ACME authority: registers it, and stores its settings with its key.
+
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use instant_acme::{Account, Error, ExternalAccountKey, LetsEncrypt, NewAccount, Problem};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+
+use super::acme::error_message;
+use super::client::AcmeHttpClient;
+use super::stored::{self, StoredCertificates};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::subprocess::check_executable;
+use muster_api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
+use muster_model::AcmeAccount;
+
+/// Type of the error of an authority whose customers need an account elsewhere.
+const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
+
+/// Returns the account for requests.
+///
+/// # Errors
+///
+/// The error message for users.
+pub(super) async fn open(settings: &AcmeAccount, http: &AcmeHttpClient) -> Result<Account, String> {
+    let key = BASE64.decode(settings.key.as_bytes());
+    let key = PrivatePkcs8KeyDer::from(key.map_err(|error| error.to_string())?);
+    let builder = Account::builder_with_http(Box::new(http.clone()));
+    let opened = builder.from_parts(settings.url.clone(), key, settings.directory.clone()).await;
+    opened.map_err(|error| unreachable(settings, &error))
+}
+
+fn unreachable(settings: &AcmeAccount, error: &Error) -> String {
+    format!("cannot use `{}`: {}", settings.directory, error_message(error))
+}
+
+/// Returns the settings without keys.
+pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
+    AcmeView {
+        email: Some(settings.email.clone()),
+        directory: Some(settings.directory.clone()),
+        dns_command: settings.dns_command.clone(),
+    }
+}
+
+impl Agent {
+    /// Changes the settings. Registers an account if there is none with this authority.
+    pub(super) async fn update_acme(
+        &self,
+        cluster: &Cluster,
+        asker: &Principal,
+        request: SetAcme,
+    ) -> Result<AcmeView, ApiError> {
+        check(asker, &request)?;
+        let before = StoredCertificates::load(cluster).await?.account;
+        if request.off {
+            self.write_stored(cluster, stored::account(), None::<&()>, |_| true).await?;
+            return Ok(AcmeView::default());
+        }
+        let external = request.external.clone();
+        let mut next = next_settings(before.clone(), request)?;
+        next.changed = cluster.core.now().wall;
+        let is_same = |old: &&AcmeAccount| old.directory == next.directory && external.is_none();
+        match before.as_ref().filter(is_same) {
+            Some(old) if old.email == next.email => {}
+            Some(_) => update_contact(&next).await?,
+            None => (next.url, next.key) = register(&next, external).await?,
+        }
+        self.write_stored(cluster, stored::account(), Some(&next), |_| true).await?;
+        Ok(view(&next))
+    }
+}
+
+fn check(asker: &Principal, request: &SetAcme) -> Result<(), ApiError> {
+    let Some(program) = request.dns_command.as_deref().filter(|program| !program.is_empty()) else {
+        return Ok(());
+    };
+    // Agents run it as root.
+    if matches!(asker, Principal::Operator(_)) {
+        let message = "the program for DNS records can only be set on a host of the cluster";
+        let hint = Some("run the command there".to_owned());
+        return Err(ApiError { kind: ErrorKind::Forbidden, message: message.to_owned(), hint });
+    }
+    if !program.starts_with('/') {
+        let words = format!("`{program}` is not an absolute path");
+        return Err(ApiError::user(words).hint("name the program as in `/etc/muster/dns`"));
+    }
+    check_executable(program).map_err(|reason| {
+        ApiError::user(reason).hint("install it on this host and the others, writable by root only")
+    })
+}
+
+/// Returns the new settings. The account is that of the old ones.
+///
+/// # Errors
+///
+/// If they are incomplete.
+fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAccount, ApiError> {
+    let SetAcme { email, directory, directory_ca, external: _, dns_command, off: _ } = request;
+    let directory = directory
+        .or_else(|| before.as_ref().map(|before| before.directory.clone()))
+        .unwrap_or_else(|| LetsEncrypt::Production.url().to_owned());
+    if !directory.starts_with("https://") {
+        let message = format!("`{directory}` is not the address of an ACME directory");
+        return Err(ApiError::user(message).hint("use an address that starts with `https://`"));
+    }
+    let email = email.or_else(|| before.as_ref().map(|before| before.email.clone()));
+    let email = email.ok_or_else(|| {
+        ApiError::user("certificate authorities need an email address")
+            .hint("add `--email you@example.org`")
+    })?;
+    let is_address = |email: &str| {
+        let ends = email.split_once('@');
+        ends.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
+            && !email.contains([' ', ',', ':', '?'])
+    };
+    if !is_address(&email) {
+        return Err(ApiError::user(format!("`{email}` is not an email address"))
+            .hint("use an address such as `you@example.org`"));
+    }
+    // Certificates of one server do not verify another.
+    let same = before.as_ref().filter(|before| before.directory == directory);
+    let directory_ca = directory_ca.or_else(|| same.and_then(|same| same.directory_ca.clone()));
+    let (url, key) = same.map(|same| (same.url.clone(), same.key.clone())).unwrap_or_default();
+    let dns_command = dns_command.or_else(|| before.and_then(|before| before.dns_command));
+    let dns_command = dns_command.filter(|program| !program.is_empty());
+    let changed = Default::default();
+    Ok(AcmeAccount { email, directory, directory_ca, dns_command, url, key, changed })
+}
+
+/// Creates an account. Returns its URL and key.
+pub(super) async fn register(
+    settings: &AcmeAccount,
+    external: Option<ExternalAccount>,
+) -> Result<(String, String), ApiError> {
+    let external = external.map(|one| {
+        let key = BASE64URL_NOPAD.decode(one.key.trim().trim_end_matches('=').as_bytes());
+        key.map(|key| ExternalAccountKey::new(one.id, &key)).map_err(|_| {
+            ApiError::user("the key of the external account is not in Base64")
+                .hint("store it in the file as the certificate authority shows it")
+        })
+    });
+    let external = external.transpose()?;
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
+    let contact = format!("mailto:{}", settings.email);
+    let account = NewAccount {
+        contact: &[&contact],
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let builder = Account::builder_with_http(Box::new(http));
+    let created = builder.create(&account, settings.directory.clone(), external.as_ref()).await;
+    let (account, credentials) = created.map_err(|error| api_error(settings, &error))?;
+    let key = BASE64.encode(credentials.private_key().secret_pkcs8_der());
+    Ok((account.id().to_owned(), key))
+}
+
+/// Tells the authority the new email address.
+async fn update_contact(settings: &AcmeAccount) -> Result<(), ApiError> {
+    let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
+    let account = open(settings, &http).await.map_err(ApiError::cluster)?;
+    let contact = format!("mailto:{}", settings.email);
+    account.update_contacts(&[&contact]).await.map_err(|error| api_error(settings, &error))
+}
+
+fn api_error(settings: &AcmeAccount, error: &Error) -> ApiError {
+    let message = unreachable(settings, error);
+    match error {
+        Error::Api(Problem { r#type: Some(kind), .. }) if kind == EXTERNAL_ACCOUNT_REQUIRED => {
+            ApiError::user(message).hint(
+                "create an account on the website of the authority, and use `--eab-key-id` and \
+                 `--eab-key-file`",
+            )
+        }
+        Error::Api(_) => ApiError::user(message),
+        // The enum is from another crate: the server did not respond, or not as expected.
+        _ => ApiError::cluster(message).hint("check the address, and that this host can reach it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(email: Option<&str>, directory: Option<&str>) -> SetAcme {
+        let text = |text: Option<&str>| text.map(str::to_owned);
+        SetAcme { email: text(email), directory: text(directory), ..SetAcme::default() }
+    }
+
+    #[test]
+    fn omitted_settings_are_kept_but_accounts_are_per_ca() {
+        let first = next_settings(None, set(Some("anna@example.org"), None)).unwrap();
+        assert_eq!(first.directory, LetsEncrypt::Production.url());
+        let first = AcmeAccount {
+            url: "https://ca.example/1".to_owned(),
+            directory_ca: Some("PEM".to_owned()),
+            dns_command: Some("/etc/muster/dns".to_owned()),
+            ..first
+        };
+        assert_eq!(next_settings(Some(first.clone()), set(None, None)).unwrap(), first);
+        let other =
+            next_settings(Some(first.clone()), set(None, Some("https://other.example/dir")));
+        let other = other.unwrap();
+        assert_eq!((other.url.as_str(), other.directory_ca), ("", None));
+        assert_eq!(
+            (other.email, other.dns_command),
+            (first.email.clone(), first.dns_command.clone())
+        );
+        let no_program = SetAcme { dns_command: Some(String::new()), ..SetAcme::default() };
+        assert_eq!(next_settings(Some(first), no_program).unwrap().dns_command, None);
+    }
+
+    #[test]
+    fn incomplete_settings_are_refused() {
+        for (request, message) in [
+            (set(None, None), "need an email address"),
+            (set(Some("anna"), None), "`anna` is not an email address"),
+            (set(Some("a@example.org,b@example.org"), None), "is not an email address"),
+            (
+                set(Some("a@example.org"), Some("http://ca.example")),
+                "is not the address of an ACME",
+            ),
+        ] {
+            let error = next_settings(None, request).unwrap_err();
+            assert!(error.message.contains(message) && error.hint.is_some(), "{error:?}");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Shows a certificate authority that the cluster controls a name: all live hosts answer its challenge, because the DNS
+//! may point to any of them, or a program of the user changes the DNS.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+
+use super::acme::{ChallengeResponse, ChallengeSolver};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::Request;
+use crate::subprocess::{call, check_executable};
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_model::{Challenge, HostId, Liveness};
+
+/// Timeout for another host, whose ingress has to apply the change.
+const HOST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for the program, which may wait until all DNS servers have the record.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(300);
+/// Maximum length of the program's error output in an error message, in characters.
+const STDERR_MAX: usize = 300;
+
+/// Uses the hosts of this cluster, or the program.
+pub(super) struct ClusterSolver<'a> {
+    pub(super) agent: &'a Agent,
+    pub(super) cluster: &'a Cluster,
+    pub(super) program: Option<&'a str>,
+}
+
+#[async_trait]
+impl ChallengeSolver for ClusterSolver<'_> {
+    async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String> {
+        match evidence {
+            ChallengeResponse::Served(challenge) => Ok(self.serve(challenge, false).await),
+            ChallengeResponse::Record { name, value } => {
+                self.run("present", name, value).await.map(|()| None)
+            }
+        }
+    }
+
+    async fn withdraw(&self, evidence: &ChallengeResponse) {
+        let problem = match evidence {
+            ChallengeResponse::Served(challenge) => self.serve(challenge, true).await,
+            ChallengeResponse::Record { name, value } => {
+                self.run("cleanup", name, value).await.err()
+            }
+        };
+        if let Some(problem) = problem {
+            tracing::warn!(problem, "cannot withdraw a proof for a certificate authority");
+        }
+    }
+}
+
+impl ClusterSolver<'_> {
+    /// Has all live hosts answer a challenge, or no longer if it `is_over`. Returns which of them do not: the others may
+    /// suffice.
+    async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {
+        let Self { agent, cluster, program: _ } = self;
+        let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
+        let request = &Request::Challenge { challenge: challenge.clone(), is_over };
+        let there = others.into_iter().map(|(host, name)| async move {
+            let answer = agent.call(cluster, &host, request, HOST_TIMEOUT).await;
+            answer.err().map(|error| (name, ApiError::from(error).message))
+        });
+        let here = cluster.certificates.set_challenge(&cluster.ingress, challenge.clone(), is_over);
+        let (here, there) = tokio::join!(here, join_all(there));
+        let here = here.err().map(|reason| (cluster.settings.name.clone(), reason));
+        let silent = here.into_iter().chain(there.into_iter().flatten());
+        let silent: Vec<String> =
+            silent.map(|(name, reason)| format!("`{name}` cannot answer it: {reason}")).collect();
+        (!silent.is_empty()).then(|| silent.join("; "))
+    }
+
+    async fn run(&self, verb: &str, name: &str, value: &str) -> Result<(), String> {
+        let program = self.program.ok_or("no program for DNS records is set")?;
+        check_executable(program)?;
+        let ended = call(program, &[verb, name, value], "", PROGRAM_TIMEOUT).await?;
+        if ended.code == Some(0) {
+            return Ok(());
+        }
+        let said = String::from_utf8_lossy(&ended.stderr);
+        let said: String = said.trim().chars().take(STDERR_MAX).collect();
+        let code = ended.code.map_or_else(|| "a signal".to_owned(), |code| format!("code {code}"));
+        Err(format!(
+            "`{program} {verb}` on `{}` ended with {code}: {said}",
+            self.cluster.settings.name
+        ))
+    }
+}
+
+/// Returns all other live hosts that serve web addresses, with their names.
+fn ingress_peers(core: &Core) -> Vec<(HostId, String)> {
+    let view = core.view();
+    let others = view.hosts.iter().filter(|(id, host)| {
+        **id != core.me() && host.liveness == Liveness::Alive && host.facts.ingress
+    });
+    others.map(|(id, host)| ((*id).clone(), host.facts.name.clone())).collect()
+}

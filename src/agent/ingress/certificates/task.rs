@@ -1,0 +1,243 @@
+//! Follows the routes of all apps: gives the ingress of this host its certificates, and starts orders if this host does
+//! that for the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinHandle;
+use tokio::time::MissedTickBehavior;
+
+use super::orders::OrderWorker;
+use super::stored::{self, EncodedObjects, StoredCertificates, encoded_objects};
+use super::{ca, local};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::ApiError;
+use muster_logic::core::Core;
+use muster_logic::ingress::certificates::{
+    Visibility, chosen, is_local_due, needed_with, obsolete, orderer, steps,
+};
+use muster_model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
+
+/// Interval between checks for new routes and certificates.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks for what is due, in seconds.
+const DUE_CHECK_SECONDS: u64 = 10;
+/// Maximum number of simultaneous orders, as authorities limit requests.
+const ORDERS_MAX: usize = 4;
+/// How long a host must have been the one that orders before it does so: it may have just joined, and not know all
+/// certificates yet.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
+
+/// Gives the ingress its certificates until the agent stops.
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+    // All other hosts count as dead until then, and this one would order certificates as well.
+    cluster.await_members().await;
+    let mut rounds = Reconciler::new(agent, cluster);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut told = None;
+    loop {
+        look.tick().await;
+        let problem = rounds.reconcile().await.err().map(|error| error.to_string());
+        if let Some(problem) = problem.as_ref().filter(|_| problem != told) {
+            tracing::warn!(problem, "certificates of web addresses are not up to date");
+        }
+        told = problem;
+    }
+}
+
+/// What decides about certificates. Nothing is done while it stays the same.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Input {
+    needed: BTreeMap<String, Visibility>,
+    /// Number of changes of what the cluster stores.
+    version: u64,
+    orders: bool,
+    /// Changes every few seconds.
+    time: u64,
+}
+
+struct Reconciler {
+    agent: Agent,
+    cluster: Arc<Cluster>,
+    /// Number of changes of the core's state and membership that were seen.
+    seen: Option<(u64, u64)>,
+    texts: EncodedObjects,
+    stored: StoredCertificates,
+    version: u64,
+    /// Since when this host orders certificates, and whether it is alone in the cluster.
+    orders: Option<(Instant, bool)>,
+    done: Option<Input>,
+    /// The authority that was current when this host last signed.
+    signer: Option<LocalAuthority>,
+    /// The certificates of the ingress.
+    served: Vec<KeyPair>,
+    /// Orders that have not ended, by host name without `*.`: a wildcard uses the same DNS record as the name above it.
+    tasks: BTreeMap<String, JoinHandle<()>>,
+}
+
+impl Reconciler {
+    fn new(agent: Agent, cluster: Arc<Cluster>) -> Self {
+        Self {
+            agent,
+            cluster,
+            seen: None,
+            texts: EncodedObjects::new(),
+            stored: StoredCertificates::default(),
+            version: 0,
+            orders: None,
+            done: None,
+            signer: None,
+            served: Vec::new(),
+            tasks: BTreeMap::new(),
+        }
+    }
+
+    async fn reconcile(&mut self) -> Result<(), ApiError> {
+        // Before the state is read, so that it includes what these tasks have stored.
+        self.tasks.retain(|_, task| !task.is_finished());
+        self.refresh().await?;
+        let account = self.stored.account.as_ref();
+        let needed = self.cluster.certificates.sites(|sites| needed_with(sites, account));
+        let Some(needed) = needed else { return Ok(()) };
+        let now = self.cluster.core.now().wall;
+        let orders = self
+            .orders
+            .is_some_and(|(since, is_alone)| is_alone || since.elapsed() >= SETTLE_DELAY);
+        let input =
+            Input { needed, version: self.version, orders, time: now.0 / DUE_CHECK_SECONDS };
+        if self.done.as_ref() == Some(&input) {
+            return Ok(());
+        }
+        let needed = &input.needed;
+        if orders {
+            self.start_orders(needed, now);
+        }
+        self.update_ingress(needed, orders, now).await?;
+        if orders {
+            self.prune(needed, now).await?;
+        }
+        self.done = Some(input);
+        Ok(())
+    }
+
+    /// Reads what has changed since the last round.
+    async fn refresh(&mut self) -> Result<(), ApiError> {
+        let seen = self.seen;
+        let look = move |core: &Core| {
+            let now = (core.state().changes(), core.membership().changes());
+            let orders = || orderer(&core.view()) == Some(core.me());
+            let is_alone = core.membership().members().is_empty();
+            (seen != Some(now)).then(|| (now, encoded_objects(core.state()), orders(), is_alone))
+        };
+        let Some((seen, texts, orders, is_alone)) = self.cluster.core.query(look).await? else {
+            return Ok(());
+        };
+        self.seen = Some(seen);
+        let since = self.orders.map_or_else(Instant::now, |(since, _)| since);
+        self.orders = orders.then_some((since, is_alone));
+        if texts != self.texts {
+            (self.stored, self.texts) = (StoredCertificates::read(&texts), texts);
+            self.version += 1;
+        }
+        Ok(())
+    }
+
+    /// Starts orders that are due.
+    fn start_orders(&mut self, needed: &BTreeMap<String, Visibility>, now: WallSeconds) {
+        let Some(account) = &self.stored.account else { return };
+        let (entries, windows) = (&self.stored.entries, self.cluster.certificates.windows());
+        for step in steps(account, needed, entries, &windows, now) {
+            let host = step.host().to_owned();
+            if self.tasks.len() >= ORDERS_MAX {
+                return;
+            }
+            let name = host.strip_prefix("*.").unwrap_or(&host).to_owned();
+            let is_missing = self.stored.missing.contains(&stored::certificate(&host));
+            if is_missing || self.tasks.contains_key(&name) {
+                continue;
+            }
+            let orders = OrderWorker {
+                agent: self.agent.clone(),
+                cluster: Arc::clone(&self.cluster),
+                account: account.clone(),
+                entry: entries.get(&host).cloned().unwrap_or_default(),
+            };
+            let stop = self.cluster.supervisor.stop_token();
+            let task = self.cluster.supervisor.spawn("certificate", async move {
+                // The next agent starts again from the beginning.
+                tokio::select! {
+                    () = stop.cancelled() => {}
+                    () = orders.execute(step) => {}
+                }
+            });
+            self.tasks.insert(name, task);
+        }
+    }
+
+    /// Deletes what nobody needs any more.
+    async fn prune(
+        &self,
+        needed: &BTreeMap<String, Visibility>,
+        now: WallSeconds,
+    ) -> Result<(), ApiError> {
+        for host in obsolete(needed, &self.stored.entries, now) {
+            let name = stored::certificate(&host);
+            self.agent.write_stored(&self.cluster, name, None::<&()>, |_| true).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the ingress one certificate for each name.
+    async fn update_ingress(
+        &mut self,
+        needed: &BTreeMap<String, Visibility>,
+        orders: bool,
+        now: WallSeconds,
+    ) -> Result<(), ApiError> {
+        let entries = &self.stored.entries;
+        let used = |host: &String, visibility| chosen(entries, host, visibility, now);
+        let lacking = needed.iter().filter(|(host, visibility)| used(host, **visibility).is_none());
+        let lacking: Vec<&String> = lacking.map(|(host, _)| host).collect();
+        if orders && !lacking.is_empty() && self.stored.needs_authority(now) {
+            local::ensure_authority(&self.agent, &self.cluster, &[]).await?;
+        }
+        if self.signer != self.stored.authority {
+            // After a rotation, all certificates are reissued.
+            self.cluster.certificates.set_local(BTreeMap::new());
+            self.signer.clone_from(&self.stored.authority);
+        }
+        let local = self.sign(&lacking, now);
+        let all = needed.iter().filter_map(|(host, visibility)| {
+            used(host, *visibility).or_else(|| local.get(host)).map(|one| &one.pair)
+        });
+        let mut known = BTreeSet::new();
+        let all: Vec<KeyPair> = all.filter(|pair| known.insert(&pair.chain)).cloned().collect();
+        self.cluster.certificates.set_local(local);
+        if all != self.served {
+            self.cluster.ingress.set_certificates(all.clone()).await.map_err(ApiError::cluster)?;
+            self.served = all;
+        }
+        Ok(())
+    }
+
+    /// Returns certificates of the cluster's authority for these names. Keeps those that are still good.
+    fn sign(&self, hosts: &[&String], now: WallSeconds) -> BTreeMap<String, Certificate> {
+        let Some(authority) = &self.stored.authority else { return BTreeMap::new() };
+        let mut known = self.cluster.certificates.local();
+        let sign = |host: &&String| {
+            let kept = known.remove(*host).filter(|one| !is_local_due(one, now));
+            let signed = match kept {
+                Some(kept) => Ok(kept),
+                None => ca::sign(authority, host, now),
+            };
+            let signed = signed.inspect_err(|reason| {
+                tracing::warn!(host, reason, "cannot sign a certificate");
+            });
+            Some(((*host).clone(), signed.ok()?))
+        };
+        hosts.iter().filter_map(sign).collect()
+    }
+}

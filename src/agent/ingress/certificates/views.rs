@@ -1,0 +1,154 @@
+//! What users see of web addresses and their certificates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::local::Subjects;
+use super::stored::StoredCertificates;
+use super::{account, constraints, custom};
+use crate::cluster::Cluster;
+use crate::ingress::with_reasons;
+use muster_api::{
+    ApiError, CertificateOrigin, ErrorKind, LocalAuthorityView, PermittedNames, SiteView,
+    WebAddressesView,
+};
+use muster_logic::core::Core;
+use muster_logic::ingress::certificates::{
+    Problem, Scope, Visibility, chosen, needed_with, problem, relies_on_local,
+};
+use muster_model::{
+    Certificate, HostFacts, LocalAuthority, RouteTls, SiteRoute, Sites, WallSeconds,
+};
+
+/// Returns all web addresses with their certificates.
+pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError> {
+    let stored = StoredCertificates::load(cluster).await?;
+    let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
+    let (local, now) = (cluster.certificates.local(), cluster.core.now().wall);
+    let problems = |core: &Core| {
+        let hosts = core.state().hosts().map(|(_, facts)| facts);
+        let of = |facts: &HostFacts| (facts.name.clone(), facts.ingress_problems.clone());
+        hosts.filter(|facts| !facts.ingress_problems.is_empty()).map(of).collect()
+    };
+    let views = site_views(&sites, &stored, &local, now);
+    Ok(WebAddressesView {
+        problems: cluster.core.query(problems).await?,
+        acme: stored.account.as_ref().map(account::view),
+        sites: cluster.core.query(move |core| with_reasons(views, &sites, &core.view())).await?,
+        certificates: custom::all(&stored),
+    })
+}
+
+/// Returns the certificate of the cluster's authority.
+pub(super) async fn authority(cluster: &Cluster) -> Result<LocalAuthorityView, ApiError> {
+    let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| ApiError {
+        kind: ErrorKind::NotFound,
+        message: "the cluster has no authority for web addresses yet".to_owned(),
+        hint: Some("it is created with the first web address that needs a certificate".to_owned()),
+    })?;
+    authority_view(cluster, authority).await
+}
+
+/// Describes an authority, with the names in use that it is not valid for.
+pub(super) async fn authority_view(
+    cluster: &Cluster,
+    authority: LocalAuthority,
+) -> Result<LocalAuthorityView, ApiError> {
+    let scope = constraints::decode(&authority);
+    let Subjects { sites, dashboard, has_dashboard } =
+        Subjects::of(cluster, &StoredCertificates::load(cluster).await?).await?;
+    let used = sites.into_iter().chain(dashboard.into_iter().filter(|_| has_dashboard));
+    let uncovered = used.filter(|name| scope.as_ref().is_some_and(|scope| !scope.covers(name)));
+    let uncovered = Vec::from_iter(uncovered.collect::<BTreeSet<_>>());
+    let permitted = scope.map(|Scope { domains, names, networks }| PermittedNames {
+        domains: domains.into_iter().collect(),
+        names: names.into_iter().collect(),
+        networks: networks.iter().map(ToString::to_string).collect(),
+    });
+    let (certificate, expires) = (authority.pair.chain, authority.ends.0);
+    Ok(LocalAuthorityView { certificate, expires, permitted, uncovered })
+}
+
+/// Returns a line for each host name and service.
+fn site_views(
+    sites: &Sites,
+    stored: &StoredCertificates,
+    local: &BTreeMap<String, Certificate>,
+    now: WallSeconds,
+) -> Vec<SiteView> {
+    let needed = needed_with(sites, stored.account.as_ref());
+    let scope = stored.authority.as_ref().and_then(constraints::decode);
+    let mut seen = BTreeSet::new();
+    let mut views = Vec::new();
+    for SiteRoute { app, service, route, .. } in &sites.routes {
+        for host in &route.hosts {
+            if !seen.insert((host, app, service)) {
+                continue;
+            }
+            let view = SiteView {
+                host: host.clone(),
+                app: app.clone(),
+                service: service.clone(),
+                certificate: CertificateOrigin::None,
+                issuer: None,
+                expires: None,
+                problem: None,
+                retry: None,
+                withheld: None,
+            };
+            views.push(match needed.get(host) {
+                Some(visibility) => with_certificate(
+                    view,
+                    *visibility,
+                    (stored, local, scope.as_ref()),
+                    &needed,
+                    now,
+                ),
+                None if route.tls == RouteTls::Passthrough => {
+                    SiteView { certificate: CertificateOrigin::Service, ..view }
+                }
+                None => view,
+            });
+        }
+    }
+    views.sort_by(|a, b| (&a.host, &a.app, &a.service).cmp(&(&b.host, &b.app, &b.service)));
+    views
+}
+
+fn with_certificate(
+    view: SiteView,
+    visibility: Visibility,
+    (stored, local, scope): (&StoredCertificates, &BTreeMap<String, Certificate>, Option<&Scope>),
+    needed: &BTreeMap<String, Visibility>,
+    now: WallSeconds,
+) -> SiteView {
+    let host = &view.host;
+    let (origin, used) = match chosen(&stored.entries, host, visibility, now) {
+        Some(one) if one.ordered.is_some() => (CertificateOrigin::Acme, Some(one)),
+        Some(one) => (CertificateOrigin::Own, Some(one)),
+        None => (CertificateOrigin::Local, local.get(host)),
+    };
+    let account = stored.account.as_ref();
+    let is_out_of_scope = scope.is_some_and(|scope| !scope.covers(host))
+        && relies_on_local(account, &stored.entries, host, visibility, now);
+    let problem = problem(account, needed, &stored.entries, host, now)
+        .or(is_out_of_scope.then_some(Problem::OutOfScope));
+    let retry = match &problem {
+        Some(Problem::Failed { retry, .. }) => Some(retry.0),
+        Some(Problem::NeedsProgram | Problem::Expires | Problem::Expired | Problem::OutOfScope)
+        | None => None,
+    };
+    SiteView {
+        certificate: origin,
+        issuer: used.map(|one| one.issuer.clone()),
+        expires: used.map(|one| one.ends.0),
+        problem: problem.map(|problem| problem.to_string()),
+        retry,
+        ..view
+    }
+}
+
+/// Returns when the certificate of each host name expires, in seconds since 1970.
+pub(crate) async fn expiries(cluster: &Cluster) -> Result<BTreeMap<String, u64>, ApiError> {
+    let sites = view(cluster).await?.sites.into_iter();
+    Ok(sites.filter_map(|site| Some((site.host, site.expires?))).collect())
+}

@@ -1,0 +1,123 @@
+//! Alerts. [`muster_logic::alerts`] decides when they are sent.
+//!
+//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, `markup`
+//! escapes it, and `send` delivers it. This file manages the channels.
+
+mod markup;
+mod message;
+pub(crate) mod problems;
+mod send;
+pub(crate) mod task;
+
+use async_trait::async_trait;
+
+use super::destinations::check_local;
+use crate::apps::stored::managed::read_all;
+use crate::apps::stored::not_found;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::http_client::DELIVERY_TIMEOUT;
+use crate::rpc::{Request, Response};
+use muster_api::{
+    AddChannel, Alerts, AlertsView, ApiError, ChannelTested, ChannelView, Principal, StoredChanged,
+};
+use muster_logic::alerts::Notice;
+use muster_logic::core::Core;
+use muster_model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName};
+
+#[async_trait]
+impl Alerts for Agent {
+    async fn alerts(&self) -> Result<AlertsView, ApiError> {
+        let cluster = self.cluster()?;
+        let (channels, open) = cluster.core.query(task::load).await?;
+        let failures = self.delivery_failures(&cluster).await?;
+        let view = |(name, channel): (String, Channel)| {
+            let (kind, target) = send::describe(&channel.receiver);
+            let failures = failures(&StoredName::new(StoredKind::Channel, &name));
+            let (kind, after_seconds) = (kind.to_owned(), channel.after_seconds);
+            ChannelView { name, kind, target, after_seconds, failures }
+        };
+        let mut open: Vec<OpenAlert> = open.into_values().collect();
+        open.sort_by_key(|one| one.since);
+        Ok(AlertsView { channels: channels.into_iter().map(view).collect(), open })
+    }
+
+    async fn add_channel(
+        &self,
+        asker: &Principal,
+        request: AddChannel,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let AddChannel { name, channel, test } = request;
+        let checked = async {
+            if matches!(channel.receiver, Receiver::Command { .. }) {
+                check_local(asker, "a command")?;
+            }
+            send::check(&channel.receiver).map_err(ApiError::user)?;
+            if test {
+                let hint = "correct the settings, or add the channel anyway with `--no-test`";
+                let sent = self.send_test(&cluster, channel.receiver.clone()).await;
+                sent.map_err(|error| error.hint(hint))?;
+            }
+            Ok(channel)
+        };
+        self.add_destination(asker, StoredName::new(StoredKind::Channel, &name), checked).await
+    }
+
+    async fn remove_channel(
+        &self,
+        asker: &Principal,
+        name: &str,
+    ) -> Result<StoredChanged, ApiError> {
+        self.remove_destination(asker, StoredName::new(StoredKind::Channel, name)).await
+    }
+
+    async fn test_channel(&self, name: &str) -> Result<ChannelTested, ApiError> {
+        let cluster = self.cluster()?;
+        let name = StoredName::new(StoredKind::Channel, name);
+        let find = move |core: &Core| {
+            let found = read_all::<Channel>(core.state(), name.kind).remove(&name.name);
+            found.ok_or_else(|| not_found(core.state(), &name))
+        };
+        self.send_test(&cluster, cluster.core.query(find).await??.receiver).await
+    }
+}
+
+impl Agent {
+    /// Sends a test message from the host that currently sends alerts.
+    async fn send_test(
+        &self,
+        cluster: &Cluster,
+        receiver: Receiver,
+    ) -> Result<ChannelTested, ApiError> {
+        let find = |core: &Core| {
+            let sender = task::sender(core);
+            (core.view().host_name(&sender), sender)
+        };
+        let (host, sender) = cluster.core.query(find).await?;
+        if sender == cluster.host {
+            send_test_local(cluster, &receiver).await?;
+        } else {
+            let request = Request::TestChannel(Box::new(receiver));
+            let Response::Sent =
+                self.call(cluster, &sender, &request, 2 * DELIVERY_TIMEOUT).await?
+            else {
+                return Err(ApiError::cluster("unexpected type of response"));
+            };
+        }
+        Ok(ChannelTested { host })
+    }
+}
+
+/// Sends a test message from this host.
+pub(crate) async fn send_test_local(
+    cluster: &Cluster,
+    receiver: &Receiver,
+) -> Result<(), ApiError> {
+    let host = &cluster.settings.name;
+    let message = "this is a test: cluster alerts will arrive here".to_owned();
+    let alert = Alert { kind: AlertKind::Test, subject: host.clone(), message };
+    let notice = Notice { alert, since: cluster.core.now().wall, is_resolved: false };
+    let sent = send::send(receiver, &task::message(cluster, &[notice])).await;
+    sent.map_err(|error| ApiError::user(format!("`{host}` cannot send a test message: {error}")))
+}

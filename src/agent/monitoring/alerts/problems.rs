@@ -1,0 +1,249 @@
+//! Detects cluster problems that need attention. Pure.
+
+use crate::apps::views;
+use crate::git::view::blocked;
+use crate::volumes::backups;
+use crate::volumes::standby::format_age;
+use muster_api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
+use muster_logic::alerts::standbys::{Overdue, overdue};
+use muster_logic::core::Core;
+use muster_model::{
+    Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
+    RunState, Stage, WallSeconds,
+};
+
+/// Maximum length of a message in characters; Docker errors can be long.
+const MESSAGE_MAX: usize = 300;
+
+/// Returns all problems except certificate problems.
+pub(super) fn cluster_alerts(core: &Core, wall: WallSeconds) -> Vec<Alert> {
+    let nodes = views::nodes(core);
+    let mut all: Vec<Alert> = nodes.iter().flat_map(host_alerts).collect();
+    for (app, services) in views::all_services(core) {
+        all.extend(services.iter().filter_map(|service| rollout_alert(&app, service)));
+        all.extend(core.state().plan(&app).into_iter().flat_map(job_alerts));
+        if services.iter().any(is_degraded)
+            && let Ok(detail) = views::app(core, &app, wall)
+        {
+            all.extend(service_alerts(&detail, &nodes));
+        }
+    }
+    all.extend(blocked(core).into_iter().map(|(app, reason)| {
+        let reason = reason.lines().next().unwrap_or_default();
+        let message = format!("app `{app}` does not follow its branch: {reason}");
+        alert(AlertKind::UpdateFailed, app.as_str(), &message)
+    }));
+    let backups = backups::overview(core);
+    if backups.settings.is_some() {
+        all.extend(backups.hosts.iter().flat_map(backup_alerts));
+    }
+    // Older versions cannot read alerts of a new kind.
+    all.extend(overdue(&core.view(), wall).iter().map(|one| {
+        alert(AlertKind::BackupFailing, &format!("{}.standby", one.volume), &describe(one))
+    }));
+    all
+}
+
+/// Returns the statuses of all replicas that have restarted.
+pub(super) fn restarted(core: &Core) -> Vec<ReplicaStatus> {
+    let view = core.view();
+    view.statuses().map(|(_, status)| status).filter(|one| one.restarts > 0).cloned().collect()
+}
+
+/// Describes a replica in a crash loop.
+pub(super) fn crash_loop_alert(status: &ReplicaStatus) -> Alert {
+    let ReplicaId { app, service, index } = &status.replica;
+    let (subject, restarts) = (format!("{app}/{service}"), status.restarts);
+    let message = format!(
+        "service `{subject}` keeps crashing: replica {index} has restarted {restarts} times"
+    );
+    alert(AlertKind::ServiceUnhealthy, &subject, &message)
+}
+
+/// Describes standby copies that are overdue.
+pub(crate) fn describe(Overdue { volume, hosts, age: seconds }: &Overdue) -> String {
+    let on = hosts.join("`, `");
+    match seconds {
+        _ if hosts.is_empty() => format!("no host can keep a standby copy of volume `{volume}`"),
+        None => format!("volume `{volume}` has no standby copy on `{on}`"),
+        Some(seconds) => {
+            let age = format_age(*seconds);
+            format!("the standby copy of volume `{volume}` on `{on}` was last updated {age} ago")
+        }
+    }
+}
+
+/// Returns certificate problems.
+pub(super) fn certificate_alerts(all: &WebAddressesView) -> impl Iterator<Item = Alert> {
+    all.sites.iter().filter_map(|site| {
+        let message = format!("the certificate of `{}`: {}", site.host, site.problem.as_ref()?);
+        Some(alert(AlertKind::CertificateFailing, &site.host, &message))
+    })
+}
+
+fn alert(kind: AlertKind, subject: &str, message: &str) -> Alert {
+    // Besides control characters, Unicode has separators for lines, and overrides of the direction of text.
+    let is_layout = |letter: char| {
+        letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let line = message.chars().map(|letter| if is_layout(letter) { ' ' } else { letter });
+    Alert { kind, subject: subject.to_owned(), message: line.take(MESSAGE_MAX).collect() }
+}
+
+fn reason_suffix(reason: Option<&String>) -> String {
+    reason.map(|reason| format!(": {reason}")).unwrap_or_default()
+}
+
+fn host_alerts(node: &Node) -> impl Iterator<Item = Alert> {
+    let name = &node.name;
+    let down = (node.liveness == Liveness::Dead).then_some((AlertKind::HostDown, "is down"));
+    let disk = match (node.state_disk_failing, node.disk_full) {
+        (true, _) => Some((AlertKind::DiskFull, "cannot write its state to disk")),
+        (false, true) => Some((AlertKind::DiskFull, "has almost no free disk space")),
+        (false, false) => None,
+    };
+    let all = down.into_iter().chain(disk);
+    all.map(move |(kind, message)| alert(kind, name, &format!("host `{name}` {message}")))
+}
+
+fn is_degraded(service: &ServiceView) -> bool {
+    service.held.is_none() && service.ready.max(service.completed) < service.wanted
+}
+
+/// Reports services that lack ready replicas, unless those are starting for the first time or waiting for their turn.
+fn service_alerts(detail: &AppDetail, nodes: &[Node]) -> Vec<Alert> {
+    let trouble = |replica: &ReplicaView| {
+        let host = &replica.host;
+        if nodes.iter().any(|node| node.name == *host && node.liveness == Liveness::Dead) {
+            return Some(format!(": host `{host}` is down"));
+        }
+        let is_bad = match replica.phase {
+            Some(Phase::Failed | Phase::Backoff) => true,
+            // A replica that fails its checks is restarted, and then counts as starting again.
+            Some(Phase::Running) => {
+                !replica.ready && (replica.restarts > 0 || replica.health != Health::Starting)
+            }
+            Some(Phase::Starting) => replica.restarts > 0,
+            Some(Phase::Pending | Phase::Pulling | Phase::Stopping | Phase::Completed) | None => {
+                replica.stuck
+            }
+        };
+        (is_bad && !replica.past.stopped_by_hand).then(|| reason_suffix(replica.reason.as_ref()))
+    };
+    let of_service = |service: &ServiceView| {
+        let ServiceView { service: name, ready, wanted, .. } = service;
+        let mut replicas = detail.replicas.iter().filter(|one| one.replica.service == *name);
+        let why = replicas.find_map(trouble)?;
+        let subject = format!("{}/{name}", detail.summary.app);
+        let message = format!("service `{subject}` has {ready} of {wanted} replicas ready{why}");
+        Some(alert(AlertKind::ServiceUnhealthy, &subject, &message))
+    };
+    detail.services.iter().filter(|service| is_degraded(service)).filter_map(of_service).collect()
+}
+
+fn rollout_alert(app: &AppName, service: &ServiceView) -> Option<Alert> {
+    let rollout = service.rollout.as_ref()?;
+    let words = match rollout.stage {
+        Stage::Paused | Stage::RollbackPaused => "was paused",
+        Stage::RolledBack => "was rolled back",
+        Stage::Rolling | Stage::Canary | Stage::RollingBack => return None,
+    };
+    let (subject, why) =
+        (format!("{app}/{}", service.service), reason_suffix(rollout.reason.as_ref()));
+    let message = format!("the update of `{subject}` {words}{why}");
+    Some(alert(AlertKind::UpdateFailed, &subject, &message))
+}
+
+/// Reports jobs with a failed scheduled run and no success since. Ignores failed manual runs, which the user has seen.
+fn job_alerts(plan: &Plan) -> impl Iterator<Item = Alert> {
+    plan.runs.iter().filter_map(|(job, runs)| {
+        let mut newest_first = runs.runs.values().rev();
+        let last = newest_first.find(|run| match run.state {
+            RunState::Succeeded => true,
+            RunState::Failed => matches!(run.cause, Cause::Clock { .. }),
+            RunState::Announced | RunState::Queued | RunState::Open => false,
+        });
+        let failed = last.filter(|run| run.state == RunState::Failed)?;
+        let subject = format!("{}/{job}", plan.app);
+        let message = format!("job `{subject}` failed{}", reason_suffix(failed.reason.as_ref()));
+        Some(alert(AlertKind::JobFailed, &subject, &message))
+    })
+}
+
+fn backup_alerts(report: &HostBackupsView) -> impl Iterator<Item = Alert> {
+    let host = &report.host;
+    let volumes = report.volumes.iter().filter_map(move |one| {
+        let (volume, reason) = (&one.volume, one.failure.as_ref()?);
+        let message = format!("the backup of volume `{volume}` on `{host}` failed: {reason}");
+        Some(alert(AlertKind::BackupFailing, &format!("{host}/{volume}"), &message))
+    });
+    volumes.chain(report.problem.iter().map(move |reason| {
+        let message = format!("`{host}` cannot remove old backups: {reason}");
+        alert(AlertKind::BackupFailing, host, &message)
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_api::fake::samples::{detail, replica, service};
+    use muster_api::{RolloutView, VolumeBackupView};
+
+    /// Checks the alert for a service whose only replica is not ready.
+    #[track_caller]
+    fn check(change: impl FnOnce(&mut ReplicaView), expected: Option<&str>) {
+        let mut one = ReplicaView { ready: false, reason: None, ..replica("web", 1) };
+        change(&mut one);
+        let app = detail(vec![one], vec![ServiceView { ready: 0, ..service("web", 1) }]);
+        let found = service_alerts(&app, &[]).pop().map(|alert| alert.message);
+        let start = "service `shop/web` has 0 of 1 replicas ready";
+        assert_eq!(found, expected.map(|why| format!("{start}{why}")));
+    }
+
+    #[test]
+    fn starting_replicas_do_not_alert() {
+        check(|one| one.phase = Some(Phase::Pulling), None);
+        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Starting), None);
+        check(|one| (one.phase, one.stuck) = (None, false), None);
+    }
+
+    #[test]
+    fn crashing_unhealthy_or_unscheduled_replicas_alert() {
+        let crashes = |one: &mut ReplicaView| {
+            (one.phase, one.reason) =
+                (Some(Phase::Backoff), Some("exit\u{2028}code\u{202e}1\nagain".to_owned()));
+        };
+        check(crashes, Some(": exit code 1 again"));
+        check(|one| (one.phase, one.health) = (Some(Phase::Running), Health::Unhealthy), Some(""));
+        check(|one| (one.phase, one.stuck) = (None, true), Some(""));
+        let restarted = (Some(Phase::Running), Health::Starting, 1);
+        check(|one| (one.phase, one.health, one.restarts) = restarted, Some(""));
+    }
+
+    #[test]
+    fn stopped_rollout_raises_an_alert() {
+        let found = |stage| {
+            let reason = Some("not healthy".to_owned());
+            let rollout =
+                RolloutView { stage, from: None, updated: 0, total: 1, failed: 1, reason };
+            let service = ServiceView { rollout: Some(rollout), ..service("web", 1) };
+            rollout_alert(&"shop".into(), &service).map(|alert| alert.message)
+        };
+        assert_eq!(found(Stage::Canary), None);
+        let message = "the update of `shop/web` was rolled back: not healthy";
+        assert_eq!(found(Stage::RolledBack).as_deref(), Some(message));
+    }
+
+    #[test]
+    fn failed_backups_raise_one_alert_per_volume() {
+        let volume = |name: &str, failure: Option<&str>| VolumeBackupView {
+            volume: name.to_owned(),
+            failure: failure.map(str::to_owned),
+            ..VolumeBackupView::default()
+        };
+        let volumes = vec![volume("good", None), volume("bad", Some("no space"))];
+        let report = HostBackupsView { host: "h1".to_owned(), volumes, ..Default::default() };
+        let messages: Vec<String> = backup_alerts(&report).map(|alert| alert.message).collect();
+        assert_eq!(messages, ["the backup of volume `bad` on `h1` failed: no space"]);
+    }
+}

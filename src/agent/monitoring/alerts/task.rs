@@ -1,0 +1,158 @@
+//! Looks for problems regularly, and sends them while this host is the sender.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::message::Message;
+use super::{problems, send};
+use crate::apps::stored::managed::read_all;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::ingress::certificates;
+use muster_api::ApiError;
+use muster_logic::alerts::crashes::Crashes;
+use muster_logic::alerts::{self, Notice, OpenAlerts, Tracker};
+use muster_logic::core::Core;
+use muster_model::{Channel, HostId, Moment, StoredKind, StoredName};
+
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+type Channels = BTreeMap<String, Channel>;
+
+/// Returns the channels and the open alerts.
+pub(super) fn load(core: &Core) -> (Channels, OpenAlerts) {
+    (read_all(core.state(), StoredKind::Channel), read_all(core.state(), StoredKind::Alert))
+}
+
+/// Returns the host that sends alerts.
+pub(super) fn sender(core: &Core) -> HostId {
+    let view = core.view();
+    let hosts = view.hosts.iter().map(|(id, host)| (*id, host.facts, host.liveness));
+    alerts::sender(hosts).unwrap_or(core.me()).clone()
+}
+
+/// Returns a message from this host.
+pub(super) fn message(cluster: &Cluster, notices: &[Notice]) -> Message {
+    Message::new(cluster.identity.cluster(), &cluster.settings.name, notices)
+}
+
+/// Runs until the agent stops, or this host is removed from the cluster.
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+    cluster.await_members().await;
+    let mut sending = AlertSender::default();
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // To a host that was removed, all others seem to be down.
+        let is_removed = *cluster.removed.borrow();
+        if is_removed || sending.tick(&agent, &cluster).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// State of the sender.
+#[derive(Debug, Default)]
+struct AlertSender {
+    tracker: Tracker,
+    crashes: Crashes,
+    /// Open alerts that could not be written to disk. Without this, they would be sent again in every round.
+    unsaved: Option<OpenAlerts>,
+    /// Failed channels: the settings that failed, and when to retry.
+    retries: BTreeMap<String, (Channel, Moment)>,
+}
+
+impl AlertSender {
+    /// Returns an error when the agent is stopping.
+    async fn tick(&mut self, agent: &Agent, cluster: &Cluster) -> Result<(), ApiError> {
+        let now = cluster.core.now();
+        let look = move |core: &Core| {
+            let (channels, open) = load(core);
+            let has_work = !(channels.is_empty() && open.is_empty()) && sender(core) == *core.me();
+            has_work.then(|| {
+                (
+                    channels,
+                    open,
+                    problems::cluster_alerts(core, now.wall),
+                    problems::restarted(core),
+                )
+            })
+        };
+        let Some((channels, saved, current, restarted)) = cluster.core.query(look).await? else {
+            *self = Self::default();
+            cluster.failures.clear(|name| name.kind == StoredKind::Channel);
+            return Ok(());
+        };
+        let looping = self.crashes.observe(now.moment, &restarted);
+        // The last alert for a service wins, so crash loops go first.
+        let mut found =
+            Vec::from_iter(looping.into_iter().map(problems::crash_loop_alert).chain(current));
+        found.extend(problems::certificate_alerts(&certificates::view(cluster).await?));
+        let mut open = self.unsaved.take().unwrap_or_else(|| saved.clone());
+        alerts::retain_channels(&mut open, |name| channels.contains_key(name));
+        self.tracker.observe(now, found, &open);
+        self.deliver(cluster, &channels, &mut open).await;
+        if let Err(error) = save(agent, cluster, &saved, &open).await {
+            tracing::debug!(%error, "cannot store which alerts were sent");
+            self.unsaved = Some(open);
+        }
+        Ok(())
+    }
+
+    /// Sends one message to each channel for which something is due.
+    async fn deliver(&mut self, cluster: &Cluster, channels: &Channels, open: &mut OpenAlerts) {
+        let now = cluster.core.now().moment;
+        self.retries.retain(|name, (failed, _)| channels.get(name) == Some(failed));
+        let is_ready = |name: &String| self.retries.get(name).is_none_or(|(_, at)| *at <= now);
+        let deliveries =
+            channels.iter().filter(|(name, _)| is_ready(name)).map(|(name, channel)| {
+                let notices = self.tracker.due(now, name, channel, open);
+                async move {
+                    let result = match notices.is_empty() {
+                        true => Ok(()),
+                        false => send::send(&channel.receiver, &message(cluster, &notices)).await,
+                    };
+                    (name, channel, notices, result)
+                }
+            });
+        let deliveries: Vec<_> = deliveries.collect();
+        for (name, channel, notices, result) in join_all(deliveries).await {
+            match result {
+                Ok(()) => {
+                    self.retries.remove(name);
+                    alerts::record(open, name, notices);
+                }
+                Err(error) => {
+                    let stored = StoredName::new(StoredKind::Channel, name);
+                    let pause = cluster.failures.add(&stored, error.to_string());
+                    let retry = (channel.clone(), cluster.core.now().moment + pause);
+                    self.retries.insert(name.clone(), retry);
+                }
+            }
+        }
+        let is_over = |one: &StoredName| {
+            one.kind == StoredKind::Channel && !self.retries.contains_key(&one.name)
+        };
+        cluster.failures.clear(is_over);
+    }
+}
+
+/// Stores the differences between two versions of the open alerts.
+async fn save(
+    agent: &Agent,
+    cluster: &Cluster,
+    old: &OpenAlerts,
+    new: &OpenAlerts,
+) -> Result<(), ApiError> {
+    let ids: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    for id in ids {
+        if old.get(id) != new.get(id) {
+            let name = StoredName::new(StoredKind::Alert, id);
+            agent.write_stored(cluster, name, new.get(id), |_| true).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! Adds, lists and removes alert channels and log sinks.
+
+use serde::Serialize;
+
+use crate::access::audit::AuditChange;
+use crate::apps::stored::{check_name, not_found};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::RPC_TIMEOUT;
+use crate::rpc::{Request, Response};
+use muster_api::{ApiError, DeliveryFailure, Principal, StoredChanged};
+use muster_logic::core::Core;
+use muster_model::StoredName;
+
+impl Agent {
+    /// Stores the destination that `checked` returns, and records that in the audit log.
+    pub(crate) async fn add_destination<T: Serialize + Sync>(
+        &self,
+        asker: &Principal,
+        name: StoredName,
+        checked: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("{} add {}", command(&name), name.name);
+        let add = async {
+            check_name(&name)?;
+            self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
+        };
+        let result = add.await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    /// Removes a destination, and records that in the audit log.
+    pub(crate) async fn remove_destination(
+        &self,
+        asker: &Principal,
+        name: StoredName,
+    ) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let what = format!("{} rm {}", command(&name), name.name);
+        let asked = name.clone();
+        let exists = move |core: &Core| match core.state().stored_info(&asked) {
+            Some(_) => Ok(()),
+            None => Err(not_found(core.state(), &asked)),
+        };
+        let remove = async {
+            cluster.core.query(exists).await??;
+            self.write_stored::<()>(&cluster, name, None, |_| true).await
+        };
+        let result = remove.await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    /// Returns a function that finds the failures of a destination on all hosts that respond.
+    pub(crate) async fn delivery_failures(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
+        let here = async { Ok(cluster.failures.all()) };
+        let read = |answer| match answer {
+            Response::Failures(failures) => Some(failures),
+            _ => None,
+        };
+        // Hosts that do not respond deliver nothing, which `muster nodes` shows.
+        let (hosts, _) =
+            self.call_all(cluster, here, &Request::Failures, RPC_TIMEOUT, read).await?;
+        Ok(move |name: &StoredName| {
+            let of_hosts = hosts.iter().filter_map(|(host, failures)| {
+                let (_, reason) = failures.iter().find(|(one, _)| one == name)?;
+                Some(DeliveryFailure { host: host.clone(), reason: reason.clone() })
+            });
+            of_hosts.collect()
+        })
+    }
+}
+
+fn command(name: &StoredName) -> &'static str {
+    name.kind.command().trim_start_matches("muster ")
+}
+
+/// Rejects operators, for settings that would give them root on every host.
+pub(crate) fn check_local(asker: &Principal, what: &str) -> Result<(), ApiError> {
+    asker.require_local().map_err(|error| ApiError {
+        message: format!("{what} can only be chosen on a host of the cluster"),
+        ..error
+    })
+}

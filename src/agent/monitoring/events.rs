@@ -1,0 +1,276 @@
+//! Events of this host, kept in memory for a while, and merged with those of other hosts. Lost when the agent stops.
+
+mod watcher;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::{broadcast, mpsc};
+use tokio::time::Instant;
+
+use self::watcher::Watcher;
+use crate::rpc::write_line;
+use muster_api::{ApiError, ClusterEvent, EventsQuery, FollowItem, HostNote};
+use muster_logic::core::Core;
+use muster_model::WallSeconds;
+
+/// Number of events to keep: a busy day of a small cluster, in about 300 KB.
+const HISTORY_SIZE: usize = 1_000;
+/// Events buffered for a follower. One that falls further behind reads from the kept events.
+const LAG_MAX: usize = 512;
+/// Capacity of the channel to a reader.
+pub(crate) const QUEUE_SIZE: usize = 256;
+/// Timeout for a host's past events, after which the others are shown without them.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Events of this host. Clones share the same list.
+#[derive(Debug, Clone)]
+pub(crate) struct Events {
+    kept: Arc<Mutex<EventBuffer>>,
+    live: broadcast::Sender<(u64, ClusterEvent)>,
+}
+
+/// The latest events, oldest first, numbered from 0.
+#[derive(Debug, Default)]
+struct EventBuffer {
+    happenings: VecDeque<ClusterEvent>,
+    /// Number of the next event.
+    next: u64,
+}
+
+/// Past events, and a receiver for new ones, without a gap in between.
+struct Subscription {
+    /// Each with its number.
+    history: Vec<(u64, ClusterEvent)>,
+    live: broadcast::Receiver<(u64, ClusterEvent)>,
+}
+
+/// An item from one of several hosts.
+pub(crate) enum Item {
+    /// An event.
+    Happened(ClusterEvent),
+    /// All past events were sent.
+    CaughtUp,
+    /// A host is missing or back.
+    Host(HostNote),
+}
+
+impl From<HostNote> for Item {
+    fn from(note: HostNote) -> Self {
+        Self::Host(note)
+    }
+}
+
+/// Records events of the core.
+#[derive(Debug)]
+pub(crate) struct Reporter {
+    watcher: Watcher,
+    events: Events,
+}
+
+impl Events {
+    /// Creates an empty list.
+    pub(crate) fn new() -> Self {
+        let (live, _) = broadcast::channel(LAG_MAX);
+        Self { kept: Arc::default(), live }
+    }
+
+    /// Returns the recorder for the core.
+    pub(crate) fn reporter(&self) -> Reporter {
+        Reporter { watcher: Watcher::default(), events: self.clone() }
+    }
+
+    /// Adds an event that does not follow from the core's state.
+    pub(crate) fn report(&self, happening: ClusterEvent) {
+        self.add(vec![happening]);
+    }
+
+    fn add(&self, happenings: Vec<ClusterEvent>) {
+        if happenings.is_empty() {
+            return;
+        }
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        for happening in happenings {
+            if kept.happenings.len() == HISTORY_SIZE {
+                kept.happenings.pop_front();
+            }
+            kept.happenings.push_back(happening.clone());
+            // There may be no followers. Sent under the lock, so that each follower receives it exactly once.
+            let _ = self.live.send((kept.next, happening));
+            kept.next += 1;
+        }
+    }
+
+    /// Returns the kept events from `number` on, and a receiver for new ones.
+    fn since(&self, number: u64) -> Subscription {
+        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = kept.next - kept.happenings.len() as u64;
+        let history = (first..).zip(kept.happenings.iter().cloned());
+        let history = history.filter(|(one, _)| *one >= number).collect();
+        Subscription { history, live: self.live.subscribe() }
+    }
+}
+
+impl Reporter {
+    /// Records the changes after the core has processed an event.
+    pub(crate) fn record(&mut self, core: &Core, wall: WallSeconds) {
+        self.events.add(self.watcher.diff(core, wall));
+    }
+}
+
+fn matches_query(query: &EventsQuery, happening: &ClusterEvent) -> bool {
+    query.since.is_none_or(|since| happening.at >= since)
+        && query.app.as_ref().is_none_or(|app| happening.app.as_ref() == Some(app))
+}
+
+/// Sends the requested events to `to`, until the reader disconnects or there are no more.
+pub(crate) async fn send_to(
+    events: Events,
+    query: EventsQuery,
+    to: mpsc::Sender<Result<Item, ApiError>>,
+) {
+    let mut next = 0;
+    let mut is_first = true;
+    loop {
+        let Subscription { history, mut live } = events.since(next);
+        let missed = history.first().map_or(0, |(number, _)| number - next);
+        if missed > 0 && !is_first {
+            let message = format!("{missed} events were lost because there were too many at once");
+            // The reader may have disconnected.
+            let _ = to.send(Err(ApiError::cluster(message))).await;
+            return;
+        }
+        for (number, happening) in history {
+            next = number + 1;
+            let is_wanted = matches_query(&query, &happening);
+            if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
+                return;
+            }
+        }
+        if std::mem::take(&mut is_first)
+            && (to.send(Ok(Item::CaughtUp)).await.is_err() || !query.follow)
+        {
+            return;
+        }
+        loop {
+            // Both branches are cancel-safe.
+            let happened = tokio::select! {
+                () = to.closed() => return,
+                happened = live.recv() => happened,
+            };
+            let happening = match happened {
+                Ok((number, happening)) => {
+                    next = number + 1;
+                    happening
+                }
+                // The reader was too slow. It continues with the kept events.
+                Err(broadcast::error::RecvError::Lagged(_)) => break,
+                Err(broadcast::error::RecvError::Closed) => return,
+            };
+            let is_wanted = matches_query(&query, &happening);
+            if is_wanted && to.send(Ok(Item::Happened(happening))).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Sends events to another host as JSON lines, with `null` after the past ones. Omits events that every host observes,
+/// as the requesting host reports them itself.
+pub(crate) async fn serve(
+    mut items: mpsc::Receiver<Result<Item, ApiError>>,
+    mut to: impl AsyncWrite + Unpin,
+) {
+    while let Some(item) = items.recv().await {
+        let line = match item {
+            Ok(Item::Happened(happening)) if happening.kind.is_seen_by_all() => continue,
+            Ok(Item::Happened(happening)) => Some(happening),
+            Ok(Item::CaughtUp) => None,
+            // The asking host detects missing hosts itself.
+            Ok(Item::Host(_)) => continue,
+            // The stream ends early, which the other side detects.
+            Err(_) => return,
+        };
+        if write_line(&mut to, &line).await.is_err() {
+            return;
+        }
+    }
+    // The reader may have disconnected.
+    let _ = to.shutdown().await;
+}
+
+/// Parses a line from another host. Returns `None` for an event type that this version does not know.
+pub(crate) fn parse_line(line: &str) -> Option<Item> {
+    match serde_json::from_str::<Option<ClusterEvent>>(line) {
+        Ok(Some(happening)) => Some(Item::Happened(happening)),
+        Ok(None) => Some(Item::CaughtUp),
+        Err(error) => {
+            tracing::debug!(%error, "cannot parse an event of another host");
+            None
+        }
+    }
+}
+
+/// Merges the events of `n` hosts from `from`: first past events sorted by time, then new ones as they arrive. Slow or
+/// missing hosts do not delay the others.
+pub(crate) async fn merge(
+    n: usize,
+    mut from: mpsc::Receiver<Result<Item, ApiError>>,
+    to: mpsc::Sender<Result<FollowItem<ClusterEvent>, ApiError>>,
+    query: &EventsQuery,
+) {
+    let deadline = Instant::now() + HISTORY_TIMEOUT;
+    let (mut history, mut notes) = (Vec::new(), Vec::new());
+    let mut heard = 0;
+    let mut error = None;
+    while heard < n && error.is_none() {
+        match tokio::time::timeout_at(deadline, from.recv()).await {
+            Ok(Some(Ok(Item::Happened(happening)))) => history.push(happening),
+            Ok(Some(Ok(Item::CaughtUp))) => heard += 1,
+            Ok(Some(Ok(Item::Host(note)))) => {
+                heard += usize::from(note.missing.is_some());
+                notes.push(note);
+            }
+            Ok(Some(Err(seen))) => error = Some(seen),
+            Ok(None) | Err(_) => break,
+        }
+    }
+    // A stable sort keeps the order of events from the same host.
+    history.sort_by_key(|happening| happening.at);
+    let notes = notes.into_iter().filter(|_| query.notes).map(FollowItem::Host);
+    for told in notes.chain(history.into_iter().map(FollowItem::Line)) {
+        if to.send(Ok(told)).await.is_err() {
+            return;
+        }
+    }
+    if let Some(error) = error {
+        // The reader may have disconnected.
+        let _ = to.send(Err(error)).await;
+        return;
+    }
+    if !query.follow {
+        return;
+    }
+    loop {
+        // Both branches are cancel-safe.
+        let item = tokio::select! {
+            () = to.closed() => return,
+            item = from.recv() => item,
+        };
+        let told = match item {
+            Some(Ok(Item::Happened(happening))) => Ok(FollowItem::Line(happening)),
+            Some(Ok(Item::Host(note))) if query.notes => Ok(FollowItem::Host(note)),
+            Some(Ok(Item::CaughtUp | Item::Host(_))) => continue,
+            Some(Err(error)) => Err(error),
+            None => return,
+        };
+        if to.send(told).await.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

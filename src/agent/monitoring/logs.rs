@@ -1,0 +1,192 @@
+//! Streams the output of this host's containers line by line, across restarts of containers and Docker. The
+//! `archive` keeps that of removed containers.
+
+mod access;
+pub(crate) mod archive;
+mod container;
+mod previous;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, watch};
+
+use self::archive::Archive;
+pub(crate) use self::container::QUEUE_SIZE;
+use self::container::{POLL_INTERVAL, Reader, short_id};
+use crate::cluster::Cluster;
+use crate::event_loop::core_handle::CoreHandle;
+use crate::rpc::write_line;
+use muster_api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
+use muster_docker::dynamic::Engine;
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ReplicaId};
+use muster_runtime::supervisor::Supervisor;
+
+/// Streams the requested lines of this host's containers, or of its access logs.
+///
+/// # Errors
+///
+/// If the pattern is invalid.
+pub(crate) fn local(
+    cluster: &Cluster,
+    query: LogsQuery,
+) -> Result<mpsc::Receiver<LogLine>, ApiError> {
+    let grep = Grep::of(&query).map_err(ApiError::user)?;
+    let mut all = match query.access {
+        None => stream_apps(cluster, [query.app.clone()].into(), query),
+        Some(form) => {
+            let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
+            let (files, host) = (cluster.ingress.logs(), cluster.settings.name.clone());
+            let read = access::read(files, (query, form), host, lines);
+            cluster.supervisor.spawn_until_stop("access log", read);
+            inbox
+        }
+    };
+    let Some(grep) = grep else { return Ok(all) };
+    let (matching, inbox) = mpsc::channel(QUEUE_SIZE);
+    cluster.supervisor.spawn_until_stop("grep", async move {
+        // Both branches are cancel-safe.
+        while let Some(line) = tokio::select! {
+            line = all.recv() => line,
+            () = matching.closed() => None,
+        } {
+            if grep.matches(&line) && matching.send(line).await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(inbox)
+}
+
+/// Streams the logs of `apps`, or of all apps if it is empty. Ignores `query.app`.
+pub(crate) fn stream_apps(
+    cluster: &Cluster,
+    apps: BTreeSet<AppName>,
+    query: LogsQuery,
+) -> mpsc::Receiver<LogLine> {
+    let (lines, inbox) = mpsc::channel(QUEUE_SIZE);
+    let follower = Follower {
+        engine: Arc::clone(&cluster.engine),
+        core: cluster.core.clone(),
+        archive: cluster.archive.clone(),
+        host: cluster.settings.name.clone(),
+        apps,
+        query,
+        lines,
+        supervisor: cluster.supervisor.clone(),
+    };
+    cluster.supervisor.spawn_until_stop("logs", follower.run());
+    inbox
+}
+
+/// Returns the short ids of all containers whose output this host has.
+///
+/// # Errors
+///
+/// If the agent is stopping.
+pub(crate) async fn containers(cluster: &Cluster) -> Result<BTreeSet<String>, ApiError> {
+    let existing = cluster.core.query(existing).await?;
+    let existing = existing.iter().map(|one| short_id(&one.id).to_owned());
+    let removed = cluster.archive.parts().await.into_iter().map(|part| part.container);
+    Ok(existing.chain(removed).collect())
+}
+
+fn existing(core: &Core) -> Vec<Container> {
+    let seen = core.machine().seen();
+    seen.containers.iter().chain(&seen.steps).cloned().collect()
+}
+
+struct Follower {
+    engine: Arc<dyn Engine>,
+    core: CoreHandle,
+    archive: Archive,
+    host: String,
+    apps: BTreeSet<AppName>,
+    query: LogsQuery,
+    lines: mpsc::Sender<LogLine>,
+    supervisor: Supervisor,
+}
+
+impl Follower {
+    /// Reads existing lines and, with `follow`, new ones, including those of containers created later.
+    async fn run(self) {
+        let mut reading = BTreeSet::new();
+        let seen = watch::Sender::new(Vec::new());
+        let mut first = true;
+        loop {
+            let Ok(mut containers) = self.core.query(existing).await else { return };
+            containers.retain(|container| self.matches_query(&container.replica));
+            if first && !self.read_previous(&containers).await {
+                return;
+            }
+            reading.retain(|id| containers.iter().any(|container| container.id == *id));
+            seen.send_replace(containers.clone());
+            for container in containers {
+                if reading.insert(container.id.clone()) {
+                    self.read(container, seen.subscribe(), first);
+                }
+            }
+            first = false;
+            if !self.query.follow {
+                return;
+            }
+            tokio::select! {
+                () = self.lines.closed() => return,
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Sends the lines of removed containers if they are requested. Returns whether to continue with the `existing`.
+    async fn read_previous(&self, existing: &[Container]) -> bool {
+        if self.query.previous == Previous::No {
+            return true;
+        }
+        let mut parts = self.archive.parts().await;
+        // Output is saved shortly before its container is removed.
+        let exists = |id: &str| existing.iter().any(|one| short_id(&one.id) == id);
+        let is_also = self.query.previous == Previous::Also;
+        parts.retain(|part| {
+            self.matches_query(&part.replica) && !(is_also && exists(&part.container))
+        });
+        previous::read(parts, &self.query, &self.host, &self.lines).await.is_ok() && is_also
+    }
+
+    fn matches_query(&self, replica: &ReplicaId) -> bool {
+        let LogsQuery { services, index, .. } = &self.query;
+        (self.apps.is_empty() || self.apps.contains(&replica.app))
+            && (services.is_empty() || services.contains(&replica.service))
+            && index.is_none_or(|index| replica.index == index)
+    }
+
+    fn read(&self, container: Container, seen: watch::Receiver<Vec<Container>>, first: bool) {
+        // Containers that appear while following are read from the start.
+        let tail = self.query.tail.filter(|_| first);
+        let resume = self.query.resume.get_key_value(short_id(&container.id));
+        let resume = resume.into_iter().map(|(id, from)| (id.clone(), *from)).collect();
+        let query = LogsQuery { tail, resume, ..self.query.clone() };
+        let reader = Reader {
+            engine: Arc::clone(&self.engine),
+            container,
+            host: self.host.clone(),
+            reader: LogsReader::new(query, self.core.now().wall.0),
+            lines: self.lines.clone(),
+        };
+        let now =
+            move |id: &str| seen.borrow().iter().find(|container| container.id == id).cloned();
+        self.supervisor.spawn_until_stop("log", reader.run(now));
+    }
+}
+
+/// Sends this host's lines to another host as JSON lines.
+pub(crate) async fn serve(mut lines: mpsc::Receiver<LogLine>, mut to: impl AsyncWrite + Unpin) {
+    while let Some(line) = lines.recv().await {
+        if write_line(&mut to, &line).await.is_err() {
+            return;
+        }
+    }
+    // The reader may have disconnected.
+    let _ = to.shutdown().await;
+}

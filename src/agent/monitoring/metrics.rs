@@ -1,0 +1,382 @@
+//! Prometheus metrics of this agent. Names follow Prometheus' conventions: base units, and `_total` for counters.
+//! Cluster metrics show this agent's view; container and connection metrics cover its own host only.
+
+mod backups;
+mod certificates;
+mod network;
+mod requests;
+mod scalings;
+mod text;
+
+use std::collections::BTreeMap;
+
+use self::backups::write_backups;
+use self::certificates::write_certificates;
+use self::network::{write_resolver, write_tunnels};
+use self::requests::write_requests;
+use self::scalings::write_scalings;
+use self::text::{Kind, TextEncoder};
+use crate::apps::views;
+use crate::cluster::Cluster;
+use crate::event_loop::counters::MessageCounter;
+use crate::handle::Agent;
+use crate::ingress::certificates as web;
+use muster_api::{ApiError, HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
+use muster_ingress::report::Report;
+use muster_logic::core::Core;
+use muster_model::{AppName, Liveness, ReplicaId, WallSeconds};
+use muster_network::overlay::{PeerState, Tunnels};
+
+/// Labels of a sample.
+type Labels<'a> = [(&'a str, &'a str)];
+
+/// Input for all metrics.
+#[derive(Debug, Default)]
+struct Snapshot {
+    /// Start time in seconds since 1970.
+    started: f64,
+    /// Memory usage of the agent in bytes.
+    memory: Option<u64>,
+    /// Number of open file descriptors.
+    files: Option<usize>,
+    /// Data that is available once the host belongs to a cluster.
+    member: Option<MemberSnapshot>,
+}
+
+#[derive(Debug, Default)]
+struct MemberSnapshot {
+    cluster: String,
+    host: String,
+    id: String,
+    seen: CoreSnapshot,
+    stats: HostStats,
+    /// Interactive sessions with programs on this host, and from here with those on other hosts.
+    consoles: [usize; 2],
+    /// Messages and bytes: probes sent, other messages sent, received.
+    gossip: [(u64, u64); 3],
+    /// Number of writes, number of syncs, and whether the last write failed.
+    store: (u64, u64, bool),
+    resolver: Option<muster_dns::Counts>,
+    /// By name of the other host.
+    tunnels: BTreeMap<String, PeerState>,
+    /// Requests to web addresses, if there are any.
+    requests: Option<Report>,
+    /// When the certificate of each web address expires, in seconds since 1970.
+    certificates: BTreeMap<String, u64>,
+}
+
+/// The core's view.
+#[derive(Debug, Default)]
+struct CoreSnapshot {
+    hosts: Vec<(String, Liveness)>,
+    services: Vec<(AppName, Vec<ServiceView>)>,
+    /// Replicas on this host.
+    replicas: Vec<ReplicaView>,
+    backups: Vec<HostBackupsView>,
+    n_state_problems: usize,
+}
+
+impl Agent {
+    /// Returns the metrics in the Prometheus text format.
+    ///
+    /// # Errors
+    ///
+    /// When the agent is stopping.
+    pub(crate) async fn metrics_text(&self, cluster: Option<&Cluster>) -> Result<String, ApiError> {
+        let (memory, files) = process_usage();
+        let member = match cluster {
+            Some(cluster) => Some(self.member_snapshot(cluster).await?),
+            None => None,
+        };
+        Ok(render(&Snapshot { started: self.started, memory, files, member }))
+    }
+
+    async fn member_snapshot(&self, cluster: &Cluster) -> Result<MemberSnapshot, ApiError> {
+        let (name, wall) = (cluster.settings.name.clone(), cluster.core.now().wall);
+        let names = |core: &Core| -> BTreeMap<_, String> {
+            let view = core.view();
+            let hosts = view.hosts.iter();
+            hosts.map(|(id, host)| ((*id).clone(), host.facts.name.clone())).collect()
+        };
+        let look = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
+        let (names, seen) = cluster.core.query(look).await?;
+        let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
+        let tunnels = states.into_iter().map(|state| {
+            let id = state.host.to_string();
+            (names.get(&state.host).cloned().unwrap_or(id), state)
+        });
+        let counts = &cluster.counts;
+        let (writes, syncs) = cluster.store.counts();
+        let gossip = [&counts.probes_sent, &counts.messages_sent, &counts.received];
+        Ok(MemberSnapshot {
+            cluster: cluster.identity.cluster().to_owned(),
+            host: cluster.settings.name.clone(),
+            id: cluster.host.to_string(),
+            seen,
+            stats: self.local_stats(cluster, None).await,
+            consoles: self.seats.in_use(),
+            gossip: gossip.map(MessageCounter::read),
+            store: (writes, syncs, cluster.store.is_failing()),
+            resolver: cluster.resolver.counts(),
+            tunnels: tunnels.collect(),
+            requests: cluster.ingress.report().await,
+            certificates: web::expiries(cluster).await?,
+        })
+    }
+}
+
+fn core_snapshot(core: &Core, host: &str, wall: WallSeconds) -> CoreSnapshot {
+    let view = core.view();
+    let mut hosts: Vec<_> =
+        view.hosts.values().map(|host| (host.facts.name.clone(), host.liveness)).collect();
+    hosts.sort();
+    // Two hosts may have the same name until somebody renames one; then report the one with the better state.
+    hosts.dedup_by(|later, first| later.0 == first.0);
+    CoreSnapshot {
+        hosts,
+        services: views::all_services(core),
+        replicas: views::replicas_on(core, host, wall),
+        backups: crate::volumes::backups::views(core),
+        n_state_problems: core.state_problems().len(),
+    }
+}
+
+/// Returns the resource usage of the agent itself.
+fn process_usage() -> (Option<u64>, Option<usize>) {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
+    let files = std::fs::read_dir("/proc/self/fd").ok().map(Iterator::count);
+    (kib.map(|kib| kib * 1024), files)
+}
+
+fn render(facts: &Snapshot) -> String {
+    let Snapshot { started, memory, files, member } = facts;
+    let mut text = TextEncoder::default();
+    let version = env!("CARGO_PKG_VERSION");
+    text.metric("muster_build_info", Kind::Gauge, "Version of the agent; always 1.")
+        .sample(&[("version", version)], true);
+    let help = "Start time of the agent in seconds since 1970.";
+    text.metric("process_start_time_seconds", Kind::Gauge, help).sample(&[], *started);
+    if let Some(memory) = memory {
+        let help = "Memory usage of the agent in bytes.";
+        text.metric("process_resident_memory_bytes", Kind::Gauge, help).sample(&[], *memory);
+    }
+    if let Some(files) = files {
+        let help = "Number of open file descriptors of the agent.";
+        text.metric("process_open_fds", Kind::Gauge, help).sample(&[], *files);
+    }
+    if let Some(member) = member {
+        member.write(&mut text);
+    }
+    text.finish()
+}
+
+impl MemberSnapshot {
+    fn write(&self, text: &mut TextEncoder) {
+        let Self {
+            cluster,
+            host,
+            id,
+            seen,
+            stats,
+            consoles,
+            gossip,
+            store,
+            resolver,
+            tunnels,
+            certificates,
+            requests,
+        } = self;
+        let help = "The cluster and this host; always 1.";
+        text.metric("muster_host_info", Kind::Gauge, help)
+            .sample(&[("cluster", cluster), ("host", host), ("id", id)], true);
+        write_hosts(text, &seen.hosts);
+        let help = "Interactive sessions with programs on this host, and from this host with \
+                    programs on others.";
+        let mut metric = text.metric("muster_consoles", Kind::Gauge, help);
+        for (place, n) in ["here", "away"].into_iter().zip(consoles) {
+            metric.sample(&[("programs", place)], *n);
+        }
+        write_gossip(text, gossip);
+        let (writes, syncs, is_failing) = *store;
+        text.metric("muster_store_writes_total", Kind::Counter, "Number of writes to the store.")
+            .sample(&[], writes);
+        let help = "Number of writes to the store that waited for the disk.";
+        text.metric("muster_store_syncs_total", Kind::Counter, help).sample(&[], syncs);
+        let help = "1 while the agent cannot write to its disk.";
+        text.metric("muster_store_failing", Kind::Gauge, help).sample(&[], is_failing);
+        let help = "Number of parts of the cluster's state that the agent cannot read or process.";
+        text.metric("muster_state_problems", Kind::Gauge, help).sample(&[], seen.n_state_problems);
+        write_services(text, &seen.services);
+        write_scalings(text, &seen.services);
+        write_backups(text, &seen.backups);
+        write_connections(text, stats);
+        write_replicas(text, &seen.replicas);
+        write_usage(text, &stats.replicas);
+        if let Some(counts) = resolver {
+            write_resolver(text, counts);
+        }
+        if !tunnels.is_empty() {
+            write_tunnels(text, tunnels);
+        }
+        if let Some(report) = requests {
+            write_requests(text, report);
+        }
+        write_certificates(text, certificates);
+    }
+}
+
+fn write_hosts(text: &mut TextEncoder, hosts: &[(String, Liveness)]) {
+    let all = [Liveness::Alive, Liveness::Suspect, Liveness::Dead];
+    let mut metric =
+        text.metric("muster_hosts", Kind::Gauge, "Hosts of the cluster, as seen by this one.");
+    for wanted in all {
+        let n = hosts.iter().filter(|(_, liveness)| *liveness == wanted).count();
+        let word = match wanted {
+            Liveness::Alive => "alive",
+            Liveness::Suspect => "suspect",
+            Liveness::Dead => "dead",
+        };
+        metric.sample(&[("liveness", word)], n);
+    }
+    let help = "Whether a host responds, as seen by this one.";
+    let mut metric = text.metric("muster_host_up", Kind::Gauge, help);
+    for (host, liveness) in hosts {
+        metric.sample(&[("host", host)], *liveness == Liveness::Alive);
+    }
+}
+
+fn write_gossip(text: &mut TextEncoder, gossip: &[(u64, u64); 3]) {
+    let [probes, messages, received] = gossip;
+    let kinds = [("probe", probes), ("state", messages)];
+    let help = "Messages sent to other agents, by type.";
+    let mut metric = text.metric("muster_gossip_sent_messages_total", Kind::Counter, help);
+    for (kind, (n, _)) in kinds {
+        metric.sample(&[("kind", kind)], *n);
+    }
+    let help = "Bytes sent to other agents in messages.";
+    let mut metric = text.metric("muster_gossip_sent_bytes_total", Kind::Counter, help);
+    for (kind, (_, bytes)) in kinds {
+        metric.sample(&[("kind", kind)], *bytes);
+    }
+    let help = "Messages received from other agents.";
+    text.metric("muster_gossip_received_messages_total", Kind::Counter, help)
+        .sample(&[], received.0);
+    let help = "Bytes received from other agents in messages.";
+    text.metric("muster_gossip_received_bytes_total", Kind::Counter, help).sample(&[], received.1);
+}
+
+fn write_services(text: &mut TextEncoder, services: &[(AppName, Vec<ServiceView>)]) {
+    let all = || services.iter().flat_map(|(app, all)| all.iter().map(move |one| (app, one)));
+    let help = "Desired number of replicas of a service.";
+    let mut metric = text.metric("muster_service_replicas_wanted", Kind::Gauge, help);
+    for (app, one) in all() {
+        metric.sample(&[("app", app.as_str()), ("service", one.service.as_str())], one.wanted);
+    }
+    let help = "Number of replicas of a service that receive traffic.";
+    let mut metric = text.metric("muster_service_replicas_ready", Kind::Gauge, help);
+    for (app, one) in all() {
+        metric.sample(&[("app", app.as_str()), ("service", one.service.as_str())], one.ready);
+    }
+}
+
+fn write_connections(text: &mut TextEncoder, stats: &HostStats) {
+    let help = "Connections from this host to a service, through its address or a published port.";
+    let mut metric = text.metric("muster_service_connections_total", Kind::Counter, help);
+    for one in &stats.services {
+        let way = if one.by_port { "port" } else { "address" };
+        let labels = [("app", one.app.as_str()), ("service", one.service.as_str()), ("way", way)];
+        metric.sample(&labels, one.connections);
+    }
+    let help = "Connections from this host to a replica on any host.";
+    let mut metric = text.metric("muster_replica_connections_total", Kind::Counter, help);
+    for (replica, connections) in &stats.endpoints {
+        with_labels(replica, |labels| metric.sample(labels, *connections));
+    }
+}
+
+/// Returns the labels of a replica.
+fn with_labels(replica: &ReplicaId, use_them: impl FnOnce(&Labels<'_>)) {
+    let ReplicaId { app, service, index } = replica;
+    let index = index.to_string();
+    use_them(&[("app", app.as_str()), ("service", service.as_str()), ("replica", &index)]);
+}
+
+fn write_replicas(text: &mut TextEncoder, replicas: &[ReplicaView]) {
+    // During a replacement there are two; report the current one first.
+    let mut newest: BTreeMap<&ReplicaId, &ReplicaView> = BTreeMap::new();
+    for one in replicas.iter().filter(|one| one.phase.is_some()) {
+        let known = newest.entry(&one.replica).or_insert(one);
+        if one.current {
+            *known = one;
+        }
+    }
+    let help = "Whether a replica on this host receives traffic.";
+    let mut metric = text.metric("muster_replica_ready", Kind::Gauge, help);
+    for (replica, one) in &newest {
+        with_labels(replica, |labels| metric.sample(labels, one.ready));
+    }
+    let help = "Number of restarts of a replica on this host.";
+    let mut metric = text.metric("muster_replica_restarts_total", Kind::Counter, help);
+    for (replica, one) in &newest {
+        with_labels(replica, |labels| metric.sample(labels, one.restarts));
+    }
+}
+
+fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
+    type Column = (&'static str, Kind, &'static str, fn(&ReplicaStats) -> text::Value);
+    let columns: [Column; 6] = [
+        (
+            "muster_replica_cpu_seconds_total",
+            Kind::Counter,
+            "CPU time used by a container on this host.",
+            |one| (one.usage.cpu_nanos as f64 / 1e9).into(),
+        ),
+        (
+            "muster_replica_memory_bytes",
+            Kind::Gauge,
+            "Memory usage of a container on this host, without inactive file cache.",
+            |one| one.usage.memory.into(),
+        ),
+        (
+            "muster_replica_memory_limit_bytes",
+            Kind::Gauge,
+            "Memory limit of a container on this host.",
+            |one| one.usage.memory_limit.into(),
+        ),
+        (
+            "muster_replica_received_bytes_total",
+            Kind::Counter,
+            "Bytes received by a container on this host.",
+            |one| one.usage.received.into(),
+        ),
+        (
+            "muster_replica_sent_bytes_total",
+            Kind::Counter,
+            "Bytes sent by a container on this host.",
+            |one| one.usage.sent.into(),
+        ),
+        (
+            "muster_replica_processes",
+            Kind::Gauge,
+            "Number of processes and threads in a container on this host.",
+            |one| one.usage.pids.into(),
+        ),
+    ];
+    for (name, kind, help, value) in columns {
+        let mut metric = text.metric(name, kind, help);
+        for one in replicas {
+            with_labels(&one.replica, |labels| {
+                let container = ("container", one.container.as_str());
+                metric.sample(&[labels, &[container]].concat(), value(one));
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "../../../tests/cluster/support/prometheus.rs"]
+mod prometheus;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,148 @@
+//! Samples resource usage at the end of every slot. Reuses the agent's existing measurements, so it makes no Docker
+//! calls.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::connections::{Connections, ContainerStart};
+use super::history::{STEP_SECONDS, Sample, accumulate, last_slot};
+use crate::cluster::Cluster;
+use crate::containers::usage::ResourceUsage;
+use crate::event_loop::clock::wall_millis;
+use crate::handle::Agent;
+use muster_ingress::report::Report;
+use muster_logic::core::Core;
+use muster_model::{AppName, Container, ContainerState, Moment, ServiceName};
+
+/// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
+const AGE_MAX_MS: u64 = 30_000;
+/// Delay after the end of a slot in milliseconds, so that a timer that fires early does not skip it.
+const DELAY_MS: u64 = 100;
+/// Time between two writes to disk, and so the history that a crash can lose.
+const SAVE_INTERVAL: Duration = Duration::from_secs(30 * 60);
+
+type ServiceKey = (AppName, ServiceName);
+
+/// Samples until the agent stops, and then saves the history.
+pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
+    agent.keep_running(cluster, "trends", run);
+    let (own, folder) = (Arc::clone(cluster), agent.config.data_dir.clone());
+    cluster.supervisor.spawn("save trends", async move {
+        let stop = own.supervisor.stop_token();
+        while !stop.is_cancelled() {
+            stop.run_until_cancelled(sleep(SAVE_INTERVAL)).await;
+            save(&own, &folder).await;
+        }
+    });
+}
+
+async fn run(_: Agent, cluster: Arc<Cluster>) {
+    let mut sampler = Sampler::default();
+    while let Some((slot, sample)) = sampler.next(&cluster).await {
+        cluster.trends.add(slot, &sample);
+    }
+}
+
+async fn save(cluster: &Arc<Cluster>, folder: &Path) {
+    let (cluster, folder) = (Arc::clone(cluster), folder.to_owned());
+    let write = move || cluster.trends.save(&folder, &cluster.host);
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+        tracing::warn!(%error, "cannot store the history of resource usage");
+    }
+}
+
+#[derive(Debug, Default)]
+struct Sampler {
+    connections: Connections,
+    requests: RequestCounters,
+}
+
+impl Sampler {
+    /// Waits for the end of the current slot and returns it with its sample, or `None` if the agent is stopping.
+    async fn next(&mut self, cluster: &Cluster) -> Option<(u64, Sample)> {
+        let step_ms = u64::from(STEP_SECONDS) * 1000;
+        sleep(Duration::from_millis(step_ms - wall_millis() % step_ms + DELAY_MS)).await;
+        let now = cluster.core.now();
+        let running = cluster.core.query(running).await.ok()?;
+        let report = cluster.ingress.report().await;
+        let requests = self.requests.rates(cluster.core.now().moment, report);
+        let open = self.count_connections(&running).await;
+        let since = Moment(now.moment.0.saturating_sub(AGE_MAX_MS));
+        let replicas = running.into_iter().map(|Container { id, replica, .. }| {
+            let taken =
+                cluster.measures.usage(&id, Duration::from_secs(STEP_SECONDS.into()), since);
+            ((replica.app, replica.service), taken, open.get(&id).copied())
+        });
+        Some((last_slot(now.wall), sample(replicas.collect(), requests)))
+    }
+
+    async fn count_connections(&mut self, running: &[Container]) -> BTreeMap<String, u64> {
+        // The connections of a pod count for the replica that owns its network.
+        let owners = running.iter().filter(|container| container.joins.is_none());
+        let owners: Vec<ContainerStart> = owners.map(|one| (one.id.clone(), one.started)).collect();
+        let mut connections = std::mem::take(&mut self.connections);
+        let count = move || (connections.count(Path::new("/proc"), &owners), connections);
+        let (open, connections) = tokio::task::spawn_blocking(count).await.unwrap_or_default();
+        self.connections = connections;
+        open
+    }
+}
+
+fn running(core: &Core) -> Vec<Container> {
+    let containers = core.machine().seen().containers.iter();
+    containers.filter(|container| container.state == ContainerState::Running).cloned().collect()
+}
+
+/// Adds up the usage and open connections of replicas, and the request rates of services.
+pub(super) fn sample(
+    replicas: Vec<(ServiceKey, ResourceUsage, Option<u64>)>,
+    requests: BTreeMap<ServiceKey, f64>,
+) -> Sample {
+    let mut sample = Sample::default();
+    if replicas.is_empty() {
+        // Zero rather than a gap: the host is known to be idle.
+        sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
+    }
+    let replicas = replicas.into_iter().map(|(place, ResourceUsage { cpus, memory }, open)| {
+        (place, [cpus, memory, None, open.map(|open| open as f64)])
+    });
+    let requests =
+        requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
+    for (place, values) in replicas.chain(requests) {
+        accumulate(&mut sample.host, &values);
+        accumulate(sample.services.entry(place).or_default(), &values);
+    }
+    sample
+}
+
+/// The counters of the ingress at the last sample.
+#[derive(Debug, Default)]
+pub(super) struct RequestCounters {
+    before: Option<(Moment, BTreeMap<ServiceKey, u64>)>,
+}
+
+impl RequestCounters {
+    /// Returns the requests per second since the last call. Skips services whose counter is new or was reset.
+    pub(super) fn rates(
+        &mut self,
+        now: Moment,
+        report: Option<Report>,
+    ) -> BTreeMap<ServiceKey, f64> {
+        let sites = report.iter().flat_map(|report| &report.sites);
+        let totals: BTreeMap<ServiceKey, u64> =
+            sites.map(|site| ((site.app.clone(), site.service.clone()), site.requests())).collect();
+        let Some((then, before)) = self.before.replace((now, totals.clone())) else {
+            return BTreeMap::new();
+        };
+        let seconds = now.since(then).as_secs_f64().max(1.0);
+        let rates = totals.into_iter().filter_map(|(place, total)| {
+            let new = total.checked_sub(*before.get(&place)?)?;
+            Some((place, new as f64 / seconds))
+        });
+        rates.collect()
+    }
+}

@@ -1,0 +1,138 @@
+//! Sends a request to another member and waits for the response.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::large_requests;
+use super::{Request, Response, decode, encode};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use muster_api::{ApiError, SilentHost};
+use muster_logic::core::Core;
+use muster_logic::membership::Member;
+use muster_model::{HostId, Liveness};
+use muster_swarm::TransportError;
+
+/// Timeout for storing a revision or checking ports.
+pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RpcError {
+    /// No response. Another host or a retry may succeed.
+    #[error("{0}")]
+    Silent(ApiError),
+    /// The other host or this one rejected the request.
+    #[error(transparent)]
+    Refused(#[from] ApiError),
+}
+
+impl From<RpcError> for ApiError {
+    fn from(error: RpcError) -> Self {
+        match error {
+            RpcError::Silent(error) | RpcError::Refused(error) => error,
+        }
+    }
+}
+
+impl Agent {
+    /// Sends a request to a member. Returns an error if the member rejects it.
+    pub(crate) async fn call(
+        &self,
+        cluster: &Cluster,
+        to: &HostId,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Response, RpcError> {
+        let host = to.clone();
+        let found = cluster
+            .core
+            .query(move |core| (core.membership().address(&host), core.view().host_name(&host)));
+        let (address, name) = found.await?;
+        let address = address
+            .ok_or_else(|| ApiError::cluster(format!("host `{name}` is not a known member")))?;
+        let unreachable = |error: TransportError| {
+            let silent = ApiError::cluster(format!("no response from host `{name}`: {error}"));
+            RpcError::Silent(silent.hint(
+                "run `muster nodes` to see its state, and try again once it is back or considered \
+                 dead",
+            ))
+        };
+        let answer =
+            large_requests::request(&cluster.transport, to, address, encode(request), limit);
+        let answer = answer.await.map_err(unreachable)?;
+        let answer = decode(&answer).map_err(|error| {
+            ApiError::cluster(format!(
+                "host `{name}` sent a response that this version does not support: {error}"
+            ))
+        })?;
+        if let Response::Refused(error) = answer {
+            return Err(error.into());
+        }
+        Ok(answer)
+    }
+}
+
+impl Agent {
+    /// Sends a request to all other members. Returns their responses and that of this host, `here`, sorted by host name,
+    /// and the hosts without a response that `read` accepts.
+    ///
+    /// # Errors
+    ///
+    /// If `here` fails, or the agent is stopping.
+    pub(crate) async fn call_all<T>(
+        &self,
+        cluster: &Cluster,
+        here: impl Future<Output = Result<T, ApiError>>,
+        request: &Request,
+        limit: Duration,
+        read: impl Fn(Response) -> Option<T>,
+    ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
+        let there = self.call_others(cluster, request, limit, read);
+        let (here, (mut told, silent)) = tokio::try_join!(here, there)?;
+        told.push((cluster.settings.name.clone(), here));
+        told.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Ok((told, silent))
+    }
+
+    async fn call_others<T>(
+        &self,
+        cluster: &Cluster,
+        request: &Request,
+        limit: Duration,
+        read: impl Fn(Response) -> Option<T>,
+    ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
+        let others = cluster.core.query(|core| {
+            let (view, members) = (core.view(), core.membership().members().iter());
+            let other = |(host, member): (&HostId, &Member)| {
+                (view.host_name(host), host.clone(), member.liveness)
+            };
+            members.map(other).collect::<Vec<_>>()
+        });
+        let asked = others.await?.into_iter().map(|(name, host, liveness)| async move {
+            if liveness == Liveness::Dead {
+                return (name, Err("it is considered dead".to_owned()));
+            }
+            let answer = self.call(cluster, &host, request, limit).await;
+            (name, answer.map_err(|error| ApiError::from(error).message))
+        });
+        let (mut told, mut silent) = (Vec::new(), Vec::new());
+        for (host, answer) in join_all(asked).await {
+            let unexpected = || "unexpected type of response".to_owned();
+            match answer.and_then(|answer| read(answer).ok_or_else(unexpected)) {
+                Ok(answer) => told.push((host, answer)),
+                Err(reason) => silent.push(SilentHost { host, reason }),
+            }
+        }
+        silent.sort_by(|a, b| a.host.cmp(&b.host));
+        Ok((told, silent))
+    }
+}
+
+/// Returns the live members, with this host first.
+pub(crate) fn live_members(core: &Core) -> Vec<HostId> {
+    let members = core.membership().members().iter();
+    let others = members.filter(|(_, m)| m.liveness == Liveness::Alive).map(|(host, _)| host);
+    std::iter::once(core.me()).chain(others).cloned().collect()
+}

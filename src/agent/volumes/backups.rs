@@ -1,0 +1,230 @@
+//! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what and
+//! when.
+//!
+//! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
+//! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them in
+//! place, `images` does both for built images, `meetings` waits for other hosts, `rounds` follows the schedule, and
+//! `settings` stores the repository with its credentials.
+
+mod barriers;
+pub(crate) mod coordinator;
+mod copies;
+mod images;
+mod restic;
+mod restore;
+mod save;
+mod settings;
+pub(crate) mod swap;
+pub(crate) mod task;
+mod temporary;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::sync::oneshot;
+
+use self::restic::Restic;
+use self::settings::read;
+pub(crate) use self::temporary::original_of;
+use crate::access::audit::AuditChange;
+use crate::apps::jobs::running;
+use crate::cluster::Cluster;
+use crate::event_loop::core_handle::stopping;
+use crate::handle::Agent;
+use crate::rpc::{Request, Response};
+use muster_api::{
+    ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
+    HostBackupsView, Principal, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
+    VolumeBackups, VolumesRestored,
+};
+use muster_logic::core::{Core, Event};
+use muster_model::{HostBackups, Snapshot};
+
+/// Timeout for backups and restores on another host.
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+#[async_trait]
+impl VolumeBackups for Agent {
+    async fn volume_backups(&self) -> Result<ClusterBackups, ApiError> {
+        self.cluster()?.core.query(overview).await
+    }
+
+    async fn snapshots(&self) -> Result<Vec<Snapshot>, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let list = move |cluster: Arc<Cluster>| async move {
+            Restic::new(&agent, &cluster).await?.snapshots().await.map_err(ApiError::from)
+        };
+        run_detached(&cluster, list).await
+    }
+
+    async fn set_backups(
+        &self,
+        asker: &Principal,
+        request: SetBackups,
+    ) -> Result<BackupSettingsView, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let set = move |cluster: Arc<Cluster>| async move {
+            agent.store_backup_settings(&cluster, request).await
+        };
+        let result = run_detached(&cluster, set).await;
+        let what = "backup set".to_owned();
+        let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
+        self.audit_change(
+            &asker.by(),
+            AuditChange { what, new, ..AuditChange::default() },
+            &result,
+        )
+        .await;
+        result
+    }
+
+    async fn unset_backups(&self, asker: &Principal) -> Result<StoredChanged, ApiError> {
+        let cluster = self.cluster()?;
+        let result = self.remove_backup_settings(&cluster).await;
+        let what = "backup rm".to_owned();
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let names: Vec<&str> = request.apps.iter().map(|app| app.as_str()).collect();
+        let what = format!("backup run {}", names.join(" ")).trim_end().to_owned();
+        let run =
+            move |cluster: Arc<Cluster>| async move { agent.back_up_all(&cluster, request).await };
+        let result = run_detached(&cluster, run).await;
+        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+            .await;
+        result
+    }
+
+    async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let check =
+            move |cluster: Arc<Cluster>| async move { agent.verify_backups(&cluster).await };
+        run_detached(&cluster, check).await
+    }
+
+    async fn restore_volumes(
+        &self,
+        asker: &Principal,
+        request: RestoreVolumes,
+    ) -> Result<VolumesRestored, ApiError> {
+        let (agent, cluster) = (self.clone(), self.cluster()?);
+        let (what, dry_run) = (format!("restore {}", request.app), request.dry_run);
+        let restore =
+            move |cluster: Arc<Cluster>| async move { agent.restore_all(&cluster, request).await };
+        let result = run_detached(&cluster, restore).await;
+        if !dry_run {
+            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
+                .await;
+        }
+        result
+    }
+}
+
+/// Runs work in a task of its own, so that it is completed even if the client disconnects.
+async fn run_detached<T, F>(
+    cluster: &Arc<Cluster>,
+    work: impl FnOnce(Arc<Cluster>) -> F,
+) -> Result<T, ApiError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ApiError>> + Send + 'static,
+{
+    let (reply, answer) = oneshot::channel();
+    let work = work(Arc::clone(cluster));
+    cluster.supervisor.spawn_until_stop("backup", async move {
+        // The client may have disconnected.
+        let _ = reply.send(work.await);
+    });
+    answer.await.map_err(|_| stopping())?
+}
+
+impl Agent {
+    /// Backs up volumes on all hosts.
+    async fn back_up_all(
+        &self,
+        cluster: &Arc<Cluster>,
+        request: BackUp,
+    ) -> Result<BackedUp, ApiError> {
+        let apps = request.apps.clone();
+        let look = move |core: &Core| {
+            apps.iter().try_for_each(|app| running(core.state(), app).map(|_| ()))?;
+            read(core.state()).ok_or_else(settings::not_configured)
+        };
+        let settings = cluster.core.query(look).await??;
+        // One error instead of one for each volume.
+        Restic::with_settings(self, cluster, settings.clone()).open().await?;
+        let read = |answer| match answer {
+            Response::BackedUp(saved) => Some(saved),
+            _ => None,
+        };
+        let here = self.back_up_local(cluster, &request, false);
+        let ask = Request::BackUp(request.clone());
+        let (all, silent) = self.call_all(cluster, here, &ask, COPY_TIMEOUT, read).await?;
+        // Otherwise, this follows the next scheduled backup.
+        if settings.schedule.is_none() && request.apps.is_empty() {
+            self.remove_old_backups(cluster, cluster.core.now().wall).await?;
+        }
+        let hosts = all.into_iter().map(|(host, saved)| HostBackedUp { host, ..saved });
+        Ok(BackedUp { hosts: hosts.collect(), silent })
+    }
+}
+
+impl Cluster {
+    /// Changes what this host reports about its backups. The caller holds [`Cluster::backing_up`].
+    async fn report_backups(&self, change: impl FnOnce(&mut HostBackups)) -> Result<(), ApiError> {
+        let mut report = self.core.query(local_report).await?;
+        change(&mut report);
+        self.core.event(Event::BackedUp(Box::new(report))).await;
+        Ok(())
+    }
+
+    /// Reports the current action to users.
+    async fn report_backup_progress(&self, doing: Option<String>) {
+        // Fails only if the agent is stopping.
+        let _ = self.report_backups(|report| report.doing = doing).await;
+    }
+}
+
+fn local_report(core: &Core) -> HostBackups {
+    let own = core.state().backups().find(|(host, _)| *host == core.me());
+    own.map(|(_, report)| report.clone()).unwrap_or_default()
+}
+
+/// Returns the last backups of all hosts, by name.
+pub(crate) fn views(core: &Core) -> Vec<HostBackupsView> {
+    let (view, has_settings) = (core.view(), read(core.state()).is_some());
+    let one = |report: &HostBackups| HostBackupsView {
+        host: String::new(),
+        doing: report.doing.clone(),
+        next: report.fired.and_then(|fired| fired.next).filter(|_| has_settings).map(|at| at.0),
+        problem: report.problem.clone(),
+        volumes: report
+            .volumes
+            .iter()
+            .map(|(volume, backup)| VolumeBackupView {
+                volume: volume.clone(),
+                apps: backup.apps.clone(),
+                last: backup.last.map(|at| at.0),
+                failure: backup.failure.as_ref().map(|(_, reason)| reason.clone()),
+                failed: backup.failure.as_ref().map(|(at, _)| at.0),
+            })
+            .collect(),
+    };
+    // Two hosts may have the same name until somebody renames one.
+    let all: BTreeMap<String, HostBackupsView> =
+        core.state().backups().map(|(host, report)| (view.host_name(host), one(report))).collect();
+    all.into_iter().map(|(host, view)| HostBackupsView { host, ..view }).collect()
+}
+
+/// Returns the settings, and the last backups of all hosts.
+pub(crate) fn overview(core: &Core) -> ClusterBackups {
+    let settings = read(core.state()).map(|settings| settings::view(&settings));
+    ClusterBackups { settings, hosts: views(core) }
+}

@@ -1,0 +1,192 @@
+//! Copies volumes to temporary ones on the same host. Services stay away from them for the shortest possible time, and
+//! start again whatever happens.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::FutureExt;
+use muster_sync::{Pass, Progress};
+use rustix::fs::syncfs;
+
+use super::temporary::TempVolume;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::volumes::size::disk_usage;
+use crate::volumes::{STOP_TIMEOUT, await_others, blocking};
+use muster_docker::dynamic::Engine;
+use muster_doctor::space_of;
+use muster_logic::core::{Event, Freeze};
+use muster_logic::volumes::backups::Source;
+use muster_logic::volumes::backups::together::Step;
+use muster_model::{ReplicaId, WallSeconds};
+
+/// Once a pass has copied less than this, the services can be stopped, because little is left to copy.
+const FINAL_PASS_THRESHOLD: u64 = 64_000_000;
+/// Maximum number of passes while services run.
+const PASSES_MAX: usize = 4;
+
+/// Returns the folder of a volume whose files are always there.
+pub(super) async fn folder(engine: &dyn Engine, name: &str) -> Result<PathBuf, String> {
+    let found = engine.volume(name).await.map_err(|error| error.sentence())?;
+    let found = found.ok_or_else(|| "it does not exist on this host".to_owned())?;
+    // With options, it is only mounted while a container uses it.
+    let is_plain = found.driver == "local" && found.options.is_empty();
+    match is_plain && found.folder.is_absolute() {
+        true => Ok(found.folder),
+        false => Err("it has a driver or driver options".to_owned()),
+    }
+}
+
+impl Cluster {
+    /// Does something while services stay away from volumes.
+    pub(crate) async fn while_frozen<T>(
+        &self,
+        volumes: BTreeMap<String, Freeze>,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        self.core.event(Event::Frozen(volumes)).await;
+        let result = AssertUnwindSafe(work).catch_unwind().await;
+        self.core.event(Event::Frozen(BTreeMap::new())).await;
+        result.unwrap_or_else(|_| Err("bug: the copy panicked".to_owned()))
+    }
+
+    /// Copies volumes to temporary ones. The services that write to them are stopped while the last changes are copied,
+    /// `members` at the same time as on other hosts. Returns the time of the copy, and a temporary volume for each source.
+    pub(super) async fn copy_volumes(
+        &self,
+        agent: &Agent,
+        sources: &[&Source],
+        members: &BTreeSet<ReplicaId>,
+    ) -> Result<(WallSeconds, Vec<TempVolume>), String> {
+        let engine = &*self.engine;
+        let (mut folders, mut copies) = (Vec::new(), Vec::new());
+        for source in sources {
+            let from = folder(engine, &source.name).await?;
+            let to = TempVolume::create(engine, &source.name).await?;
+            folders.push((from, to.folder.clone()));
+            copies.push(to);
+        }
+        check_disk_space(folders.clone()).await?;
+        let names: Vec<String> = sources.iter().map(|one| format!("`{}`", one.name)).collect();
+        let names = names.join(", ");
+        self.report_backup_progress(Some(format!("copying {names}"))).await;
+        for _ in 0..PASSES_MAX {
+            if copy_all(&folders, Pass::Early).await? < FINAL_PASS_THRESHOLD {
+                break;
+            }
+        }
+        agent.await_barrier(self, members, Step::Ready).await?;
+        self.report_backup_progress(Some(format!("copying the last changes of {names}"))).await;
+        let frozen = sources.iter().map(|one| (one.name.clone(), Freeze::Writers));
+        let copy = async {
+            for source in sources {
+                let wait = await_others(engine, &source.name, &source.readers, STOP_TIMEOUT);
+                wait.await.map_err(|reason| format!("{reason}, so it cannot be copied"))?;
+            }
+            agent.await_barrier(self, members, Step::Stopped).await?;
+            let now = self.core.now().wall;
+            copy_all(&folders, Pass::Last).await?;
+            let _blocked = self.mover.starts.block().await;
+            for source in sources {
+                let users = engine.volume_users(&source.name).await;
+                let users = users.map_err(|error| error.sentence())?;
+                // It may already have been starting when its service was to stop.
+                if let Some(user) = users.difference(&source.readers).next() {
+                    return Err(format!("container `{user}` was started during the copy"));
+                }
+            }
+            Ok((now, copies))
+        };
+        self.while_frozen(frozen.collect(), copy).await
+    }
+}
+
+/// Checks that the copies fit on the disk.
+async fn check_disk_space(folders: Vec<(PathBuf, PathBuf)>) -> Result<(), String> {
+    let measure = move || {
+        let needed: u64 = folders.iter().map(|(from, _)| disk_usage(from).bytes).sum();
+        Ok((needed, folders.first().and_then(|(_, to)| space_of(to))))
+    };
+    let (needed, space) = blocking(measure).await.map_err(|error| error.to_string())?;
+    match space.map(|space| space.free) {
+        Some(free) if free < needed => Err(format!(
+            "a copy needs {} MB, but only {} MB are free; free some space, or set `x-backup: \
+             {{stop: false}}` to back it up while it is in use",
+            needed / 1_000_000,
+            free / 1_000_000
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Updates all copies. Returns the number of copied bytes.
+async fn copy_all(folders: &[(PathBuf, PathBuf)], pass: Pass) -> Result<u64, String> {
+    let mut copied = 0;
+    for (from, to) in folders {
+        copied += copy(from.clone(), to.clone(), pass).await.map_err(|error| error.to_string())?;
+    }
+    Ok(copied)
+}
+
+/// Cancels a copy when dropped.
+struct CancelGuard(UnixStream);
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        // Fails if the copy has ended.
+        let _ = self.0.shutdown(Shutdown::Both);
+    }
+}
+
+async fn copy(from: PathBuf, to: PathBuf, pass: Pass) -> io::Result<u64> {
+    let link = UnixStream::pair()?;
+    let _cut = CancelGuard(link.0.try_clone()?);
+    let progress = Arc::new(Progress::default());
+    let copied = Arc::clone(&progress);
+    let work = move || muster_sync::copy(&from, &to, pass, &copied, link);
+    blocking(work).await?;
+    Ok(progress.received.load(Ordering::Relaxed))
+}
+
+/// Writes restored files to the disk.
+pub(super) async fn flush(folder: PathBuf) -> Result<(), String> {
+    let flush = move || Ok(syncfs(File::open(&folder)?)?);
+    blocking(flush).await.map_err(|error| format!("cannot write to the disk: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holes_and_links_take_no_space() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        std::fs::create_dir(path("inner")).unwrap();
+        let data: Vec<u8> = std::iter::repeat_with(rand::random).take(1 << 20).collect();
+        std::fs::write(path("inner/data"), data).unwrap();
+        std::fs::hard_link(path("inner/data"), path("inner/same")).unwrap();
+        std::os::unix::fs::symlink(path("inner"), path("link")).unwrap();
+        File::create(path("sparse")).unwrap().set_len(200 << 30).unwrap();
+        let usage = disk_usage(root.path());
+        assert_eq!((usage.bytes >> 20, usage.n_entries), (1, 5));
+    }
+
+    #[tokio::test]
+    async fn copy_matches_the_last_pass() {
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::fs::write(from.path().join("file"), "one").unwrap();
+        let folders = [(from.path().to_owned(), to.path().to_owned())];
+        assert_eq!(copy_all(&folders, Pass::Early).await.unwrap(), 3);
+        std::fs::write(from.path().join("file"), "three").unwrap();
+        copy_all(&folders, Pass::Last).await.unwrap();
+        assert_eq!(std::fs::read_to_string(to.path().join("file")).unwrap(), "three");
+    }
+}

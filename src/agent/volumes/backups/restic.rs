@@ -1,0 +1,413 @@
+//! Runs restic in a container of its own, and reads its output. Credentials are in a file in memory, so that they appear
+//! neither in arguments nor in `docker inspect`.
+
+mod errors;
+mod files;
+mod locks;
+mod memory;
+mod output;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep};
+
+pub(super) use self::errors::ResticError;
+use self::files::{ENV_FILE, NEW_KNOWN_HOSTS, files};
+use self::locks::Locks;
+pub(super) use self::output::SavedSnapshot;
+use self::output::{Output, RunResult, Summary};
+use super::settings::{not_configured, read};
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::volumes::size::DiskUsage;
+use muster_api::ApiError;
+use muster_docker::{Console, CreateContainer, ExecOutput};
+use muster_logic::volumes::backups::Source;
+use muster_model::{
+    BackupSettings, ContainerSpec, Generation, HealthSpec, Mount, MountSource, PullPolicy,
+    ReplicaId, Retention, Snapshot, WallSeconds,
+};
+
+/// The app in the labels of our containers and temporary volumes. No app can have this name.
+pub(super) const APP: &str = "muster.backup";
+/// Where restored files appear in the container.
+const RESTORE_PATH: &str = "/restored";
+/// Cache of the repository's metadata in the container.
+const CACHE_PATH: &str = "/cache";
+/// How long to wait for a locked repository. restic considers a lock stale after 30 minutes.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(40 * 60);
+/// Pause between attempts.
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How often the progress is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
+/// After so many failed attempts to reach the repository, a user who waits is told. Backups by schedule go on trying for
+/// a quarter of an hour.
+const ATTEMPTS: usize = 3;
+/// Stands for the exit code of a call that was ended because its repository cannot be used.
+const EXIT_ABORTED: i64 = -1;
+
+/// Numbers the containers of this process.
+static RUN_COUNTER: AtomicU32 = AtomicU32::new(0);
+
+/// The repository.
+pub(super) struct Restic<'r> {
+    agent: &'r Agent,
+    cluster: &'r Cluster,
+    settings: BackupSettings,
+}
+
+/// Arguments and mounts of a call.
+#[derive(Debug, Default)]
+struct Invocation {
+    arguments: Vec<String>,
+    /// Docker name of a volume, and where it is mounted.
+    volume: Option<(String, String)>,
+    read_only: bool,
+    /// Size of the volume to back up, which decides restic's memory settings.
+    usage: DiskUsage,
+    /// Whether a user is waiting, so that it must fail quickly if the server does not respond.
+    is_quick: bool,
+    /// Describes the call to users. Only set by callers that hold [`Cluster::backing_up`].
+    doing: Option<String>,
+}
+
+impl Invocation {
+    fn new(arguments: &[&str]) -> Self {
+        let arguments = arguments.iter().map(|one| (*one).to_owned()).collect();
+        Self { arguments, ..Self::default() }
+    }
+
+    fn quick(arguments: &[&str]) -> Self {
+        Self { is_quick: true, ..Self::new(arguments) }
+    }
+}
+
+impl<'r> Restic<'r> {
+    /// Returns the cluster's repository.
+    ///
+    /// # Errors
+    ///
+    /// If none is set.
+    pub(super) async fn new(agent: &'r Agent, cluster: &'r Cluster) -> Result<Self, ApiError> {
+        let settings = cluster.core.query(|core| read(core.state())).await?;
+        Ok(Self::with_settings(agent, cluster, settings.ok_or_else(not_configured)?))
+    }
+
+    /// Returns the repository of these settings.
+    pub(super) fn with_settings(
+        agent: &'r Agent,
+        cluster: &'r Cluster,
+        settings: BackupSettings,
+    ) -> Self {
+        Self { agent, cluster, settings }
+    }
+
+    /// Opens the repository, or creates it if it does not exist. Returns the keys of a new SFTP server.
+    pub(super) async fn prepare(&self) -> Result<Option<String>, ResticError> {
+        let keys = self.cache().join(NEW_KNOWN_HOSTS);
+        let is_unknown = self.settings.is_sftp() && self.settings.known_hosts.is_none();
+        if is_unknown {
+            // Fails if there are none of an earlier server.
+            let _ = tokio::fs::remove_file(&keys).await;
+        }
+        match self.open().await {
+            Err(ResticError::NoRepository) => {
+                self.run(&Invocation::quick(&["init"])).await.map(|_| ())
+            }
+            opened => opened,
+        }?;
+        let keys = match is_unknown {
+            true => tokio::fs::read_to_string(&keys).await.ok(),
+            false => None,
+        };
+        Ok(keys.filter(|keys| !keys.trim().is_empty()))
+    }
+
+    /// Checks that this host can use the repository.
+    pub(super) async fn open(&self) -> Result<(), ResticError> {
+        self.run(&Invocation::quick(&["cat", "config", "--no-lock"])).await.map(|_| ())
+    }
+
+    /// Does the same, but waits for a server that does not respond. The caller holds [`Cluster::backing_up`].
+    pub(super) async fn await_open(&self) -> Result<(), ResticError> {
+        let mut call = Invocation::new(&["cat", "config", "--no-lock"]);
+        call.doing = Some("opening the repository".to_owned());
+        self.run(&call).await.map(|_| ())
+    }
+
+    /// Backs up a volume from the Docker volume `from`, which is the volume itself, or a copy made at `copied`.
+    pub(super) async fn back_up(
+        &self,
+        source: &Source,
+        from: &str,
+        copied: Option<WallSeconds>,
+    ) -> Result<SavedSnapshot, ResticError> {
+        let Source { name, apps, exclude, .. } = source;
+        let path = format!("/{name}");
+        let apps = apps.iter().map(|app| format!(",app={app}")).collect::<String>();
+        let tags = format!("{}{apps},volume={name}", self.tags());
+        let host = &self.cluster.settings.name;
+        let mut call = Invocation::new(&["backup", "--json", "--host", host, "--tag", &tags]);
+        if let Some(at) = copied {
+            call.arguments.extend(["--time".to_owned(), format_time(at)]);
+        }
+        for pattern in exclude {
+            let inside = if pattern.starts_with('/') { path.as_str() } else { "" };
+            call.arguments.extend(["--exclude".to_owned(), format!("{inside}{pattern}")]);
+        }
+        call.arguments.extend(["--".to_owned(), path.clone()]);
+        call.volume = Some((from.to_owned(), path));
+        call.read_only = true;
+        call.usage = memory::measure(&*self.agent.engine, from).await;
+        call.doing = Some(format!("uploading volume `{name}`"));
+        let ended = self.run_to_end(&call).await?;
+        let saved = Summary::parse(&ended.output).ok_or_else(|| ended.error())?;
+        // Files can disappear from a volume that is in use. The snapshot has all others.
+        if ended.code == 0 || ended.only_lacks_removed_files() && copied.is_none() {
+            return Ok(saved);
+        }
+        // A restore would choose the incomplete snapshot, and it would displace a complete one.
+        let mut forget = Invocation::new(&["forget", &saved.id]);
+        forget.doing = Some(format!("removing the incomplete backup of volume `{name}`"));
+        let reason = ended.error().to_string();
+        Err(ResticError::Incomplete(match self.run(&forget).await {
+            Ok(_) => reason,
+            Err(error) => {
+                format!("{reason}; cannot remove the incomplete snapshot `{}`: {error}", saved.id)
+            }
+        }))
+    }
+
+    /// Restores a snapshot into an empty Docker volume. restic checks the hash of all data that it downloads. With
+    /// `verify`, it also reads the files back, which takes as long for holes as for data.
+    pub(super) async fn restore(
+        &self,
+        snapshot: &Snapshot,
+        to: &str,
+        verify: bool,
+    ) -> Result<(), ResticError> {
+        let mut call =
+            Invocation::new(&["restore", &snapshot.id, "--target", RESTORE_PATH, "--sparse"]);
+        call.arguments.extend(verify.then(|| "--verify".to_owned()));
+        call.volume = Some((to.to_owned(), format!("{RESTORE_PATH}{}", snapshot.path)));
+        call.doing = Some(format!("restoring volume `{}`", snapshot.volume));
+        self.run(&call).await.map(|_| ())
+    }
+
+    /// Returns all snapshots of volumes, oldest first.
+    pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, ResticError> {
+        // Reading needs no lock, so this also works while another host is writing.
+        let call = Invocation::quick(&["snapshots", "--json", "--no-lock", "--tag", "muster"]);
+        output::snapshots(&self.run(&call).await?)
+    }
+
+    /// Removes old snapshots of this cluster, and data that no other needs.
+    pub(super) async fn clean_up(&self) -> Result<(), ResticError> {
+        let tags = self.tags();
+        let by = ["forget", "--prune", "--tag", &tags, "--group-by", "host,tags"];
+        let mut call = Invocation::new(&by);
+        call.arguments.extend(retention_args(&self.settings.keep));
+        call.doing = Some("removing old backups".to_owned());
+        self.run(&call).await.map(|_| ())
+    }
+
+    /// Checks the structure of the repository.
+    pub(super) async fn check(&self) -> Result<(), ResticError> {
+        let mut call = Invocation::new(&["check"]);
+        call.doing = Some("checking the repository".to_owned());
+        self.run(&call).await.map(|_| ())
+    }
+
+    /// Returns the folder with the cache of the repository.
+    fn cache(&self) -> PathBuf {
+        self.agent.config.data_dir.join("restic-cache")
+    }
+
+    /// Returns the tags of all snapshots of this cluster.
+    fn tags(&self) -> String {
+        format!("muster,cluster={}", self.cluster.identity.cluster())
+    }
+
+    /// Returns the output of a call that must succeed.
+    async fn run(&self, call: &Invocation) -> Result<String, ResticError> {
+        let ended = self.run_to_end(call).await?;
+        if ended.code == 0 { Ok(ended.output) } else { Err(ended.error()) }
+    }
+
+    /// Runs restic, and waits while the repository is locked.
+    async fn run_to_end(&self, call: &Invocation) -> Result<RunResult, ResticError> {
+        self.fetch_image().await?;
+        let deadline = Instant::now() + LOCK_TIMEOUT;
+        let mut locks = Locks::default();
+        loop {
+            let ended = self.run_once(call).await?;
+            if !ended.is_locked() || Instant::now() > deadline {
+                return Ok(ended);
+            }
+            if call.doing.is_some() {
+                let doing = "waiting for the locked repository".to_owned();
+                self.cluster.report_backup_progress(Some(doing)).await;
+            }
+            let listed = self.run_once(&Invocation::new(&["list", "locks", "--no-lock"])).await?;
+            if listed.code == 0 && locks.are_stale(&listed.output, Instant::now()) {
+                // Of these, it removes only those that are at least half an hour old.
+                self.run_once(&Invocation::new(&["unlock"])).await?;
+            }
+            sleep(LOCK_RETRY_DELAY).await;
+        }
+    }
+
+    async fn fetch_image(&self) -> Result<(), ResticError> {
+        let fetched = self.cluster.fetch_image(&self.settings.image, PullPolicy::Missing).await;
+        fetched.map_err(ResticError::NotRun)
+    }
+
+    async fn run_once(&self, call: &Invocation) -> Result<RunResult, ResticError> {
+        let engine = &*self.agent.engine;
+        let container = self.container(call);
+        let id = engine.run(&container).await?;
+        let ended = self.collect_output(&id, call).await;
+        engine.remove(&id).await?;
+        ended
+    }
+
+    async fn collect_output(&self, id: &str, call: &Invocation) -> Result<RunResult, ResticError> {
+        let lost = || ResticError::NotRun("the connection to the container broke".to_owned());
+        let console = self.agent.engine.attach(id).await?.ok_or_else(lost)?;
+        // Dropping the input would end the connection of some engines.
+        let Console { input: _input, output: mut said, .. } = console;
+        let (mut output, mut told) = (Output::default(), Instant::now());
+        let mut trouble = None;
+        if let Some(doing) = &call.doing {
+            self.cluster.report_backup_progress(Some(doing.clone())).await;
+        }
+        while let Some(one) = said.next().await {
+            match one? {
+                ExecOutput::Output(bytes) => output.add(&bytes)?,
+                ExecOutput::Errors(bytes) => output.add_errors(&bytes),
+                ExecOutput::Ended(code) => return Ok(output.finish(code)),
+            }
+            let before = std::mem::replace(&mut trouble, output.retried_request());
+            if let Some(now) = &trouble {
+                if now.is_permanent || call.is_quick && now.attempts >= ATTEMPTS {
+                    return Ok(output.finish(EXIT_ABORTED));
+                }
+                if let Some(doing) = call.doing.as_ref().filter(|_| trouble != before) {
+                    let message =
+                        format!("{doing}, and trying again after an error: {}", now.reason);
+                    self.cluster.report_backup_progress(Some(message)).await;
+                }
+                continue;
+            }
+            if let (Some(doing), Some(percent)) = (&call.doing, output.percent)
+                && told.elapsed() >= PROGRESS_INTERVAL
+            {
+                told = Instant::now();
+                self.cluster.report_backup_progress(Some(format!("{doing}: {percent} %"))).await;
+            }
+        }
+        Err(lost())
+    }
+
+    fn container(&self, call: &Invocation) -> CreateContainer {
+        let Self { cluster, settings, .. } = self;
+        let (index, now) = (RUN_COUNTER.fetch_add(1, Ordering::Relaxed), cluster.core.now().wall);
+        let bind = |path: &str, target: &str, create| Mount {
+            target: target.to_owned(),
+            read_only: false,
+            source: MountSource::Bind {
+                path: path.to_owned(),
+                create,
+                propagation: None,
+                recursive: None,
+                selinux: None,
+            },
+        };
+        let volume = call.volume.iter().map(|(_, target)| Mount {
+            target: target.clone(),
+            read_only: call.read_only,
+            source: MountSource::Volume { name: "volume".to_owned(), nocopy: true, subpath: None },
+        });
+        let repository = settings.folder().map(|path| bind(path, path, false));
+        let mounts = [bind(&self.cache().to_string_lossy(), CACHE_PATH, true)].into_iter();
+        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let script = format!(". {ENV_FILE} && exec restic \"$@\"");
+        let environment = [("RESTIC_CACHE_DIR", CACHE_PATH), ("RESTIC_PROGRESS_FPS", "0.5")];
+        let environment = environment.iter().chain(memory::variables(call.usage));
+        let spec = ContainerSpec {
+            image: settings.image.clone(),
+            // restic takes a lock with its own host name for stale if it cannot see the process, and a container sees none.
+            hostname: Some(format!("muster-restic-{:016x}", rand::random::<u64>())),
+            entrypoint: Some(words(&["/bin/sh", "-c", &script, "restic"])),
+            command: Some(call.arguments.clone()),
+            environment: environment.map(|&(name, value)| (name.into(), value.into())).collect(),
+            mounts: mounts.chain(repository).chain(volume).collect(),
+            files: files(settings),
+            health: Some(HealthSpec { test: Some(words(&["NONE"])), ..HealthSpec::default() }),
+            stdin_open: true,
+            stdin_once: true,
+            // It reaches the repository like the host itself, and reads files of any owner.
+            network_mode: Some("host".to_owned()),
+            userns: Some("host".to_owned()),
+            security_opt: words(&["label=disable"]),
+            logging: Some(("none".to_owned(), BTreeMap::new())),
+            ..ContainerSpec::default()
+        };
+        let volumes = call.volume.iter().map(|(name, _)| ("volume".to_owned(), name.clone()));
+        CreateContainer {
+            name: format!("muster-restic-{}-{index}", now.0),
+            usual_name: None,
+            replica: ReplicaId { app: APP.into(), service: "restic".into(), index },
+            generation: Generation(now.0),
+            revision: String::new(),
+            spec_hash: String::new(),
+            cluster: cluster.identity.cluster().to_owned(),
+            spec,
+            volumes: volumes.collect(),
+            networks: Vec::new(),
+            joins: None,
+            resolver: None,
+            devices: Vec::new(),
+            step: None,
+            service_names: Default::default(),
+        }
+    }
+}
+
+/// Returns the options for `forget`.
+fn retention_args(keep: &Retention) -> Vec<String> {
+    let Retention { last, hourly, daily, weekly, monthly, yearly } = keep;
+    let all = [
+        ("last", last),
+        ("hourly", hourly),
+        ("daily", daily),
+        ("weekly", weekly),
+        ("monthly", monthly),
+        ("yearly", yearly),
+    ];
+    let all = all.into_iter().filter(|(_, n)| **n > 0);
+    all.map(|(name, n)| format!("--keep-{name}={n}")).collect()
+}
+
+/// Formats a time for `--time`. Containers use UTC.
+fn format_time(at: WallSeconds) -> String {
+    let at = i64::try_from(at.0).ok().and_then(|at| Timestamp::from_second(at).ok());
+    at.unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S").to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_use_restic_syntax() {
+        assert_eq!(format_time(WallSeconds(1_790_000_000)), "2026-09-21 14:13:20");
+        let keep = Retention { last: 3, daily: 7, ..Retention::NONE };
+        assert_eq!(retention_args(&keep), ["--keep-last=3", "--keep-daily=7"]);
+    }
+}

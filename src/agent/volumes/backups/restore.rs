@@ -1,0 +1,303 @@
+//! Restores volumes of an app on all hosts. Each host first restores the files beside its volumes, then exchanges the
+//! content while the services are stopped on all hosts, so an aborted restore changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::copies::{flush, folder};
+use super::restic::Restic;
+use super::temporary::TempVolume;
+use crate::apps::jobs::running;
+use crate::cluster::Cluster;
+use crate::event_loop::clock::wall_millis;
+use crate::event_loop::core_handle::stopping;
+use crate::handle::Agent;
+use crate::rpc::client::RPC_TIMEOUT;
+use crate::rpc::{HostRestore, Request, Response};
+use crate::volumes::STOP_TIMEOUT;
+use crate::volumes::starts::await_all;
+use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
+use muster_docker::CreateVolume;
+use muster_logic::Delta;
+use muster_logic::core::{Core, Freeze};
+use muster_logic::volumes::backups::restore::{
+    SnapshotSelector, choose, is_moving, sample, spec_here,
+};
+use muster_logic::volumes::backups::together::Step;
+use muster_model::{AppName, HostId, Record, RecordKey, Snapshot, WallSeconds};
+
+/// Name of the temporary volume for test restores, without its suffix.
+const TEST_VOLUME: &str = "muster-check";
+
+/// What each host restores.
+type HostRestores = BTreeMap<HostId, HostRestore>;
+
+/// A restore that has not begun.
+struct PreparedRestore {
+    restored: VolumesRestored,
+    orders: HostRestores,
+    /// Images to load on this host, and their snapshot.
+    images: Option<(BTreeSet<String>, Snapshot)>,
+}
+
+impl Agent {
+    /// Restores volumes of an app, or only returns what would be restored.
+    pub(super) async fn restore_all(
+        &self,
+        cluster: &Cluster,
+        request: RestoreVolumes,
+    ) -> Result<VolumesRestored, ApiError> {
+        let restic = Restic::new(self, cluster).await?;
+        let snapshots = restic.snapshots().await?;
+        let dry_run = request.dry_run;
+        let id = cluster.identity.cluster().to_owned();
+        let look = move |core: &Core| prepare(core, &id, &request, &snapshots);
+        let PreparedRestore { mut restored, mut orders, images } =
+            cluster.core.query(look).await??;
+        if dry_run {
+            return Ok(restored);
+        }
+        if let Some((references, snapshot)) = &images {
+            let failure = cluster.restore_images(&restic, snapshot, references).await.err();
+            let entry = restored.volumes.iter_mut().filter(|one| one.snapshot == *snapshot);
+            entry.for_each(|one| one.failure.clone_from(&failure));
+        }
+        let number = wall_millis();
+        if orders.len() > 1 {
+            cluster.together.begin(number, orders.keys().cloned());
+            let together = (cluster.host.clone(), number);
+            orders.values_mut().for_each(|order| order.together = Some(together.clone()));
+        }
+        let done = orders.into_iter().map(|(host, order)| async move {
+            let result = if host == cluster.host {
+                self.restore_local(cluster, &order).await
+            } else {
+                let ask = Request::RestoreVolumes(Box::new(order.clone()));
+                match self.call(cluster, &host, &ask, super::COPY_TIMEOUT).await {
+                    Ok(Response::Restored) => Ok(()),
+                    Ok(_) => Err(ApiError::cluster("unexpected type of response")),
+                    Err(error) => Err(error.into()),
+                }
+            };
+            let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
+            cluster.together.finish_host(number, &host, result.as_ref().err().map(failed));
+            (order, result)
+        });
+        for (order, result) in futures_util::future::join_all(done).await {
+            let Err(error) = result else { continue };
+            let failed = restored.volumes.iter_mut();
+            let failed = failed
+                .filter(|one| one.host == order.host && order.volumes.contains_key(&one.volume));
+            failed.for_each(|one| one.failure = Some(error.message.clone()));
+        }
+        cluster.together.end(number);
+        Ok(restored)
+    }
+
+    /// Restores volumes for another host, and sends it the state of the app's replicas. Otherwise, that host could
+    /// still see them running as before the restore, and its client would not wait for them.
+    pub(crate) async fn restore_for_peer(
+        &self,
+        cluster: &Cluster,
+        peer: &HostId,
+        order: &HostRestore,
+    ) -> Result<(), ApiError> {
+        self.restore_local(cluster, order).await?;
+        let key = RecordKey::Replicas(order.app.clone());
+        let own = move |core: &Core| {
+            let is_it = |record: &&Record| record.owner == *core.me() && record.key == key;
+            core.state().records().filter(is_it).cloned().collect()
+        };
+        let delta = Delta { records: cluster.core.query(own).await?, revisions: Vec::new() };
+        if let Err(error) =
+            self.call(cluster, peer, &Request::Store(Box::new(delta)), RPC_TIMEOUT).await
+        {
+            tracing::info!(%peer, %error, "cannot report the replicas after a restore");
+        }
+        Ok(())
+    }
+
+    /// Restores volumes on this host: all of them, or none.
+    async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
+        let _turn = cluster.backing_up.try_acquire().map_err(|_| {
+            ApiError::user("the host is already backing up or restoring volumes")
+                .hint("run `muster backup ls` to see its progress, and try again afterwards")
+        })?;
+        let restic = Restic::new(self, cluster).await?;
+        self.recover(cluster).await.map_err(ApiError::cluster)?;
+        cluster.observer.observe().await;
+        let volumes = cluster.volumes_of(order).await?;
+        let turns = volumes.iter().map(|(volume, _)| cluster.mover.try_lock(&volume.spec.name));
+        let turns = turns.collect::<Result<Vec<_>, _>>();
+        let _turns = turns.map_err(|failure| ApiError::cluster(failure.reason))?;
+        let result = self.replace_volumes(cluster, &restic, &volumes, order).await;
+        self.clean_up().await;
+        cluster.report_backup_progress(None).await;
+        cluster.observer.observe().await;
+        result.map_err(ApiError::cluster)
+    }
+
+    /// Checks the repository, and restores one of the last snapshots into a temporary volume.
+    pub(super) async fn verify_backups(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<BackupsChecked, ApiError> {
+        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let result = self.check_repository(cluster).await;
+        cluster.report_backup_progress(None).await;
+        result
+    }
+
+    async fn check_repository(&self, cluster: &Cluster) -> Result<BackupsChecked, ApiError> {
+        let restic = Restic::new(self, cluster).await?;
+        // Fails soon if the server does not respond.
+        restic.open().await?;
+        restic.check().await?;
+        let snapshots = restic.snapshots().await?;
+        let restored = sample(&snapshots, cluster.core.now().wall).cloned();
+        if let Some(snapshot) = &restored {
+            let turn = cluster.mover.try_lock(TEST_VOLUME);
+            let _turn = turn.map_err(|failure| ApiError::cluster(failure.reason))?;
+            let test =
+                TempVolume::create(&*self.engine, TEST_VOLUME).await.map_err(ApiError::cluster)?;
+            let result = restic.restore(snapshot, &test.name, true).await;
+            test.remove(&*self.engine).await;
+            result?;
+        }
+        Ok(BackupsChecked { snapshots: snapshots.len(), restored })
+    }
+
+    async fn replace_volumes(
+        &self,
+        cluster: &Cluster,
+        restic: &Restic<'_>,
+        volumes: &[(CreateVolume, Snapshot)],
+        order: &HostRestore,
+    ) -> Result<(), String> {
+        let (engine, together) = (&*self.engine, order.together.as_ref());
+        let mut restored = Vec::new();
+        for (volume, snapshot) in volumes {
+            let name = &volume.spec.name;
+            if !volume.spec.external {
+                engine.ensure_volume(volume).await.map_err(|error| error.sentence())?;
+            }
+            folder(engine, name).await.map_err(|reason| format!("volume `{name}`: {reason}"))?;
+            let new = TempVolume::create(engine, name).await?;
+            restic.restore(snapshot, &new.name, false).await.map_err(|error| error.to_string())?;
+            flush(new.folder.clone()).await?;
+            restored.push((name, new));
+        }
+        if together.is_some() {
+            cluster
+                .report_backup_progress(Some("waiting for other hosts to restore files".to_owned()))
+                .await;
+        }
+        // A move may have begun during the download.
+        let check = async || cluster.volumes_of(order).await.map_err(|error| error.message);
+        check().await?;
+        self.complete(cluster, together, Step::Ready).await?;
+        let names: Vec<&str> = restored.iter().map(|(name, _)| name.as_str()).collect();
+        let frozen = names.iter().map(|name| ((*name).to_owned(), Freeze::Everyone)).collect();
+        let replace = async {
+            await_all(engine, &names, STOP_TIMEOUT).await?;
+            check().await?;
+            self.complete(cluster, together, Step::Stopped).await?;
+            // A start that was ordered before the freeze may only now reach Docker.
+            let blocked = cluster.mover.starts.block_when_released(engine, &names).await?;
+            self.swap(cluster, &restored).await?;
+            drop(blocked);
+            // The other host may have got the previous data.
+            check().await?;
+            // A failure of another host does not undo what has changed here.
+            let _ = self.complete(cluster, together, Step::Done).await;
+            Ok(())
+        };
+        cluster.while_frozen(frozen, replace).await
+    }
+}
+
+impl Cluster {
+    async fn volumes_of(
+        &self,
+        order: &HostRestore,
+    ) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
+        let order = order.clone();
+        self.core.query(move |core| volumes_of(core, &order)).await?
+    }
+}
+
+/// Returns the volumes of an order as this host creates them. Fails unless all of them are on this host and stay there.
+fn volumes_of(core: &Core, order: &HostRestore) -> Result<Vec<(CreateVolume, Snapshot)>, ApiError> {
+    let revision = running(core.state(), &order.app)?;
+    let view = core.view();
+    let plan = core.state().plan(&order.app);
+    let one = |(name, (key, snapshot)): (&String, &(String, Snapshot))| {
+        let spec = plan.and_then(|plan| spec_here(&view, (revision, plan), (key, name)));
+        let spec = spec.ok_or_else(|| {
+            ApiError::user(format!("app `{}` has no volume `{name}` any more", order.app))
+        })?;
+        if plan.is_some_and(|plan| is_moving(&view, (revision, plan), (key, name))) {
+            return Err(ApiError::user(format!("volume `{name}` is moving between hosts")).hint(
+                "run `muster volume ls` to see where it is, and try again once it has arrived",
+            ));
+        }
+        let (app, key) = (order.app.to_string(), key.clone());
+        Ok((CreateVolume { app, key, spec }, snapshot.clone()))
+    };
+    order.volumes.iter().map(one).collect()
+}
+
+/// Chooses snapshots and hosts.
+fn prepare(
+    core: &Core,
+    cluster: &str,
+    request: &RestoreVolumes,
+    snapshots: &[Snapshot],
+) -> Result<PreparedRestore, ApiError> {
+    let app = AppName::from(request.app.as_str());
+    let revision = running(core.state(), &app)?;
+    let plan = core.state().plan(&app).ok_or_else(|| {
+        ApiError::cluster(format!("app `{app}` has no plan yet")).hint("try again in a moment")
+    })?;
+    let wish = SnapshotSelector {
+        volume: request.volume.clone(),
+        host: request.host.clone(),
+        at: request.at.clone(),
+        until: request.until.map(WallSeconds),
+        cluster: cluster.to_owned(),
+    };
+    let view = core.view();
+    let chosen = choose(&view, (revision, plan), &wish, snapshots)
+        .map_err(|error| ApiError::user(error.to_string()).hint(error.hint()))?;
+    let (mut volumes, mut orders) = (Vec::new(), HostRestores::new());
+    volumes.extend(chosen.images.iter().map(|(_, snapshot)| RestoredVolume {
+        volume: snapshot.volume.clone(),
+        host: view.host_name(view.me),
+        snapshot: snapshot.clone(),
+        replaces: false,
+        sets_aside: false,
+        failure: None,
+    }));
+    for restore in chosen.volumes {
+        let name = view.host_name(&restore.host);
+        // Hosts do not report volumes that muster did not create.
+        let is_external = revision.volumes.get(&restore.key).is_some_and(|spec| spec.external);
+        volumes.push(RestoredVolume {
+            volume: restore.volume.clone(),
+            host: name.clone(),
+            snapshot: restore.snapshot.clone(),
+            replaces: is_external || view.has_volume(&restore.host, &restore.volume),
+            sets_aside: view.hosts.get(&restore.host).is_some_and(|host| host.facts.sets_aside),
+            failure: None,
+        });
+        let new = || HostRestore {
+            app: app.clone(),
+            host: name,
+            volumes: BTreeMap::new(),
+            together: None,
+        };
+        let order = orders.entry(restore.host).or_insert_with(new);
+        order.volumes.insert(restore.volume, (restore.key, restore.snapshot));
+    }
+    let restored = VolumesRestored { volumes, without: chosen.without };
+    Ok(PreparedRestore { restored, orders, images: chosen.images })
+}

@@ -1,0 +1,105 @@
+//! Follows the schedule of backups. [`muster_logic::volumes::backups::rounds`] decides when.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
+
+use super::local_report;
+use super::restic::{APP, Restic};
+use super::settings::read;
+use crate::cluster::Cluster;
+use crate::event_loop::core_handle::stopping;
+use crate::handle::Agent;
+use muster_api::{ApiError, BackUp};
+use muster_docker::EngineError;
+use muster_logic::core::Core;
+use muster_logic::volumes::backups::rounds::{cleanup_due, due};
+use muster_model::{Container, HostBackups, WallSeconds};
+
+/// How often the schedule is checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Makes all scheduled backups of this host until the agent stops.
+pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
+    let started = cluster.core.now().wall;
+    let mut look = tokio::time::interval(POLL_INTERVAL);
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut is_tidy = false;
+    loop {
+        look.tick().await;
+        let result = match is_tidy {
+            true => agent.follow_schedule(&cluster).await,
+            false => agent.clean_up_after_crash(&cluster, started).await,
+        };
+        match result {
+            Ok(()) => is_tidy = true,
+            Err(error) => tracing::warn!(%error, "cannot make scheduled backups at the moment"),
+        }
+    }
+}
+
+impl Agent {
+    /// Cleans up after an agent that died during a backup or restore. `started` is the start of this agent.
+    async fn clean_up_after_crash(
+        &self,
+        cluster: &Cluster,
+        started: WallSeconds,
+    ) -> Result<(), ApiError> {
+        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let failed = |error: EngineError| ApiError::cluster(error.sentence());
+        let is_old =
+            |one: &&Container| one.replica.app.as_str() == APP && one.generation.0 < started.0;
+        for container in self.engine.containers().await.map_err(failed)?.iter().filter(is_old) {
+            self.engine.remove(&container.id).await.map_err(failed)?;
+        }
+        self.recover(cluster).await.map_err(ApiError::cluster)?;
+        if cluster.core.query(|core| local_report(core).doing.is_some()).await? {
+            cluster.report_backups(|report| report.doing = None).await?;
+        }
+        Ok(())
+    }
+
+    async fn follow_schedule(&self, cluster: &Cluster) -> Result<(), ApiError> {
+        let now = cluster.core.now().wall;
+        let look = move |core: &Core| {
+            let schedule = read(core.state())?.schedule?;
+            let report = local_report(core);
+            let (next, at) = due(&schedule, &report, now);
+            let cleanup = cleanup_due(&core.view(), &schedule);
+            Some((schedule, next != report, at, cleanup))
+        };
+        let Some((schedule, is_new, at, cleanup)) = cluster.core.query(look).await? else {
+            return Ok(());
+        };
+        // First, so that frequent backups do not prevent it.
+        if let Some(round) = cleanup {
+            self.remove_old_backups(cluster, round).await?;
+        }
+        if is_new {
+            let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+            cluster.report_backups(|report| *report = due(&schedule, report, now).0).await?;
+        }
+        if let Some(at) = at {
+            self.back_up_local(cluster, &BackUp::default(), true).await?;
+            let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+            cluster.report_backups(|report| report.finished = at).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes snapshots that are no longer kept. A failure is reported by this host.
+    pub(super) async fn remove_old_backups(
+        &self,
+        cluster: &Cluster,
+        round: WallSeconds,
+    ) -> Result<(), ApiError> {
+        let _turn = cluster.backing_up.acquire().await.map_err(|_| stopping())?;
+        let result = Restic::new(self, cluster).await?.clean_up().await;
+        let problem = result.err().map(|error| error.to_string());
+        let note = |report: &mut HostBackups| {
+            (report.doing, report.cleaned, report.problem) = (None, round, problem);
+        };
+        cluster.report_backups(note).await
+    }
+}

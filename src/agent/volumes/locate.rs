@@ -1,0 +1,256 @@
+//! Locates the volumes and host paths that an app mounts: inspects this host, and collects the results of all hosts.
+//! [`muster_logic::placement::locate`] makes the decisions.
+
+mod inspect;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+
+use crate::apps::preview::unseal;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::rpc::client::{RPC_TIMEOUT, live_members};
+use crate::rpc::{Request, Response};
+use muster_api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
+use muster_docker::VolumeInfo;
+use muster_logic::core::Core;
+use muster_logic::placement::locate::{self, LocateError, LocateInput, Located, Note};
+use muster_logic::volumes::admission::{Admitted, admit};
+use muster_logic::volumes::standby;
+use muster_model::{
+    DataCopies, DataCopy, HostId, Intent, Reach, Revision, Role, SealedRevision, ServiceName,
+    VolumeSpec,
+};
+use muster_swarm::Caller;
+
+/// Time limit for reading content to compare. A host has to respond within [`RPC_TIMEOUT`].
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Which host's files a command refers to, and whether hosts may be queried.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PathOrigin {
+    /// Those of the host on which the command is run.
+    On {
+        /// The host.
+        host: HostId,
+        /// The project folder on that host, if known.
+        folder: Option<String>,
+    },
+    /// Those of any host: the command is run on another machine, or does not involve files.
+    Elsewhere,
+    /// Like `Elsewhere`, but the user may not learn what is on the hosts' disks.
+    Unseen,
+}
+
+impl PathOrigin {
+    /// Returns the meaning for a command received by `host`. Existing services keep their data where it is.
+    pub(crate) fn new(
+        host: &HostId,
+        asker: &Principal,
+        revision: &Revision,
+        folder: Option<String>,
+    ) -> Self {
+        match asker {
+            Principal::Local if revision.origin.host.as_str().is_empty() => {
+                Self::On { host: host.clone(), folder }
+            }
+            Principal::Operator(Caller { role: Role::Viewer, .. }) => Self::Unseen,
+            Principal::Local | Principal::Operator(_) => Self::Elsewhere,
+        }
+    }
+}
+
+/// The result of locating a revision's data.
+#[derive(Debug, Clone)]
+pub(crate) struct LocatedData(pub(crate) Admitted);
+
+impl LocatedData {
+    /// Returns why the app cannot run.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = Refusal> {
+        let unplaced = self.0.located.unplaced.iter().map(|one| (one.to_string(), one.hint()));
+        let copies = standby::refusals(&self.0.revision).into_iter();
+        let copies = copies.map(|one| (one.to_string(), one.hint));
+        let conflicts = self.0.conflicts.iter().map(|one| (one.to_string(), one.hint()));
+        conflicts.chain(unplaced).chain(copies).map(|(message, hint)| Refusal {
+            message,
+            hint: Some(hint),
+            image: None,
+        })
+    }
+
+    /// Adds the reasons for the placement of services, and notes about their data, to a preview.
+    pub(crate) fn explain(&self, mut preview: PlanPreview) -> PlanPreview {
+        let Located { bound, notes, unplaced, arriving, .. } = &self.0.located;
+        let service = |change: &Change| change.subject.split('/').next().map(ServiceName::new);
+        // Without a query, there are no locations to explain.
+        let undecided: BTreeSet<&ServiceName> =
+            unplaced.iter().flat_map(LocateError::services).collect();
+        preview.changes.retain(|one| service(one).is_none_or(|one| !undecided.contains(&one)));
+        for change in &mut preview.changes {
+            let begins = matches!(change.action, Action::Create | Action::Replace | Action::Move)
+                && !change.reload;
+            let service = service(change);
+            if begins && service.as_ref().is_some_and(|service| arriving.contains_key(service)) {
+                change.reason = "its volumes move there".to_owned();
+                continue;
+            }
+            let data = service.and_then(|service| bound.get(&service));
+            if let Some(data) = data.filter(|_| begins && !change.host.is_empty()) {
+                change.reason.push_str(&format!("; its data `{data}` is there"));
+            }
+        }
+        let advice = |note: &Note| Advice { message: note.to_string(), hint: note.hint() };
+        self.explain_removal(PlanPreview { notes: notes.iter().map(advice).collect(), ..preview })
+    }
+
+    /// Makes a preview list every volume that `down -v` deletes, and none that stays.
+    fn explain_removal(&self, mut preview: PlanPreview) -> PlanPreview {
+        let subject = |name: &String| format!("volume {name}");
+        for name in &self.0.removal.shared {
+            preview.changes.retain(|change| change.subject != subject(name));
+            preview.notes.push(Advice {
+                message: format!("volume `{name}` stays, because another app uses it"),
+                hint: Some(format!("once no app needs it, run `muster volume rm {name}`")),
+            });
+        }
+        for subject in self.0.removal.deleted.iter().map(subject) {
+            if preview.changes.iter().all(|change| change.subject != subject) {
+                let (host, reason) = (String::new(), "no longer needed".to_owned());
+                let action = Action::Remove;
+                preview.changes.push(Change { action, subject, host, reason, reload: false });
+            }
+        }
+        preview
+    }
+}
+
+impl Agent {
+    /// Determines which hosts have the data that a revision mounts.
+    pub(crate) async fn find_data(
+        &self,
+        cluster: &Cluster,
+        revision: &SealedRevision,
+        typed: PathOrigin,
+    ) -> Result<LocatedData, ApiError> {
+        let asked = revision.clone();
+        let names =
+            cluster.core.on_snapshot(move |core| locate::names(&core.view(), &asked)).await?;
+        if names.is_empty() && revision.intent != Intent::RemoveWithVolumes {
+            return Ok(LocatedData(Admitted::unchanged(revision.clone())));
+        }
+        let found = match typed {
+            _ if names.is_empty() => BTreeMap::new(),
+            PathOrigin::On { .. } | PathOrigin::Elsewhere => {
+                self.query_data(cluster, names).await?
+            }
+            PathOrigin::Unseen => BTreeMap::new(),
+        };
+        let asked = revision.clone();
+        let opened = unseal(revision)?;
+        let look = move |core: &Core| {
+            let (here, folder) = match &typed {
+                PathOrigin::On { host, folder } => (Some(host), folder.as_deref()),
+                PathOrigin::Elsewhere | PathOrigin::Unseen => (None, None),
+            };
+            let view = core.view();
+            let question =
+                LocateInput { view: &view, revision: &asked, here, folder, found: &found };
+            LocatedData(admit(question, opened))
+        };
+        cluster.core.on_snapshot(look).await
+    }
+
+    /// Queries all live hosts for volumes and paths. Omits hosts that do not respond in time or are too old.
+    pub(crate) async fn query_data(
+        &self,
+        cluster: &Cluster,
+        names: BTreeSet<String>,
+    ) -> Result<BTreeMap<HostId, DataCopies>, ApiError> {
+        let peers = cluster.core.query(live_members).await?;
+        let request = Request::FindData(names.clone());
+        let asked = peers.into_iter().map(|peer| async {
+            let copies = if peer == cluster.host {
+                self.local_data(&names).await
+            } else {
+                match self.call(cluster, &peer, &request, RPC_TIMEOUT).await {
+                    Ok(Response::Data(copies)) => Ok(copies),
+                    Ok(_) => Err(ApiError::cluster("unexpected type of response")),
+                    Err(error) => Err(ApiError::from(error)),
+                }
+            };
+            match copies {
+                Ok(copies) => Some((peer, copies)),
+                Err(error) => {
+                    tracing::warn!(host = %peer, %error, "cannot query a host for data");
+                    None
+                }
+            }
+        });
+        Ok(join_all(asked).await.into_iter().flatten().collect())
+    }
+
+    /// Returns the requested volumes and paths on this host.
+    pub(crate) async fn local_data(
+        &self,
+        names: &BTreeSet<String>,
+    ) -> Result<DataCopies, ApiError> {
+        let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
+            names.iter().cloned().partition(|name| name.starts_with('/'));
+        let mut found = Vec::new();
+        for name in volumes {
+            let volume = self.engine.volume(&name).await.map_err(|error| {
+                ApiError::cluster(format!("cannot inspect volumes: {}", error.sentence()))
+            })?;
+            found.extend(volume.map(|volume| (name, volume)));
+        }
+        let looked = async {
+            // The semaphore is never closed. An inspection holds its permit until the disk responds.
+            let turn = Arc::clone(&self.looks).acquire_owned().await;
+            let look = move || {
+                let copies = inspect_disk(paths, found);
+                drop(turn);
+                copies
+            };
+            tokio::task::spawn_blocking(look).await
+        };
+        match tokio::time::timeout(RPC_TIMEOUT, looked).await {
+            Ok(Ok(copies)) => Ok(copies),
+            Ok(Err(error)) => Err(ApiError::cluster(format!("bug: a task failed: {error}"))),
+            Err(_) => Err(ApiError::cluster("the disk of this host does not respond")),
+        }
+    }
+}
+
+/// Inspects the disk. Blocks.
+fn inspect_disk(paths: BTreeSet<String>, volumes: Vec<(String, VolumeInfo)>) -> DataCopies {
+    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let until = Instant::now() + READ_TIMEOUT;
+    let at_path = |path: &str| inspect::inspect_path(path, &mounts, until);
+    let paths = paths.into_iter().map(|path| (at_path(&path), path));
+    let volumes = volumes.into_iter().map(|(name, volume)| {
+        let VolumeInfo { driver, options, folder } = volume;
+        let spec =
+            VolumeSpec { driver: Some(driver), driver_opts: options, ..VolumeSpec::default() };
+        let copy = match (spec.reach(), spec.bound_path()) {
+            (Reach::Everywhere, _) => Ok(Some(DataCopy {
+                // The same options refer to the same files.
+                fingerprint: Some(format!("{:?} {:?}", spec.driver, spec.driver_opts)),
+                ..DataCopy::default()
+            })),
+            (Reach::Host | Reach::Memory, Some(path)) => at_path(&path),
+            (Reach::Host | Reach::Memory, None) => inspect::inspect_volume(&folder, until),
+        };
+        // The volume exists, whatever it contains.
+        (copy.map(|copy| Some(copy.unwrap_or_default())), name)
+    });
+    let all = paths.chain(volumes).filter_map(|(copy, name)| {
+        let copy = copy.unwrap_or_else(|error| {
+            tracing::warn!(name, %error, "cannot compare data");
+            Some(DataCopy::default())
+        });
+        Some((name, copy?))
+    });
+    all.collect()
+}

@@ -1,0 +1,17 @@
+//! Standby copies of volumes (`x-standby`). [`muster_logic::volumes::standby`] decides where they are and when one takes over.
+//!
+//! `rounds` keeps the copies of this host up to date, `pauses` and `serving` pause services while another host copies
+//! their volumes, `copies` knows the volumes with the copies, `takeover` turns a copy into the actual volume, and
+//! `promotion` does this for users.
+
+mod age;
+mod copies;
+pub(crate) mod pauses;
+mod promotion;
+pub(crate) mod serving;
+pub(crate) mod takeover;
+pub(crate) mod task;
+
+pub(crate) use self::age::format_age;
+pub(crate) use self::copies::name_of;
+pub(crate) use self::promotion::advice;

@@ -1,0 +1,215 @@
+//! Lets users continue with the standby copy of a volume whose host has failed, and says what they would lose.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::age::format_age;
+use crate::cluster::Cluster;
+use crate::handle::Agent;
+use crate::hosts::unknown_host_hint;
+use crate::rpc::client::RPC_TIMEOUT;
+use crate::rpc::{Request, Response};
+use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
+use muster_logic::core::{Core, Event};
+use muster_logic::view::ClusterView;
+use muster_logic::volumes::standby::{Group, MEMBERS_MIN, groups, keepers, successor};
+use muster_logic::volumes::uses::other_user;
+use muster_model::{
+    AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
+};
+
+/// Maximum time until the coordinator has planned the change.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Polling interval for that.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Agent {
+    /// Lets a volume continue from its copy, or only returns what would be lost.
+    pub(crate) async fn handle_promote(
+        &self,
+        cluster: &Cluster,
+        request: PromoteVolume,
+    ) -> Result<VolumePromoted, ApiError> {
+        let (now, dry_run) = (cluster.core.now().wall, request.dry_run);
+        let look = move |core: &Core| {
+            let (found, host) = prepare(&core.view(), &request, now)?;
+            let coordinator = core.coordinator(&found.app).clone();
+            Ok::<_, ApiError>((found, host, coordinator))
+        };
+        let (found, host, coordinator) = cluster.core.query(look).await??;
+        if dry_run {
+            return Ok(found);
+        }
+        let (app, volume) = (found.app.clone(), found.volume.clone());
+        if coordinator == cluster.host {
+            self.plan_promotion(cluster, &app, volume, host).await?;
+            return Ok(found);
+        }
+        let ask = Request::Promote { app, volume, host };
+        match self.call(cluster, &coordinator, &ask, PLAN_TIMEOUT + RPC_TIMEOUT).await {
+            Ok(Response::Promoted) => Ok(found),
+            Ok(_) => Err(ApiError::cluster("unexpected type of response")),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
+    pub(crate) async fn plan_promotion(
+        &self,
+        cluster: &Cluster,
+        app: &AppName,
+        volume: String,
+        host: HostId,
+    ) -> Result<(), ApiError> {
+        cluster.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
+        let deadline = Instant::now() + PLAN_TIMEOUT;
+        loop {
+            let (app, volume, host) = (app.clone(), volume.clone(), host.clone());
+            let look = move |core: &Core| {
+                let takeovers = core.state().plan(&app).map(|plan| &plan.takeovers);
+                let takeover = takeovers.and_then(|all| all.get(&volume));
+                takeover.is_some_and(|takeover| takeover.host == host && !takeover.moved)
+            };
+            if cluster.core.query(look).await? {
+                return Ok(());
+            }
+            if Instant::now() > deadline {
+                return Err(ApiError::cluster("the app's coordinator did not plan the change")
+                    .hint("run `muster nodes` to see which hosts respond, and try again"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Finds the copy from which a volume would continue, and its host.
+fn prepare(
+    view: &ClusterView<'_>,
+    request: &PromoteVolume,
+    now: WallSeconds,
+) -> Result<(VolumePromoted, HostId), ApiError> {
+    let name = &request.volume;
+    let all = standby_volumes(view);
+    let Some((revision, plan, group)) =
+        all.iter().find(|(_, _, group)| group.volumes.contains_key(name))
+    else {
+        let known = all.iter().flat_map(|(_, _, group)| group.volumes.keys()).map(String::as_str);
+        let otherwise = "set `x-standby` for the volume, and run `muster up`";
+        return Err(ApiError::user(format!("no other host keeps copies of volume `{name}`"))
+            .hint(did_you_mean(name, known, otherwise)));
+    };
+    let from = group.host(&plan.pins).ok_or_else(|| {
+        ApiError::cluster(format!("the host of volume `{name}` is not known yet"))
+            .hint("try again in a moment")
+    })?;
+    let former = view.host_name(from);
+    if view.liveness(from) != Liveness::Dead {
+        let message = format!("host `{former}` has volume `{name}`, and responds");
+        return Err(ApiError::user(message)
+            .hint(format!("move the volume with `muster volume mv {name} HOST`")));
+    }
+    if let Some(app) = other_user(view, &group.app, &group.volumes.keys().cloned().collect()) {
+        let message = format!("app `{app}` also uses volume `{name}`, and would keep the old data");
+        return Err(ApiError::user(message).hint(format!(
+            "run `muster down -p {app} --detach` first, and `muster up` afterwards"
+        )));
+    }
+    let named = |host: &&HostId| request.host.as_ref() == Some(&view.host_name(host));
+    let on = view.hosts.keys().copied().find(named);
+    if let Some(host) = request.host.as_ref().filter(|_| on.is_none()) {
+        return Err(ApiError::user(format!("there is no host `{host}`"))
+            .hint(unknown_host_hint(view, host)));
+    }
+    let number = group.number(&plan.takeovers);
+    let found = successor(view, (revision, group), (from, number), on);
+    let (host, StandbyCopy { at, size, .. }) = found.ok_or_else(|| {
+        let place = request
+            .host
+            .as_ref()
+            .map_or("no live host has".to_owned(), |host| format!("host `{host}` does not have"));
+        ApiError::user(format!("{place} a complete copy of volume `{name}`"))
+            .hint("run `muster volume ls` to see all copies")
+    })?;
+    let promoted = VolumePromoted {
+        app: group.app.clone(),
+        volume: name.clone(),
+        volumes: group.volumes.keys().cloned().collect(),
+        host: view.host_name(host),
+        from: former,
+        copied: at.0,
+        age_seconds: now.0.saturating_sub(at.0),
+        size: *size,
+    };
+    Ok((promoted, host.clone()))
+}
+
+/// Returns all volumes with copies.
+fn standby_volumes<'a>(view: &ClusterView<'a>) -> Vec<(&'a SealedRevision, &'a Plan, Group)> {
+    let plans = view.plans.iter().filter(|(_, plan)| !plan.pins.is_empty());
+    let running = plans.filter_map(|(app, plan)| {
+        let winner = view.state.winner(app).filter(|winner| winner.intent == Intent::Run)?;
+        Some((winner, *plan))
+    });
+    let all = running.flat_map(|(revision, plan)| {
+        groups(revision).into_iter().map(move |group| (revision, plan, group))
+    });
+    all.collect()
+}
+
+/// Returns what users should know about the copies of a revision when they submit it.
+pub(crate) fn advice(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    now: WallSeconds,
+) -> Vec<Advice> {
+    let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
+    let mut all = Vec::new();
+    for group in groups(revision) {
+        let name = group.name();
+        let from = pins.and_then(|pins| group.host(pins));
+        let (keeping, members) = match from {
+            Some(from) => (keepers(view, (revision, &group), from, now).len(), view.hosts.len()),
+            // Any host may get the volume.
+            None => (view.hosts.len().saturating_sub(1), view.hosts.len()),
+        };
+        if keeping == 0 {
+            let message = format!("no other host can keep a copy of volume `{name}`");
+            let hint = Some("add a host on which its services can run".to_owned());
+            all.push(Advice { message, hint });
+        } else if group.rules.auto && members < MEMBERS_MIN {
+            let message = format!(
+                "with {members} hosts, the copy of volume `{name}` cannot take over by itself, \
+                 since no majority is left after a failure"
+            );
+            let hint = format!(
+                "if a host fails for good, run `muster volume promote {name}`, or add a third host"
+            );
+            all.push(Advice { message, hint: Some(hint) });
+        }
+        let is_lost = |from: &&HostId| view.liveness(from) == Liveness::Dead;
+        let number = view.plans.get(&revision.app).map(|plan| group.number(&plan.takeovers));
+        let copy = from.filter(is_lost).and_then(|from| {
+            let of = (from, number.unwrap_or_default());
+            successor(view, (revision, &group), of, None)
+        });
+        if let Some((host, copy)) = copy {
+            let message = describe(view, name, host, copy, now);
+            let hint = format!("to continue with it, run `muster volume promote {name}`");
+            all.push(Advice { message, hint: Some(hint) });
+        }
+    }
+    all
+}
+
+/// Describes a copy: `` `h2` has a copy of `shop_data` that is 4 min old ``.
+fn describe(
+    view: &ClusterView<'_>,
+    name: &str,
+    host: &HostId,
+    copy: &StandbyCopy,
+    now: WallSeconds,
+) -> String {
+    let age = format_age(now.0.saturating_sub(copy.at.0));
+    format!("`{}` has a copy of `{name}` that is {age} old", view.host_name(host))
+}

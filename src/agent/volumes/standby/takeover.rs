@@ -1,0 +1,75 @@
+//! Turns a standby copy into the actual volumes, and puts aside what is there under their names. Each step is a rename on
+//! one file system, so volumes are complete at every moment, and the next attempt continues after a crash.
+
+use std::path::Path;
+
+use super::copies::{CopyLocation, volume_of};
+use crate::containers::observer::ObserverHandle;
+use crate::event_loop::core_handle::CoreHandle;
+use crate::volumes::aside::{Reason, set_aside};
+use crate::volumes::{LOCK_TIMEOUT, Mover, find, rename};
+use muster_docker::CreateVolume;
+use muster_docker::dynamic::Engine;
+use muster_logic::core::{Event, StandbyEvent};
+use muster_logic::host::operation::{Failure, StandbyPromotion};
+use muster_model::AppName;
+
+/// Makes the volumes of an app continue from a copy, records that, and removes the rest of the copy.
+///
+/// # Errors
+///
+/// If the copy is missing or incomplete, a container uses a volume with the same name, or the store cannot be written.
+pub(crate) async fn complete(
+    engine: &dyn Engine,
+    (mover, core, observer): (&Mover, &CoreHandle, &ObserverHandle),
+    app: &AppName,
+    one: &StandbyPromotion,
+) -> Result<(), Failure> {
+    let keep = async |event| core.commit(event).await.map_err(|error| Failure::from(error.message));
+    let _turn = mover.lock(&one.copy, LOCK_TIMEOUT).await?;
+    // A plan that this host has made but cannot store would be lost in a crash.
+    keep(Event::Timer).await?;
+    execute(engine, app.as_str(), one).await?;
+    // To other hosts, a takeover that is done without its volume means that the volume was removed.
+    observer.observe().await;
+    let volumes = one.volumes.values().map(|spec| spec.name.clone()).collect();
+    keep(Event::Standby(Box::new(StandbyEvent::TookOver(volumes, one.number)))).await?;
+    remove_copy(engine, &one.copy).await
+}
+
+async fn execute(engine: &dyn Engine, app: &str, one: &StandbyPromotion) -> Result<(), Failure> {
+    let place = CopyLocation::find(engine, &one.copy).await?;
+    let lost = || format!("this host has lost its copy `{}`", volume_of(&one.copy));
+    let place = place.ok_or_else(lost)?;
+    place.complete().await?.ok_or_else(lost)?;
+    for (key, spec) in &one.volumes {
+        let copy = place.root.join(&spec.name);
+        if !exists(&copy).await? {
+            // An earlier attempt has moved it.
+            continue;
+        }
+        set_aside(engine, &spec.name, Reason::Superseded, one.at).await?;
+        let volume = CreateVolume { app: app.to_owned(), key: key.clone(), spec: spec.clone() };
+        engine.ensure_volume(&volume).await?;
+        rename(copy, find(engine, &spec.name).await?.folder).await?;
+        tracing::info!(volume = spec.name, "the volume continues from its copy on this host");
+    }
+    Ok(())
+}
+
+/// Removes a copy.
+///
+/// # Errors
+///
+/// If a container uses it, or Docker does not respond.
+pub(super) async fn remove_copy(engine: &dyn Engine, name: &str) -> Result<(), Failure> {
+    if CopyLocation::find(engine, name).await?.is_some() {
+        engine.remove_volume(&volume_of(name)).await?;
+    }
+    Ok(())
+}
+
+async fn exists(path: &Path) -> Result<bool, Failure> {
+    let found = tokio::fs::try_exists(path).await;
+    found.map_err(|error| format!("cannot read `{}`: {error}", path.display()).into())
+}

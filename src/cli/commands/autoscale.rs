@@ -1,0 +1,137 @@
+//! `muster autoscale`.
+
+pub(crate) mod vertical;
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::{Column, table};
+use crate::ui::{printer, show};
+use muster_api::{AutoscaleView, ScaleDecisionView, one_of};
+
+/// Show autoscaling: what was measured, and what was decided and why
+///
+/// WOULD DO is what a replica should reserve: its recent memory usage, and enough CPU for 90 % of
+/// the time, both plus 15 %. GIVEN are the limits that `x-autoscale.vertical` has set. ASKS FOR is
+/// the number of replicas for one metric alone. The highest one counts, then windows, steps, `min`
+/// and `max`. `muster scale SERVICE=N` sets another number within `min` and `max`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AutoscaleArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    only: Vec<String>,
+}
+
+pub(crate) async fn run(
+    args: AutoscaleArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let app = load::app_name(&global.merge(args.project))?;
+    let mut all = context.client().autoscale(&app).await?;
+    let is_one = |name: &&String| all.iter().any(|one| one.service.as_str() == name.as_str());
+    if let Some(unknown) = args.only.iter().find(|name| !is_one(name)) {
+        let known = all.iter().map(|one| one.service.as_str());
+        let message = format!("app `{app}` has no service `{unknown}` with `x-autoscale`");
+        return Err(CliError::user(message).hint(one_of(unknown, known)));
+    }
+    let is_wanted = |one: &AutoscaleView| args.only.iter().any(|name| name == one.service.as_str());
+    all.retain(|one| args.only.is_empty() || is_wanted(one));
+    if context.json {
+        context.printer.json(&all)?;
+        return Ok(Outcome::Done);
+    }
+    if context.quiet() {
+        all.iter().try_for_each(|one| context.printer.data(one.service.as_str()))?;
+        return Ok(Outcome::Done);
+    }
+    if all.is_empty() {
+        context.printer.say(&format!("no service of app `{app}` has `x-autoscale`"));
+        return Ok(Outcome::Done);
+    }
+    context.printer.data(&render(&all, printer::stdout_width()))?;
+    // Older agents do not support this request.
+    if let Ok(view) = context.client().provider().await
+        && let Some(command) = &view.command
+    {
+        let (hosts, most) = (view.hosts, view.hosts_max);
+        let message = format!("`{command}` adds hosts: {hosts} of at most {most} exist");
+        context.printer.say(&format!("{message}; check details with `muster node provider`"));
+    }
+    for one in &all {
+        if let Some(reason) = &one.hold {
+            let (service, target) = (&one.service, one.target);
+            let message = format!("service `{service}` stays at {target} replicas: {reason}");
+            context.printer.warn(&message);
+        }
+        vertical::warnings(one).iter().for_each(|message| context.printer.warn(message));
+    }
+    Ok(Outcome::Done)
+}
+
+/// Formats the services, their metrics, and the last decisions.
+fn render(all: &[AutoscaleView], width: Option<u16>) -> String {
+    let columns = [
+        Column::new("SERVICE"),
+        Column::new("READY"),
+        Column::new("TARGET"),
+        Column::new("MIN"),
+        Column::new("MAX"),
+        Column::new("WOULD DO"),
+    ];
+    let rows = all.iter().map(|one| {
+        let numbers = [one.ready, one.target, one.min, one.max].map(|number| number.to_string());
+        let would_do = one.recommended.map_or_else(
+            || "-".to_owned(),
+            |one| format!("{} CPUs, {}", one.cpus, show::bytes(one.memory)),
+        );
+        [vec![one.service.to_string()], numbers.to_vec(), vec![would_do]].concat()
+    });
+    let mut parts = vec![table(&columns, &rows.collect::<Vec<_>>(), width)];
+    let columns = [
+        Column::new("SERVICE"),
+        Column::new("METRIC"),
+        Column::new("NOW"),
+        Column::new("TARGET"),
+        Column::new("ASKS FOR"),
+        Column::wrapping("PROBLEM"),
+    ];
+    let rows = all.iter().flat_map(|one| {
+        one.rules.iter().map(|rule| {
+            vec![
+                one.service.to_string(),
+                rule.metric.clone(),
+                rule.shown.clone(),
+                rule.target.clone(),
+                rule.wants.map_or_else(|| "-".to_owned(), |wants| wants.to_string()),
+                show::or_dash(rule.problem.as_deref().unwrap_or_default()),
+            ]
+        })
+    });
+    let rows: Vec<_> = rows.collect();
+    if !rows.is_empty() {
+        parts.push(table(&columns, &rows, width));
+    }
+    let columns = [
+        Column::new("SERVICE"),
+        Column::new("WHEN"),
+        Column::new("FROM"),
+        Column::new("TO"),
+        Column::wrapping("WHY"),
+    ];
+    let rows = all.iter().flat_map(|one| {
+        one.decisions.iter().map(|ScaleDecisionView { at, from, to, reason }| {
+            let service = one.service.to_string();
+            vec![service, show::time(*at), from.to_string(), to.to_string(), reason.clone()]
+        })
+    });
+    let rows: Vec<_> = rows.collect();
+    if !rows.is_empty() {
+        parts.push(table(&columns, &rows, width));
+    }
+    parts.extend(vertical::render(all, width));
+    parts.join("\n\n")
+}

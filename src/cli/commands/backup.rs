@@ -1,0 +1,262 @@
+//! `muster backup`.
+
+mod progress;
+mod set;
+
+use serde::Serialize;
+
+use crate::deploy::stored;
+use crate::errors::{CliError, Outcome};
+use crate::ui::format::{self, Format};
+use crate::ui::reconnect::warn_unresponsive;
+use crate::ui::show::Column;
+use crate::ui::{printer, show};
+use crate::{Context, args};
+use muster_api::{BackUp, BackedUp, ClusterBackups, SavedVolume};
+use muster_model::{AppName, Snapshot};
+
+pub(crate) use progress::with_progress;
+
+/// A host that starts its backup this much later than scheduled is probably down.
+const OVERDUE_SECONDS: u64 = 3600;
+/// Number of digits of a snapshot's id that are shown.
+const SHORT_ID_LEN: usize = 8;
+
+/// Back up the volumes of all hosts
+///
+/// Every host encrypts the volumes of its services and sends them to a repository outside the cluster. Each piece of
+/// data is stored once. `muster restore` brings volumes back. The apps themselves are saved by `muster cluster backup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum BackupCommand {
+    Set(Box<set::SetArgs>),
+    /// Back up volumes now, and wait for the result
+    Run {
+        /// Only volumes of these apps [default: all]
+        #[arg(value_name = "APP")]
+        apps: Vec<AppName>,
+    },
+    /// List all backups, oldest first, and problems
+    Ls {
+        /// Only backups of this app
+        app: Option<AppName>,
+        /// `table`, `json`, or a template such as `{{.Snapshot}}`
+        #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
+        format: Format,
+    },
+    /// Check the repository, and restore a volume as a test
+    ///
+    /// Reads the last backup of another volume each day, and compares its files with their checksums.
+    Check,
+    /// Remove the settings, which ends scheduled backups; the repository is kept
+    Rm,
+}
+
+pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<Outcome, CliError> {
+    match args.command {
+        BackupCommand::Set(args) => set::run(*args, context).await,
+        BackupCommand::Run { apps } => back_up(apps, context).await,
+        BackupCommand::Ls { app, format } => ls(app.as_ref(), &format, context).await,
+        BackupCommand::Check => check(context).await,
+        BackupCommand::Rm => {
+            let changed = context.client().unset_backups().await?;
+            let message = "the settings for backups are removed; the repository is kept";
+            stored::finish(changed, message, context)
+        }
+    }
+}
+
+async fn back_up(apps: Vec<AppName>, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("the backup continues; `muster backup ls` shows its progress");
+    let request = BackUp { apps: apps.into_iter().collect() };
+    let client = context.client();
+    let done = with_progress(context, client.back_up(&request)).await?;
+    if context.json {
+        context.printer.json(&done)?;
+    } else {
+        report_result(&done, context)?;
+    }
+    warn_unresponsive(&context.printer, &done.silent);
+    let all = done.hosts.iter().flat_map(|host| host.volumes.iter().map(move |one| (host, one)));
+    let mut failures = all.filter_map(|(host, one)| {
+        let reason = one.failure.as_ref()?;
+        Some(format!("cannot back up volume `{}` on host `{}`: {reason}", one.volume, host.host))
+    });
+    let Some(first) = failures.next() else {
+        return match done.silent.first() {
+            Some(host) => {
+                let message = format!("the volumes on host `{}` are not backed up", host.host);
+                Err(CliError::cluster(message))
+            }
+            None => Ok(Outcome::Done),
+        };
+    };
+    failures.for_each(|other| context.printer.warn(&other));
+    Err(CliError::cluster(first))
+}
+
+fn report_result(done: &BackedUp, context: &Context) -> Result<(), CliError> {
+    let columns = ["VOLUME", "HOST", "SIZE", "NEW", "SNAPSHOT"].map(Column::new);
+    let saved = |one: &&SavedVolume| one.failure.is_none();
+    let rows = done.hosts.iter().flat_map(|host| {
+        host.volumes.iter().filter(saved).map(|one| {
+            vec![
+                printer::line(&one.volume),
+                host.host.clone(),
+                size(one.size),
+                size(one.added),
+                short_id(one.snapshot.as_deref().unwrap_or_default()),
+            ]
+        })
+    });
+    let rows: Vec<Vec<String>> = rows.collect();
+    if !rows.is_empty() {
+        context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
+    } else if done.hosts.iter().all(|host| host.volumes.is_empty()) {
+        context.printer.say("there are no volumes to back up");
+    }
+    let left_out = done.hosts.iter().flat_map(|host| &host.left_out);
+    let mut left_out: Vec<_> = left_out.collect();
+    left_out.sort();
+    left_out.dedup();
+    if !left_out.is_empty() {
+        context.printer.say("not included:");
+    }
+    for one in left_out {
+        context.printer.say(&format!("  {} of app `{}`: {}", one.data, one.app, one.reason));
+    }
+    Ok(())
+}
+
+fn size(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "-".to_owned(), show::decimal_bytes)
+}
+
+/// Returns the start of a snapshot's id.
+pub(crate) fn short_id(id: &str) -> String {
+    id.chars().take(SHORT_ID_LEN).collect()
+}
+
+/// Output of `backup ls --json`.
+#[derive(Debug, Serialize)]
+struct ListOutput<'l> {
+    #[serde(flatten)]
+    backups: &'l ClusterBackups,
+    snapshots: &'l [Snapshot],
+}
+
+async fn ls(
+    app: Option<&AppName>,
+    format: &Format,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let client = context.client();
+    let backups = client.volume_backups().await?;
+    let mut snapshots = match client.snapshots().await {
+        Ok(snapshots) => snapshots,
+        Err(error) => {
+            // The problems of hosts may be the same.
+            if !context.json && !context.quiet() {
+                report_state(&backups, app, context);
+            }
+            return Err(error.into());
+        }
+    };
+    snapshots.retain(|one| app.is_none_or(|app| one.apps.contains(app)));
+    if context.json {
+        context.printer.json(&ListOutput { backups: &backups, snapshots: &snapshots })?;
+        return Ok(Outcome::Done);
+    }
+    if !context.quiet() && *format != Format::Table {
+        let rows: Vec<format::Row> = snapshots.iter().map(fields).collect();
+        format::print_list(format, &rows, context)?;
+        return Ok(Outcome::Done);
+    }
+    let columns = ["TIME", "APP", "VOLUME", "HOST", "SIZE", "SNAPSHOT"].map(Column::new);
+    context.print_list(&snapshots, |one| &one.id, &columns, row)?;
+    if snapshots.is_empty() {
+        context.printer.say("no backups yet; make one with `muster backup run`");
+    }
+    report_state(&backups, app, context);
+    Ok(Outcome::Done)
+}
+
+fn apps(snapshot: &Snapshot) -> String {
+    let apps: Vec<&str> = snapshot.apps.iter().map(AppName::as_str).collect();
+    apps.join(", ")
+}
+
+fn row(one: &Snapshot) -> Vec<String> {
+    vec![
+        show::time(one.at.0),
+        show::or_dash(&apps(one)),
+        printer::line(&one.volume),
+        one.host.clone(),
+        size(one.size),
+        short_id(&one.id),
+    ]
+}
+
+fn fields(one: &Snapshot) -> format::Row {
+    format::row([
+        ("Time", show::time(one.at.0).into()),
+        ("App", apps(one).into()),
+        ("Volume", one.volume.clone().into()),
+        ("Host", one.host.clone().into()),
+        ("Size", one.size.into()),
+        ("Snapshot", one.id.clone().into()),
+    ])
+}
+
+/// Reports what is in progress, and everything that failed.
+fn report_state(backups: &ClusterBackups, app: Option<&AppName>, context: &Context) {
+    let printer = &context.printer;
+    for host in &backups.hosts {
+        let name = &host.host;
+        if let Some(doing) = &host.doing {
+            printer.say(&format!("{name}: {doing}"));
+        }
+        for one in &host.volumes {
+            let is_asked = app.is_none_or(|app| one.apps.contains(app));
+            if let (Some(reason), Some(at), true) = (&one.failure, one.failed, is_asked) {
+                let (volume, at) = (&one.volume, show::time(at));
+                let message = format!("volume `{volume}` on `{name}` failed at {at}: {reason}");
+                printer.warn(&format!("the last backup of {message}"));
+            }
+        }
+        if let Some(problem) = &host.problem {
+            printer.warn(&format!("`{name}` cannot remove old backups: {problem}"));
+        }
+        if let Some(next) = host.next.filter(|next| next + OVERDUE_SECONDS < args::now().0) {
+            let next = show::time(next);
+            printer.warn(&format!("`{name}` has not started its backup of {next}"));
+        }
+    }
+    if let Some(next) = backups.hosts.iter().filter_map(|host| host.next).max() {
+        printer.say(&format!("next backup: {}", show::time(next)));
+    }
+}
+
+async fn check(context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let checked = with_progress(context, client.check_backups()).await?;
+    if context.json {
+        context.printer.json(&checked)?;
+        return Ok(Outcome::Done);
+    }
+    let count = show::count(checked.snapshots, "backup");
+    context.printer.say(&format!("the repository is intact and has {count}"));
+    if let Some(Snapshot { volume, host, at, .. }) = &checked.restored {
+        let at = show::time(at.0);
+        context.printer.say(&format!(
+            "volume `{volume}` of host `{host}` from {at} was restored as a test; all files match"
+        ));
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,75 @@
+//! `muster build`.
+
+use std::collections::BTreeMap;
+
+use super::pull::push_all;
+use crate::args::ProjectArgs;
+use crate::build::{self, Mode};
+use crate::deploy::autostart;
+use crate::deploy::desired::{DesiredApp, Selection};
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use crate::{Context, args};
+
+/// Build the images of an app
+///
+/// `muster up` also builds images whose files have changed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BuildArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Set a build argument for all services
+    ///
+    /// `muster up` only uses the arguments in the Compose file, so it builds different images.
+    #[arg(long = "build-arg", value_name = "KEY=VALUE", value_parser = args::label)]
+    build_args: Vec<(String, String)>,
+    /// Do not use the build cache
+    #[arg(long)]
+    no_cache: bool,
+    /// Look for newer base images
+    #[arg(long)]
+    pull: bool,
+    /// Push the images after the build
+    #[arg(long)]
+    push: bool,
+    /// Also build the dependencies of these services
+    #[arg(long)]
+    with_dependencies: bool,
+    /// Only build these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+pub(crate) async fn run(
+    args: BuildArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("running containers were not changed");
+    let selection = Selection::new(args.project, args.services, !args.with_dependencies);
+    let mut wanted = DesiredApp::load(selection, global, "build", context)?;
+    let given: BTreeMap<String, String> = args.build_args.into_iter().collect();
+    for build in &mut wanted.translation.builds {
+        build.args.extend(given.clone());
+        build.no_cache |= args.no_cache;
+        build.pull |= args.pull;
+    }
+    let count = wanted.translation.builds.len();
+    if count == 0 {
+        context.printer.say("no service has `build`, so there is nothing to build");
+        return Ok(Outcome::Done);
+    }
+    let client = context.client();
+    autostart::ensure_agent(context, &client).await?;
+    build::build_images(context, &client, &mut wanted.translation, Mode::Always).await?;
+    context.printer.say(&format!("built {}", show::count(count, "image")));
+    if !given.is_empty() && !args.push {
+        let message = "`muster up` does not use these images, as it does not know `--build-arg`; set \
+                     the arguments in the Compose file, for example as `${VERSION}`";
+        context.printer.warn(message);
+    }
+    if args.push {
+        push_all(&wanted.translation, &client, false, context).await?;
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,218 @@
+//! `muster cp`.
+//!
+//! [`rules`] determines the destination paths. [`out`] copies files out of a container, and [`into`] copies them into
+//! one. [`unpack`] and [`pack`] read and write local files, and [`wire`] handles the connection. [`each`] copies
+//! individual files for `muster watch`, and [`volume`] whole folders to new volumes.
+
+mod each;
+mod export;
+mod into;
+mod out;
+mod pack;
+mod rules;
+mod unpack;
+mod volume;
+mod wire;
+
+use std::collections::BTreeSet;
+
+use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
+
+pub(crate) use self::each::write_each;
+pub(crate) use self::export::{ExportArgs, export};
+use self::rules::Direction;
+pub(crate) use self::volume::fill;
+use self::wire::Replicas;
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use muster_api::StatResponse;
+use muster_model::{Phase, ServiceName};
+
+/// Maximum number of skipped files to list.
+const SKIPPED_LISTED_MAX: usize = 5;
+
+/// Copy files between this machine and a container of a service
+///
+/// `SERVICE:PATH` is a path in a container, which may have ended. As with `docker cp`, a source is
+/// copied into the target if that is an existing folder. Otherwise the target is its new name, and
+/// the folder above must exist. `FOLDER/.` copies only the content of a folder. `-` is a tar stream
+/// from standard input or to standard output. Copied files belong to root in a container, and to
+/// you on this machine. Files are copied into every running replica, and out of one.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CpArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Keep the ids of owner and group; on this machine, only root can
+    #[arg(short, long)]
+    archive: bool,
+    /// Follow a symbolic link at the source
+    #[arg(short = 'L', long)]
+    follow_link: bool,
+    /// Number of the replica. By default, files go into all running replicas, and come from the one
+    /// that `muster exec` would use
+    #[arg(long, value_name = "NUMBER")]
+    index: Option<u32>,
+    /// Source: `SERVICE:PATH`, a path on this machine, or `-`
+    #[arg(value_name = "FROM")]
+    from: String,
+    /// Target: `SERVICE:PATH`, a path on this machine, or `-`
+    #[arg(value_name = "TO")]
+    to: String,
+}
+
+/// Owner of copied files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ownership {
+    /// The same numeric ids as at the source.
+    Kept,
+    /// Root in a container, or the user of this command on this machine.
+    OfTheOtherSide,
+}
+
+/// Options for copying files.
+#[derive(Debug, Clone, Copy)]
+struct CopyOptions {
+    owners: Ownership,
+    follows: bool,
+}
+
+/// Result of a copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct CopyStats {
+    /// Number of files and links.
+    files: usize,
+    /// Size of the files in bytes.
+    bytes: u64,
+    /// Paths that are neither files, folders nor links.
+    left_out: Vec<String>,
+}
+
+/// Output of `--json`.
+#[derive(Debug, Serialize)]
+struct CopyOutput {
+    from: String,
+    to: String,
+    replicas: Vec<Replica>,
+    /// Number of files and links; `None` for a stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<usize>,
+    /// Size of the files or the stream in bytes.
+    bytes: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Replica {
+    index: u32,
+    host: String,
+}
+
+pub(crate) async fn run(
+    args: CpArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was copied");
+    let here = std::env::current_dir()
+        .map_err(|error| CliError::user(format!("cannot find the working directory: {error}")))?;
+    let here = here
+        .to_str()
+        .ok_or_else(|| CliError::user("the path of this folder is not valid UTF-8"))?;
+    let way = Direction::parse(&args.from, &args.to, here)?;
+    let app = load::app_name(&global.merge(args.project))?;
+    let owners = if args.archive { Ownership::Kept } else { Ownership::OfTheOtherSide };
+    let manner = CopyOptions { owners, follows: args.follow_link };
+    let of = |service: &str| Replicas {
+        client: context.client(),
+        app: app.clone(),
+        service: ServiceName::new(service),
+    };
+    let (looked, done, files) = match &way {
+        Direction::Out { service, from, to } => {
+            out::run(context, &of(service), (args.index, from), to, manner).await?
+        }
+        Direction::Into { from, service, to } => {
+            let replicas = of(service);
+            let indices = match args.index {
+                Some(_) => vec![args.index],
+                // The same as in Docker Compose.
+                None => running_replicas(&replicas).await?,
+            };
+            into::run(context, &replicas, (&indices, to), from, manner).await?
+        }
+    };
+    finish(context, (args.from, args.to), looked, (&done, files))?;
+    Ok(Outcome::Done)
+}
+
+/// Returns the numbers of all running replicas. If there are none, the agent selects a stopped one.
+async fn running_replicas(replicas: &Replicas) -> Result<Vec<Option<u32>>, CliError> {
+    let detail = replicas.client.app(&replicas.app).await?;
+    let runs = detail.replicas.iter().filter(|one| one.phase == Some(Phase::Running));
+    let runs = runs.filter(|one| one.replica.service == replicas.service);
+    let found: BTreeSet<u32> = runs.map(|one| one.replica.index).collect();
+    Ok(if found.is_empty() { vec![None] } else { found.into_iter().map(Some).collect() })
+}
+
+fn finish(
+    context: &Context,
+    (from, to): (String, String),
+    looked: Vec<StatResponse>,
+    (done, is_counted): (&CopyStats, bool),
+) -> Result<(), CliError> {
+    warn_of_skipped(done, context);
+    if context.json {
+        let replicas =
+            looked.into_iter().map(|StatResponse { index, host, .. }| Replica { index, host });
+        let (replicas, files) = (replicas.collect(), is_counted.then_some(done.files));
+        return context.printer.json(&CopyOutput { from, to, replicas, files, bytes: done.bytes });
+    }
+    let what = match is_counted {
+        true => format!("{}, {}", show::count(done.files, "file"), show::bytes(done.bytes)),
+        false => show::bytes(done.bytes),
+    };
+    let places: Vec<String> =
+        looked.iter().map(|one| format!("replica {} on `{}`", one.index, one.host)).collect();
+    context.printer.say(&format!("copied {what} from `{from}` to `{to}`: {}", places.join(", ")));
+    Ok(())
+}
+
+fn warn_of_skipped(done: &CopyStats, context: &Context) {
+    let n = done.left_out.len();
+    if n == 0 {
+        return;
+    }
+    let names = done.left_out.iter().take(SKIPPED_LISTED_MAX).map(|name| format!("`{name}`"));
+    let more = (n > SKIPPED_LISTED_MAX).then(|| format!("and {} more", n - SKIPPED_LISTED_MAX));
+    let names: Vec<String> = names.chain(more).collect();
+    let message = "skipped, because they are neither files, folders nor links";
+    context.printer.warn(&format!("{message}: {}", names.join(", ")));
+}
+
+/// Creates a progress bar that counts bytes.
+fn bar(context: &Context, message: &str) -> ProgressBar {
+    if !context.printer.can_move() {
+        return ProgressBar::hidden();
+    }
+    let template = "{spinner} {msg}  {binary_bytes}  {binary_bytes_per_sec}";
+    let style = ProgressStyle::with_template(template).expect("the template is a constant");
+    let bar = context.printer.bars().add(ProgressBar::new_spinner());
+    bar.set_style(style);
+    bar.set_message(message.to_owned());
+    bar.tick();
+    bar
+}
+
+/// Returns the error of a copy that was interrupted.
+fn incomplete(error: CliError) -> CliError {
+    let message = format!("the copy was interrupted and may be incomplete: {error}");
+    let hint = error.complaints.into_iter().find_map(|complaint| complaint.hint);
+    let error = CliError::new(error.kind, message);
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
+}

@@ -1,0 +1,162 @@
+//! Copies files from a container to the disk, or as a tar stream to standard output.
+
+use std::io::{self, IsTerminal};
+
+use tokio::fs::File;
+use tokio::io::AsyncWriteExt;
+
+use super::rules::{CopyPath, Destination, LocalEnd, destination, split};
+use super::unpack::{UnpackOptions, resolve_path, unpack};
+use super::wire::{Replicas, chunk_channel, is_receiver_closed, receive};
+use super::{CopyOptions, CopyStats, bar, incomplete};
+use crate::Context;
+use crate::errors::CliError;
+use crate::ui::interactive::dup_stdio;
+use muster_api::{Frames, StatResponse};
+use muster_model::{PathKind, PathStat};
+
+/// Source path with links resolved, and whether it is a folder.
+struct Source {
+    path: String,
+    is_folder: bool,
+}
+
+/// Copies `from` out of a replica. Returns the replica and the result. Files in a stream are not
+/// counted.
+pub(super) async fn run(
+    context: &Context,
+    replicas: &Replicas,
+    (index, from): (Option<u32>, &CopyPath),
+    to: &LocalEnd,
+    manner: CopyOptions,
+) -> Result<(Vec<StatResponse>, CopyStats, bool), CliError> {
+    if *to == LocalEnd::Stream {
+        check_stream(context)?;
+    }
+    let looked = replicas.stat(index, &from.path).await?;
+    let source = source(replicas, &looked, from, manner.follows).await?;
+    let is_content = from.is_content && source.is_folder;
+    let (_, base) = split(&source.path);
+    let base = (!is_content).then(|| base.to_owned());
+    let unpacking = match to {
+        LocalEnd::Stream => None,
+        LocalEnd::Path(spot) => {
+            let (place, target) = resolve_path(&spot.path)?;
+            let root = match destination((from, source.is_folder), (spot, target))? {
+                Destination::Content | Destination::At => place,
+                Destination::Below => place.join(from.split().1),
+            };
+            let owners = manner.owners;
+            Some(UnpackOptions { root, base, is_folder: source.is_folder, owners })
+        }
+    };
+    let path = match is_content {
+        true => format!("{}/.", source.path.trim_end_matches('/')),
+        false => source.path,
+    };
+    let (_held, frames) = replicas.read(looked.index, path).await?;
+    context.set_interrupt_hint("the copy is incomplete");
+    let message =
+        format!("copying from `{}/{}` on `{}`", replicas.service, looked.index, looked.host);
+    let bar = bar(context, &message);
+    let (copied, is_counted) = match unpacking {
+        Some(unpacking) => (to_disk(frames, unpacking, &bar).await, true),
+        None => (to_output(frames, dup_stdio(io::stdout())?, &bar).await, false),
+    };
+    bar.finish_and_clear();
+    Ok((vec![looked], copied?, is_counted))
+}
+
+pub(super) fn check_stream(context: &Context) -> Result<(), CliError> {
+    if context.json {
+        let message = "`--json` and `-` both use standard output";
+        return Err(CliError::user(message).hint("remove one of them"));
+    }
+    if io::stdout().is_terminal() {
+        let message = "cannot write a tar stream to a terminal";
+        return Err(CliError::user(message).hint("redirect it with `>FILE` or `| tar -t`"));
+    }
+    Ok(())
+}
+
+async fn source(
+    replicas: &Replicas,
+    looked: &StatResponse,
+    from: &CopyPath,
+    follows: bool,
+) -> Result<Source, CliError> {
+    let missing = |path: &str| {
+        let StatResponse { index, host, .. } = looked;
+        let message =
+            format!("`{path}` does not exist in replica {index} of `{}`", replicas.service);
+        CliError::user(format!("{message} on `{host}`"))
+    };
+    let found = looked.found.as_ref().ok_or_else(|| missing(&from.path))?;
+    let (path, found) = match found {
+        PathStat { kind: PathKind::Link, target: Some(target), .. }
+            if follows || from.asks_folder =>
+        {
+            let there = replicas.stat(Some(looked.index), target).await?.found;
+            (target.clone(), there.ok_or_else(|| missing(target))?)
+        }
+        found => (from.path.clone(), found.clone()),
+    };
+    Ok(Source { path, is_folder: found.kind == PathKind::Folder })
+}
+
+async fn to_disk(
+    frames: Frames,
+    unpacking: UnpackOptions,
+    bar: &indicatif::ProgressBar,
+) -> Result<CopyStats, CliError> {
+    let (to, came) = chunk_channel();
+    let unpacked = async move {
+        let work = move || unpack(&unpacking, came);
+        let ended = tokio::task::spawn_blocking(work).await;
+        ended.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))
+    };
+    let fed = async move {
+        receive(frames, async |piece| {
+            bar.inc(piece.len() as u64);
+            // The unpacking thread has finished, or reports its own error.
+            let _ = to.send(Some(piece)).await;
+            Ok(())
+        })
+        .await?;
+        let _ = to.send(None).await;
+        Ok::<_, CliError>(())
+    };
+    let (mut unpacked, mut fed) = (std::pin::pin!(unpacked), std::pin::pin!(fed));
+    // When one future fails, the others are no longer needed.
+    let done = tokio::select! {
+        fed = &mut fed => match fed {
+            Ok(()) => unpacked.await,
+            Err(error) => Err(error),
+        },
+        done = &mut unpacked => match done {
+            Ok(done) => fed.await.map(|()| done),
+            Err(error) => Err(error),
+        },
+    };
+    done.map_err(incomplete)
+}
+
+/// Writes a tar stream to standard output or a file.
+pub(super) async fn to_output(
+    frames: Frames,
+    mut output: File,
+    bar: &indicatif::ProgressBar,
+) -> Result<CopyStats, CliError> {
+    let mut bytes = 0;
+    let written = receive(frames, async |piece| {
+        bar.inc(piece.len() as u64);
+        bytes += piece.len() as u64;
+        Ok(output.write_all(&piece).await?)
+    })
+    .await;
+    // Write the data received so far.
+    let flushed = output.flush().await;
+    written.map_err(|error| if is_receiver_closed(&error) { error } else { incomplete(error) })?;
+    flushed?;
+    Ok(CopyStats { bytes, ..CopyStats::default() })
+}

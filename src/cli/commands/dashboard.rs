@@ -1,0 +1,151 @@
+//! `muster dashboard`.
+
+mod open;
+
+use std::time::Duration;
+
+use super::ingress;
+use super::operator::RoleArg;
+use crate::deploy::stored;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use crate::ui::show::Column;
+use crate::{Context, args};
+use muster_api::{DashboardSettings, LinkRequest, NameRequest, SessionView};
+use muster_model::Role;
+
+/// Default TCP port of the shared dashboard.
+pub(crate) const DEFAULT_PORT: u16 = 7443;
+
+/// Open the dashboard in a browser, or share it
+///
+/// Without a subcommand, it serves the dashboard on this machine with your own permissions, and prints a link that
+/// works once. For phones and other people, use `enable` and `link`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DashboardArgs {
+    #[command(subcommand)]
+    command: Option<DashboardCommand>,
+    /// Port on this machine; by default, a free one
+    #[arg(long)]
+    port: Option<u16>,
+    /// Only print the link
+    #[arg(long)]
+    no_open: bool,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum DashboardCommand {
+    /// Serve the dashboard on all hosts over HTTPS
+    ///
+    /// The certificates come from the cluster's own authority; see `muster ingress ca`.
+    Enable {
+        /// TCP port on all hosts
+        #[arg(long, default_value_t = DEFAULT_PORT)]
+        port: u16,
+        /// Another host name or IPv4 address for the certificates; can be repeated
+        #[arg(long = "name", value_name = "HOST")]
+        names: Vec<String>,
+    },
+    /// Stop serving the dashboard on the hosts, and end all sessions
+    Disable,
+    /// Print a link that signs in one browser
+    ///
+    /// It is a secret and works once.
+    Link {
+        /// Name of the person, also in the audit log; by default, yours
+        name: Option<String>,
+        /// Role in the session; by default, the role of the person, or `member` for a new name
+        #[arg(long, value_enum)]
+        role: Option<RoleArg>,
+        /// The host that the link leads to
+        #[arg(long, value_name = "HOST")]
+        host: Option<String>,
+        /// How long the link is valid
+        #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration)]
+        ttl: Duration,
+        /// How long the session lasts
+        #[arg(long, value_name = "TIME", default_value = "12h", value_parser = args::duration)]
+        session: Duration,
+    },
+    /// List sessions and unused links
+    Sessions,
+    /// End the sessions and links of a person
+    Revoke {
+        /// Name of the person
+        name: String,
+    },
+}
+
+pub(crate) async fn run(args: DashboardArgs, context: &Context) -> Result<Outcome, CliError> {
+    let DashboardArgs { command, port, no_open } = args;
+    let Some(command) = command else {
+        return open::run(port.unwrap_or(0), !no_open, context).await;
+    };
+    if port.is_some() || no_open {
+        return Err(CliError::user("`--port` and `--no-open` do not apply before a subcommand")
+            .hint("set the port of the hosts with `muster dashboard enable --port PORT`"));
+    }
+    let client = context.client();
+    match command {
+        DashboardCommand::Enable { port, names } => {
+            let changed = client.set_dashboard(Some(&DashboardSettings { port, names })).await?;
+            let outcome = stored::finish(changed, "the settings are stored", context);
+            context.printer.say(&format!(
+                "all hosts serve the dashboard on port {port}; sign in with `muster dashboard link`"
+            ));
+            ingress::ca::warn_about_scope(context).await;
+            outcome
+        }
+        DashboardCommand::Disable => match client.set_dashboard(None).await? {
+            unchanged if !unchanged.changed && !context.json => {
+                context.printer.say("the hosts do not serve the dashboard; nothing to do");
+                Ok(Outcome::Done)
+            }
+            changed => stored::finish(changed, "the dashboard is disabled; stored", context),
+        },
+        DashboardCommand::Link { name, role, host, ttl, session } => {
+            let (ttl_seconds, session_seconds) = (ttl.as_secs(), session.as_secs());
+            let role = role.map(Role::from);
+            link(&LinkRequest { name, role, host, ttl_seconds, session_seconds }, context).await
+        }
+        DashboardCommand::Sessions => {
+            let view = client.dashboard().await?;
+            let columns = ["NAME", "ROLE", "FROM", "EXPIRES", "INVITED BY"].map(Column::new);
+            context.print_list(&view.sessions, |one| &one.name, &columns, row)?;
+            if view.settings.is_none() {
+                context.printer.say("the hosts do not serve the dashboard");
+            }
+            Ok(Outcome::Done)
+        }
+        DashboardCommand::Revoke { name } => {
+            let message = format!("the sessions of `{name}` have ended; stored");
+            stored::finish(client.revoke_sessions(&NameRequest { name }).await?, &message, context)
+        }
+    }
+}
+
+async fn link(request: &LinkRequest, context: &Context) -> Result<Outcome, CliError> {
+    let link = context.client().create_link(request).await?;
+    if context.json {
+        context.printer.json(&link)?;
+        return Ok(Outcome::Done);
+    }
+    context.printer.data(&link.url)?;
+    let (ttl, session) = (show::age(request.ttl_seconds), show::age(request.session_seconds));
+    let (name, role) = (&link.name, link.role);
+    context.printer.say(&format!(
+        "valid once, for {ttl}; signs in `{name}` with the role `{role}` for {session}"
+    ));
+    if role == Role::Member && request.name.is_some() {
+        context.printer.say(&format!(
+            "a member only sees its projects; add one with `muster project grant APP {name} ROLE`"
+        ));
+    }
+    Ok(Outcome::Done)
+}
+
+fn row(session: &SessionView) -> Vec<String> {
+    let SessionView { name, role, invited_by, from, expires } = session;
+    let from = from.clone().unwrap_or_else(|| "(unused link)".to_owned());
+    vec![name.clone(), role.to_string(), from, show::time(*expires), invited_by.clone()]
+}

@@ -1,0 +1,124 @@
+//! `muster deploy`: apps that follow a Git branch.
+
+mod checkout;
+mod git;
+mod status;
+mod wait;
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::stored;
+use crate::errors::{CliError, Outcome};
+use crate::ui::terminal;
+use muster_api::{ApproveCommit, short_commit};
+use muster_model::AppName;
+use wait::WaitArgs;
+
+/// Keep an app at a Git branch
+///
+/// The cluster polls the repository, and deploys each new commit like `muster up`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeployArgs {
+    #[command(subcommand)]
+    command: DeployCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum DeployCommand {
+    Git(Box<git::GitArgs>),
+    /// List the apps that follow a branch
+    Ls,
+    /// Show which commit runs, what has drifted, and the plan of a pending commit
+    Status {
+        /// Name of the app
+        app: String,
+    },
+    /// Deploy the commit that waits for approval
+    ///
+    /// Shows its plan and asks for confirmation, unless the commit is named.
+    Approve {
+        /// Name of the app
+        app: String,
+        /// Only approve this commit, without confirmation
+        commit: Option<String>,
+        /// Do not ask for confirmation
+        #[arg(short = 'y', long)]
+        yes: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Check the branch now, undo manual changes, and retry a commit that failed
+    ///
+    /// A commit that waits for approval keeps waiting.
+    Sync {
+        /// Name of the app
+        app: String,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Stop following the branch; the app keeps running
+    Rm {
+        /// Name of the app
+        app: String,
+    },
+    /// Plan or apply a checkout for an agent
+    #[command(hide = true)]
+    Checkout,
+}
+
+pub(crate) async fn run(
+    args: DeployArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let client = context.client();
+    match args.command {
+        DeployCommand::Git(args) => git::run(*args, global, context).await,
+        DeployCommand::Ls => status::list(context).await,
+        DeployCommand::Status { app } => status::show(&AppName::new(app), context).await,
+        DeployCommand::Approve { app, commit, yes, wait } => {
+            let app = AppName::new(app);
+            let commit = confirm_commit(&app, commit, yes, context).await?;
+            let accepted = client.approve_git(&app, &ApproveCommit { commit }).await?;
+            stored::report(accepted.stored, "the approval is stored", context);
+            wait.until_done(&app, accepted, context).await
+        }
+        DeployCommand::Sync { app, wait } => {
+            let app = AppName::new(app);
+            let accepted = client.sync_git(&app).await?;
+            stored::report(accepted.stored, "the request is stored", context);
+            wait.until_done(&app, accepted, context).await
+        }
+        DeployCommand::Rm { app } => {
+            let removed = client.remove_git(&AppName::new(&app)).await?;
+            let outcome =
+                stored::finish(removed, &format!("the Git source of `{app}` is removed"), context);
+            context
+                .printer
+                .say(&format!("the app is unchanged; `muster down -p {app}` removes it"));
+            outcome
+        }
+        DeployCommand::Checkout => checkout::run(context).await,
+    }
+}
+
+/// Shows the plan of the pending commit, and returns the commit that the user approves.
+async fn confirm_commit(
+    app: &AppName,
+    named: Option<String>,
+    yes: bool,
+    context: &Context,
+) -> Result<String, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let view = context.client().git_source(app).await?;
+    let Some((pending, plan)) = view.pending_commit.zip(view.pending_plan) else {
+        return Err(CliError::user(format!("no commit of app `{app}` is waiting for approval"))
+            .hint(format!("check with `muster deploy status {app}`")));
+    };
+    let subject = view.pending_subject.unwrap_or_default();
+    context.printer.say(&format!("pending commit {}: {subject}", short_commit(&pending)));
+    status::print_plan(&plan, context);
+    terminal::confirm(yes || named.is_some(), &context.printer).await?;
+    context.set_interrupt_hint(wait::status_hint(app));
+    Ok(named.unwrap_or(pending))
+}

@@ -1,0 +1,169 @@
+//! `muster deploy checkout`, which agents run: plans or applies the files of a commit like `muster up`. Reads a
+//! [`CheckoutJob`] from standard input, and writes the result or the error as JSON.
+
+use std::path::{Path, PathBuf};
+
+use rustix::process::{Signal, chdir, chroot, set_parent_process_death_signal};
+
+use crate::Context;
+use crate::args::{CheckoutArgs, CommonProjectArgs, ProjectArgs};
+use crate::commands::up;
+use crate::deploy::desired::{ApplyOptions, DesiredApp, Selection};
+use crate::deploy::load;
+use crate::deploy::submit;
+use crate::errors::{CliError, Kind, Outcome};
+use crate::ui::printer;
+use muster_api::client::Client;
+use muster_api::{Advice, ApiError, CheckoutJob, CheckoutResult, GitPlan, GitProject};
+use muster_compose::has_project;
+use muster_model::{AppName, MountSource, Revision, clean_path, relative_to};
+use muster_translate::{Build, BuildContext};
+
+/// Maximum number of changes or notes in the result. The agent stores it on every host.
+const LISTED_MAX: usize = 50;
+/// Maximum length of an error in characters.
+const ERROR_MAX: usize = 8000;
+
+pub(super) async fn run(context: &Context) -> Result<Outcome, CliError> {
+    // An agent that restarts deletes the checkout, and a build must not continue with part of it. This only fails for
+    // an invalid signal.
+    let _ = set_parent_process_death_signal(Some(Signal::KILL));
+    let job = serde_json::from_reader(std::io::stdin())
+        .map_err(|error| CliError::user(format!("only agents can use this command: {error}")))?;
+    let result = execute(job, context).await.map_err(flatten_error);
+    context.printer.json_line(&result).map(|()| Outcome::Done)
+}
+
+async fn execute(job: CheckoutJob, context: &Context) -> Result<CheckoutResult, CliError> {
+    if let Some(jail) = &job.jail {
+        enter_jail(jail)?;
+        if job.app.is_none() {
+            return empty_plan(&job);
+        }
+    }
+    let client = context.client();
+    // Warnings go to standard error, where the agent collects them.
+    let mut wanted = DesiredApp::load(Selection::default(), project(&job)?, "up", context)?;
+    check_mounts(&wanted.translation.revision, &job.root)?;
+    if job.jail.is_some() {
+        check_builds(&wanted.translation.builds)?;
+    }
+    hide_local_files(&mut wanted, &client).await?;
+    let (preview, _) = wanted.preview(&client, &ApplyOptions::default()).await?;
+    submit::check_refusals(&preview)?;
+    let note = |Advice { message, hint }: Advice| match hint {
+        Some(hint) => format!("{message}; {hint}"),
+        None => message,
+    };
+    let plan = GitPlan {
+        app: preview.app,
+        from: preview.from,
+        more_changes: preview.changes.len().saturating_sub(LISTED_MAX),
+        changes: preview.changes.into_iter().take(LISTED_MAX).collect(),
+        notes: preview.notes.into_iter().take(LISTED_MAX).map(note).collect(),
+    };
+    let Some(command) = job.command else { return Ok(CheckoutResult { plan, submitted: None }) };
+    // Without progress, the error of a failed build contains its last lines.
+    let applied = up::apply_project(wanted, &command, None, &context.silent()).await?;
+    Ok(CheckoutResult { plan, submitted: Some(applied.submitted) })
+}
+
+/// Makes a folder the root of the file system. No path or link in the repository can then lead to a file of the host,
+/// whichever key names it.
+fn enter_jail(jail: &Path) -> Result<(), CliError> {
+    chroot(jail).and_then(|()| chdir("/")).map_err(|error| {
+        CliError::cluster(format!("cannot confine the checkout: {error}"))
+            .hint("give the agent the capability `CAP_SYS_CHROOT`")
+    })
+}
+
+/// Returns an empty plan with the name of the Compose project.
+fn empty_plan(job: &CheckoutJob) -> Result<CheckoutResult, CliError> {
+    let app = AppName::new(load::load(&project(job)?, &[], None)?.project.name);
+    let plan = GitPlan { app, from: None, changes: Vec::new(), more_changes: 0, notes: Vec::new() };
+    Ok(CheckoutResult { plan, submitted: None })
+}
+
+/// Refuses builds that need Git or OpenSSH, which a jail does not have.
+fn check_builds(builds: &[Build]) -> Result<(), CliError> {
+    let is_url = |context: &BuildContext| matches!(context, BuildContext::Address(address) if !address.starts_with("docker-image:"));
+    let needs_program = |build: &&Build| {
+        !build.ssh.is_empty() || build.contexts.values().chain([&build.context]).any(is_url)
+    };
+    let Some(Build { service, .. }) = builds.iter().find(needs_program) else { return Ok(()) };
+    let message = format!("a confined source cannot build `{service}` with `ssh` or from a URL");
+    Err(CliError::user(message).hint("build the image elsewhere and push it to a registry"))
+}
+
+/// Returns the options that select the project in the checkout.
+fn project(job: &CheckoutJob) -> Result<ProjectArgs, CliError> {
+    let GitProject { path, files, profiles, env_files, mut variables } = job.project.clone();
+    let mut files: Vec<PathBuf> = files.into_iter().map(PathBuf::from).collect();
+    let mut folder = PathBuf::from(clean_path(&job.root.join(&path).to_string_lossy()));
+    if folder.is_file() {
+        files.insert(0, folder.clone());
+        folder.pop();
+    }
+    // Compose would continue its search in the folders above.
+    if !folder.is_dir() || files.is_empty() && !has_project(&folder) {
+        let place = if path.is_empty() { "at its top".to_owned() } else { format!("in `{path}`") };
+        return Err(CliError::user(format!("the repository has no Compose file {place}"))
+            .hint("name its folder or the file with `--path`"));
+    }
+    variables.entry("PWD".to_owned()).or_insert_with(|| folder.display().to_string());
+    let rest = CommonProjectArgs {
+        project_name: job.app.as_ref().map(ToString::to_string),
+        project_directory: None,
+        profiles,
+        env_files: env_files.into_iter().map(PathBuf::from).collect(),
+        folder: Some(folder),
+        checkout: Some(CheckoutArgs { root: job.root.clone(), variables }),
+    };
+    Ok(ProjectArgs { files, rest })
+}
+
+/// Refuses mounts that still refer to the checkout, which is deleted afterwards.
+fn check_mounts(revision: &Revision, root: &Path) -> Result<(), CliError> {
+    let mounts = revision.all_deployments().flat_map(|(_, deployment)| deployment.mounts());
+    let binds = mounts.filter_map(|mount| match &mount.source {
+        MountSource::Bind { path, .. } => Some(path.clone()),
+        MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => None,
+    });
+    let root = clean_path(&root.to_string_lossy());
+    for path in binds.chain(revision.volumes.values().filter_map(|volume| volume.bound_path())) {
+        if let Some(inside) = relative_to(&path, &root) {
+            return Err(CliError::user(format!("cannot mount `./{inside}` from a repository"))
+                .hint("commit it and mount it read-only, or use a named volume"));
+        }
+    }
+    Ok(())
+}
+
+/// Keeps the agent from preferring paths of this host. It only does that for a revision without a host, and which host
+/// polls must make no difference.
+async fn hide_local_files(wanted: &mut DesiredApp, client: &Client) -> Result<(), CliError> {
+    if let Some(host) = client.status().await?.host {
+        wanted.translation.revision.origin.host = host;
+    }
+    Ok(())
+}
+
+/// Combines all problems of an error and its excerpt in one message.
+fn flatten_error(error: CliError) -> ApiError {
+    let CliError { kind, mut complaints, excerpt } = error;
+    let is_single = complaints.len() == 1 && excerpt.is_none();
+    let hint = complaints.first_mut().filter(|_| is_single).and_then(|one| one.hint.take());
+    let problems = complaints.into_iter().map(|one| match one.hint {
+        Some(hint) => format!("{}\n  hint: {hint}", one.message),
+        None => one.message,
+    });
+    let text = problems.chain(excerpt).collect::<Vec<_>>().join("\n");
+    let text = text.lines().map(printer::uncoloured).collect::<Vec<_>>().join("\n");
+    let message: String = text.trim_start_matches("error: ").chars().take(ERROR_MAX).collect();
+    match kind {
+        Kind::User | Kind::Usage => ApiError::user(message).hint_if(hint),
+        Kind::Cluster | Kind::Interrupted | Kind::BrokenPipe => {
+            ApiError::cluster(message).hint_if(hint)
+        }
+    }
+}

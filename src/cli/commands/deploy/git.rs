@@ -1,0 +1,205 @@
+//! `muster deploy git`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use data_encoding::{BASE64, BASE64_NOPAD};
+use sha2::{Digest, Sha256};
+
+use super::status;
+use super::wait::{WaitArgs, failure, status_hint};
+use crate::Context;
+use crate::args::{self, CommonProjectArgs, ProjectArgs};
+use crate::deploy::stored;
+use crate::errors::{CliError, Kind, Outcome};
+use crate::ui::{terminal, text_file};
+use muster_api::client::{Client, ClientError};
+use muster_api::{
+    ErrorKind, GitCredential, GitPlan, GitPreview, GitProject, GitRequest, short_commit,
+};
+use muster_model::AppName;
+
+/// Let an app follow a branch, or replace its settings
+///
+/// Shows the plan of the newest commit, stores the settings, and waits until the commit runs. Paths
+/// of Compose files and env files are relative to `--path`. Everybody who can push to the branch
+/// has the rights of an operator, unless you use `--confined` or `--approve`.
+#[derive(Debug, clap::Args)]
+pub(super) struct GitArgs {
+    /// The repository: `https://HOST/PATH`, `git@HOST:PATH`, or on a host also an absolute path
+    url: String,
+    /// Branch to follow [default: the default branch]
+    #[arg(short, long, value_name = "NAME")]
+    branch: Option<String>,
+    /// Folder or Compose file in the repository [default: its top]
+    #[arg(long, value_name = "PATH")]
+    path: Option<String>,
+    /// Time between checks for new commits
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
+    every: Duration,
+    /// Deploy a commit only after `muster deploy approve`
+    #[arg(long)]
+    approve: bool,
+    /// Deploy with the rights of a member of the project. Admins of a project may use this
+    #[arg(long)]
+    confined: bool,
+    /// Variable for the Compose file; without a value, that of this shell. Can be repeated
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = parse_variable)]
+    env: Vec<(String, String)>,
+    /// Read an access token for HTTPS from standard input
+    #[arg(long, conflicts_with = "ssh_key")]
+    token_stdin: bool,
+    /// User name for the token [default: git]
+    #[arg(long, value_name = "NAME", requires = "token_stdin")]
+    username: Option<String>,
+    /// Private SSH key without a passphrase, such as a deploy key
+    #[arg(long, value_name = "FILE")]
+    ssh_key: Option<PathBuf>,
+    /// Keys of the SSH server, as `ssh-keyscan` prints them [default: trust the first key]
+    #[arg(long, value_name = "FILE")]
+    known_hosts: Option<PathBuf>,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before changing an app that follows no branch yet, or dropping `--confined`
+    #[arg(short = 'y', long)]
+    yes: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+    #[command(flatten)]
+    project: ProjectArgs,
+}
+
+pub(super) async fn run(
+    args: GitArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let request = args.request(global, context).await?;
+    context.printer.say("fetching the newest commit");
+    let preview = client.plan_git(&request).await.map_err(|error| match error {
+        ClientError::Refused(error) if error.message.contains('\n') => failure(&error.message),
+        ClientError::Refused(error)
+            if error.kind == ErrorKind::Forbidden && !args.confined && !is_path(&args.url) =>
+        {
+            error.hint("ask an operator; admins of a project can add `--confined`").into()
+        }
+        error => error.into(),
+    })?;
+    if args.dry_run && context.json {
+        context.printer.json(&preview)?;
+    }
+    let GitPreview { branch, commit, subject, plan, known_hosts } = preview;
+    for key in known_hosts.iter().flat_map(|keys| keys.lines()).filter_map(fingerprint) {
+        context.printer.say(&format!("trusting the key of the SSH server: {key}"));
+    }
+    context.printer.say(&format!("branch `{branch}` is at {}: {subject}", short_commit(&commit)));
+    status::print_plan(&plan, context);
+    if args.dry_run {
+        return Ok(Outcome::Done);
+    }
+    if !args.approve && takes_over(&plan, &client).await? {
+        context.printer.say(&format!("this changes app `{}`, which is running", plan.app));
+        terminal::confirm(args.yes, &context.printer).await?;
+    }
+    let app = plan.app;
+    if !args.confined && client.git_source(&app).await.is_ok_and(|source| source.confined) {
+        context.printer.say(&format!(
+            "the source of app `{app}` is confined; without `--confined`, it gets the rights of an \
+             operator"
+        ));
+        terminal::confirm(args.yes, &context.printer).await?;
+    }
+    context.set_interrupt_hint(status_hint(&app));
+    let known_hosts = request.known_hosts.clone().or(known_hosts);
+    let request =
+        GitRequest { app: Some(app.clone()), branch: Some(branch), known_hosts, ..request };
+    let accepted = client.set_git(&request).await?;
+    stored::report(accepted.stored, &format!("the Git source of `{app}` is stored"), context);
+    args.wait.until_done(&app, accepted, context).await
+}
+
+impl GitArgs {
+    async fn request(
+        &self,
+        global: ProjectArgs,
+        context: &Context,
+    ) -> Result<GitRequest, CliError> {
+        let ProjectArgs { files, rest } = global.merge(self.project.clone());
+        let CommonProjectArgs { project_name, project_directory, profiles, env_files, .. } = rest;
+        if project_directory.is_some() {
+            let message = "`--project-directory` does not apply to a repository";
+            return Err(CliError::new(Kind::Usage, message).hint("use `--path`"));
+        }
+        let texts =
+            |paths: Vec<PathBuf>| paths.iter().map(|one| one.display().to_string()).collect();
+        Ok(GitRequest {
+            app: project_name.map(AppName::new),
+            url: self.url.clone(),
+            branch: self.branch.clone(),
+            project: GitProject {
+                path: self.path.clone().unwrap_or_default(),
+                files: texts(files),
+                profiles,
+                env_files: texts(env_files),
+                variables: self.env.iter().cloned().collect(),
+            },
+            every_seconds: Some(self.every.as_secs()),
+            approve: self.approve,
+            confined: self.confined,
+            credential: self.credential(context).await?,
+            known_hosts: self.known_hosts.as_deref().map(text_file::read).transpose()?,
+        })
+    }
+
+    async fn credential(&self, context: &Context) -> Result<Option<GitCredential>, CliError> {
+        if !self.token_stdin {
+            let key = self.ssh_key.as_deref().map(text_file::read).transpose()?;
+            return Ok(key.map(GitCredential::SshKey));
+        }
+        if self.url.starts_with("http://") {
+            context.printer.warn("`http://` sends the token without encryption");
+        }
+        let token = match terminal::can_prompt() {
+            true => terminal::prompt(&context.printer, "access token: ", true).await?,
+            false => terminal::secret_from_stdin("token")?,
+        };
+        let username = self.username.clone().unwrap_or_else(|| "git".to_owned());
+        Ok(Some(GitCredential::Token { username, token }))
+    }
+}
+
+/// Returns true if the plan changes a running app that follows no branch yet.
+async fn takes_over(plan: &GitPlan, client: &Client) -> Result<bool, CliError> {
+    if plan.from.is_none() || plan.changes.is_empty() {
+        return Ok(false);
+    }
+    let is_running = client.apps().await?.iter().any(|one| one.app == plan.app);
+    Ok(is_running && !client.git_sources().await?.iter().any(|one| one.app == plan.app))
+}
+
+/// Returns true for a repository on a host's disk, which no role may choose from elsewhere.
+fn is_path(url: &str) -> bool {
+    url.starts_with('/') || url.starts_with("file:")
+}
+
+/// Parses `NAME=VALUE`, or `NAME` with the value from the environment.
+fn parse_variable(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some(("", _)) => Err("the name is missing: use `NAME=VALUE`".to_owned()),
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => match std::env::var(text) {
+            Ok(value) => Ok((text.to_owned(), value)),
+            Err(_) => Err(format!("`{text}` is not set: export it, or use `{text}=VALUE`")),
+        },
+    }
+}
+
+/// Returns the type and fingerprint of a line of `known_hosts`, as `ssh-keygen -l` prints it.
+fn fingerprint(line: &str) -> Option<String> {
+    let mut words = line.split_whitespace().skip(1);
+    let (kind, key) = (words.next()?, BASE64.decode(words.next()?.as_bytes()).ok()?);
+    Some(format!("{kind} SHA256:{}", BASE64_NOPAD.encode(&Sha256::digest(key))))
+}

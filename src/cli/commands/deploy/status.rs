@@ -1,0 +1,142 @@
+//! `muster deploy ls` and `muster deploy status`.
+
+use crate::deploy::submit;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::Column;
+use crate::ui::{printer, show};
+use crate::{Context, args};
+use muster_api::{GitPlan, GitState, GitView, short_commit};
+use muster_model::AppName;
+
+/// Width of the labels of `status`.
+const LABEL_WIDTH: usize = 10;
+
+pub(super) async fn list(context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().git_sources().await?;
+    let columns = [
+        Column::new("APP"),
+        Column::new("STATE"),
+        Column::new("RUNNING"),
+        Column::new("LATEST"),
+        Column::new("BRANCH"),
+        Column::new("CHECKED").optional(1),
+        Column::new("REPOSITORY").optional(2),
+    ];
+    context.print_list(&all, |one| one.app.as_str(), &columns, row)?;
+    for one in &all {
+        if let Some(error) = one.error.as_deref().and_then(|error| error.lines().next()) {
+            context.printer.warn(&format!("app `{}`: {error}", one.app));
+        }
+    }
+    if all.is_empty() {
+        context.printer.say("no app follows a branch; add one with `muster deploy git URL`");
+    }
+    Ok(Outcome::Done)
+}
+
+fn row(view: &GitView) -> Vec<String> {
+    let commit = |id: &Option<String>| show::or_dash(id.as_deref().map_or("", short_commit));
+    vec![
+        view.app.to_string(),
+        state_label(view.state).to_owned(),
+        commit(&view.running_commit),
+        commit(&view.latest_commit),
+        view.branch.clone(),
+        show::or_dash(&view.checked.map(ago).unwrap_or_default()),
+        view.url.clone(),
+    ]
+}
+
+fn state_label(state: GitState) -> &'static str {
+    match state {
+        GitState::Syncing => "syncing",
+        GitState::Failed => "failed",
+        GitState::Pending => "pending",
+        GitState::Drifted => "drifted",
+        GitState::Progressing => "progressing",
+        GitState::Synced => "synced",
+    }
+}
+
+fn ago(time: u64) -> String {
+    format!("{} ago", show::age(args::now().0.saturating_sub(time)))
+}
+
+pub(super) async fn show(app: &AppName, context: &Context) -> Result<Outcome, CliError> {
+    let view = context.client().git_source(app).await?;
+    if context.json {
+        return context.printer.json(&view).map(|()| Outcome::Done);
+    }
+    for (label, text) in fields(&view) {
+        for (index, line) in text.lines().enumerate() {
+            let label = if index == 0 { label } else { "" };
+            context.printer.data(&format!("{label:LABEL_WIDTH$}{}", printer::line(line)))?;
+        }
+    }
+    if let Some(plan) = &view.pending_plan {
+        if !plan.changes.is_empty() {
+            let table = show::plan(&plan.changes, printer::stdout_width());
+            context.printer.data(&format!("\n{table}\n"))?;
+        }
+        print_summary(plan, context);
+    }
+    print_next_steps(&view, context);
+    Ok(Outcome::Done)
+}
+
+/// Returns the labels and texts of `status`. Empty texts are not shown.
+fn fields(view: &GitView) -> Vec<(&'static str, String)> {
+    let commit = |id: &Option<String>, subject: &Option<String>| {
+        let subject = subject.as_ref().map(|subject| format!(" {subject}")).unwrap_or_default();
+        id.as_ref().map(|id| format!("{}{subject}", short_commit(id))).unwrap_or_default()
+    };
+    let checked = view.checked.map(|time| format!(", last {}", ago(time))).unwrap_or_default();
+    let every = jiff::SignedDuration::from_secs(view.every_seconds.try_into().unwrap_or(i64::MAX));
+    vec![
+        ("app", view.app.to_string()),
+        ("state", state_label(view.state).to_owned()),
+        ("url", view.url.clone()),
+        ("branch", view.branch.clone()),
+        ("path", view.path.clone()),
+        ("rights", if view.confined { "confined to the project" } else { "" }.to_owned()),
+        ("polled", format!("every {every:#} by {}{checked}", view.host)),
+        ("running", show::or_dash(&commit(&view.running_commit, &view.running_subject))),
+        ("approver", view.approved_by.clone().unwrap_or_default()),
+        ("latest", commit(&view.latest_commit, &None)),
+        ("pending", commit(&view.pending_commit, &view.pending_subject)),
+        ("drift", view.drift.join("\n")),
+        ("error", view.error.clone().unwrap_or_default()),
+        ("notes", view.notes.join("\n")),
+    ]
+}
+
+/// Prints the commands that approve a pending commit and undo drift.
+pub(super) fn print_next_steps(view: &GitView, context: &Context) {
+    let app = &view.app;
+    if let Some(commit) = view.pending_commit.as_deref().map(short_commit) {
+        context.printer.say(&format!(
+            "commit {commit} is waiting for approval: run `muster deploy approve {app} {commit}`"
+        ));
+    }
+    if !view.drift.is_empty() {
+        context.printer.say(&format!("undo the manual changes with `muster deploy sync {app}`"));
+    }
+}
+
+/// Prints a plan to standard error.
+pub(super) fn print_plan(plan: &GitPlan, context: &Context) {
+    submit::show_changes(&plan.changes, context);
+    print_summary(plan, context);
+}
+
+fn print_summary(plan: &GitPlan, context: &Context) {
+    let summary = match (show::plan_summary(&plan.changes), plan.more_changes) {
+        (summary, _) if summary.is_empty() => "no replica would change".to_owned(),
+        (summary, 0) => summary,
+        (summary, n_more) => format!("{summary}, and {n_more} more"),
+    };
+    context.printer.say(&format!("app `{}`: {summary}", plan.app));
+    for note in &plan.notes {
+        context.printer.say(&format!("{} {note}", printer::Paint::Cyan.on("note:")));
+    }
+}

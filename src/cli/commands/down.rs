@@ -1,0 +1,190 @@
+//! `muster down`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::lifecycle::{self, Change, existing};
+use super::volume;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::deploy::submit::{self, Wait, apply};
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use crate::{Context, args};
+use muster_api::{ClusterVolumes, SubmitRequest, VolumeView};
+use muster_logic::volumes::standby;
+use muster_model::{AppName, Held, Intent, Revision};
+
+/// Remove an app with its containers and networks
+#[derive(Debug, clap::Args)]
+pub(crate) struct DownArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
+    #[arg(short = 't', value_name = "SECONDS", value_parser = lifecycle::parse_grace)]
+    grace: Option<u32>,
+    /// Also remove its volumes with their data
+    #[arg(short = 'v', long)]
+    volumes: bool,
+    /// Do not wait for the end
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+    /// Remove only the containers of these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Print more details
+    // Has the id of the global option, because `-v` has another meaning here.
+    #[arg(id = "verbose", long = "verbose", help_heading = "Global options")]
+    _verbose: bool,
+}
+
+pub(crate) async fn run(
+    args: DownArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let project = global.merge(args.project);
+    let app = load::app_name(&project)?;
+    let wait = Wait::from_flags(args.detach, args.timeout);
+    if !args.services.is_empty() {
+        if args.volumes {
+            let message = "volumes can only be removed together with the app";
+            return Err(CliError::user(message).hint("run `muster down -v` without services"));
+        }
+        let found = existing(&project, &args.services, context).await?;
+        let Some(mut change) = found else { return Ok(Outcome::Done) };
+        change.remove(args.grace);
+        let command = format!("down {}", args.services.join(" "));
+        let wait = wait.for_dialect(context.dialect);
+        return change.apply(&command, "removed", wait, context).await;
+    }
+    if args.grace.is_some() {
+        match Change::of(&app, &[], context).await {
+            Ok(mut change) => {
+                change.hold(Held::Stopped, args.grace);
+                // Do not report this change: the app is removed next.
+                change.apply("down", "stopped", Wait::UpTo(args.timeout), context).await?;
+            }
+            // The app is not running.
+            Err(error) => context.printer.detail(&error.to_string()),
+        }
+    }
+    remove(&app, args.volumes, wait, context).await
+}
+
+/// Removes an app.
+///
+/// # Errors
+///
+/// If the agent does not respond, or the app is not removed in time.
+pub(crate) async fn remove(
+    app: &AppName,
+    volumes: bool,
+    wait: Wait,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let current = match client.revision(app).await {
+        Ok(current) => current,
+        Err(error) if error.is_not_found() => {
+            context.printer.warn(&format!("no app `{app}` in this cluster; nothing to remove"));
+            return Ok(Outcome::Done);
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let (expected, kept) = (current.id().clone(), kept_volumes(&current));
+    let revision = removal(&current, volumes).into();
+    let preview = client.plan(&revision, false).await?;
+    submit::show_plan(&preview, context)?;
+    if kept > 0 && !volumes {
+        let volumes = show::count(kept, "volume");
+        context.printer.say(&format!("keeping {volumes}; remove volumes with `muster down -v`"));
+    }
+    let request = SubmitRequest::new(revision, Some(expected), "down");
+    let begun = Instant::now();
+    let applied = apply(context, &client, request, wait).await?;
+    if let (Wait::UpTo(timeout), true) = (wait, volumes && applied.submitted.changed) {
+        await_deletion(app, begun + timeout, context).await?;
+    }
+    for warning in applied.app.iter().flat_map(|detail| &detail.warnings) {
+        context.printer.warn(warning);
+    }
+    if context.json {
+        context.printer.json(&applied)?;
+    }
+    if wait == Wait::No {
+        context.printer.say(&crate::deploy::follow::status_hint(app));
+    } else if applied.submitted.changed {
+        let time = show::elapsed(applied.elapsed);
+        context.printer.say(&format!("removed app `{app}` after {time}"));
+    } else {
+        context.printer.say(&format!("app `{app}` was already removed"));
+    }
+    Ok(Outcome::Done)
+}
+
+/// Waits until the hosts have deleted the volumes of an app, and names those that stay.
+async fn await_deletion(
+    app: &AppName,
+    deadline: Instant,
+    context: &Context,
+) -> Result<(), CliError> {
+    let client = context.client();
+    let kept = match client.revision(app).await {
+        Ok(removal) => removal.volumes.clone(),
+        Err(error) if error.is_not_found() => BTreeMap::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let left = |all: &ClusterVolumes| -> Vec<(String, VolumeView)> {
+        let all = all.hosts.iter().flat_map(|one| one.volumes.iter().map(|view| (&one.host, view)));
+        let ours = all.filter(|(_, VolumeView { volume, .. })| {
+            volume.app.as_ref() == Some(app) && !kept.contains_key(&volume.name)
+        });
+        ours.map(|(host, view)| (host.clone(), view.clone())).collect()
+    };
+    let stays = |view: &VolumeView| {
+        let original = view.volume.name.strip_suffix(standby::SUFFIX);
+        let original = original.filter(|name| kept.contains_key(*name));
+        view.needed().or(original.map(|name| format!("it may be the last copy of `{name}`")))
+    };
+    let is_done = |all: &ClusterVolumes| left(all).iter().all(|(_, view)| stays(view).is_some());
+    let all = volume::poll(&client, deadline, is_done).await?;
+    for (host, view) in left(&all) {
+        let name = &view.volume.name;
+        let Some(reason) = stays(&view) else {
+            return Err(CliError::user(format!("volume `{name}` is still on host `{host}`"))
+                .hint(format!("remove it with `muster volume rm {name}`")));
+        };
+        context.printer.warn(&format!("volume `{name}` stays on host `{host}`: {reason}"));
+    }
+    for silent in &all.silent {
+        let host = &silent.host;
+        context.printer.warn(&format!(
+            "host `{host}` does not respond; it removes its volumes later, unless you run `muster up` \
+             before it returns"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the number of volumes that are kept.
+fn kept_volumes(revision: &Revision) -> usize {
+    let kept = revision.volumes.iter().filter(|(_, volume)| !volume.external);
+    kept.map(|(key, _)| revision.volume_names(key, 0, None).len()).sum()
+}
+
+/// Returns a revision without services. Hosts find volumes to remove by their labels.
+pub(crate) fn removal(current: &Revision, volumes: bool) -> Revision {
+    Revision {
+        intent: if volumes { Intent::RemoveWithVolumes } else { Intent::Remove },
+        deployments: BTreeMap::new(),
+        jobs: BTreeMap::new(),
+        networks: BTreeMap::new(),
+        volumes: BTreeMap::new(),
+        ..load::with_origin(current.clone(), "down")
+    }
+}

@@ -1,0 +1,377 @@
+//! Writes the files of an export to a folder, and removes obsolete files of earlier exports. Other
+//! files are never touched, and changed ones are only overwritten with `--force`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Component, Path, PathBuf};
+
+use crate::errors::CliError;
+use muster_kubernetes::File;
+use muster_model::sha256_hex;
+
+/// Contains the path and hash of each exported file, as JSON. The name has no extension, because
+/// `kubectl apply -R -f` would read a `.json` file.
+const MANIFEST_FILE: &str = ".muster-export";
+/// Permissions for new files with secrets, and for other new files, before the umask.
+const PRIVATE_MODE: u32 = 0o600;
+const DEFAULT_MODE: u32 = 0o666;
+
+/// Writes the files. After an error, the folder is unchanged.
+///
+/// # Errors
+///
+/// If the folder contains files that no export wrote, or cannot be written.
+pub(crate) fn write(folder: &Path, files: &[File], force: bool) -> Result<(), CliError> {
+    let failed =
+        |error: io::Error| CliError::user(format!("cannot write `{}`: {error}", folder.display()));
+    let ledger = read_manifest(folder, force)?;
+    let hashes: BTreeMap<&str, String> =
+        files.iter().map(|file| (&*file.path, sha256_hex(file.text.as_bytes()))).collect();
+    let (mut changed, mut stale, mut fresh) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let known = ledger.keys().map(String::as_str);
+    for path in known.chain(hashes.keys().copied()).collect::<BTreeSet<_>>() {
+        let (old, new) = (ledger.get(path), hashes.get(path));
+        match inspect(&folder.join(path)).map_err(failed)? {
+            PathState::Nothing => drop(new.map(|_| fresh.insert(path))),
+            PathState::File(hash) if new == Some(&hash) => {}
+            PathState::Folder => {
+                let message = format!("`{}` is a folder", folder.join(path).display());
+                return Err(CliError::user(message).hint("choose another folder with `-o`"));
+            }
+            PathState::File(hash) if old == Some(&hash) => match new {
+                Some(_) => drop(fresh.insert(path)),
+                None => stale.push(path),
+            },
+            PathState::File(_) | PathState::Other => {
+                changed.push(path);
+                match new {
+                    Some(_) => drop(fresh.insert(path)),
+                    None => stale.push(path),
+                }
+            }
+        }
+    }
+    if !changed.is_empty() && !force {
+        let message = format!("files were changed since the last export: {}", changed.join(", "));
+        return Err(CliError::user(message).hint(
+            "move your changes to separate files (an overlay or values file), or overwrite them \
+             with `--force`",
+        ));
+    }
+    let text = serde_json::to_string_pretty(&hashes).map_err(|error| failed(error.into()))?;
+    let text = format!("{text}\n");
+    let mut work = Transaction::default();
+    let result = (|| {
+        work.make_folder(folder)?;
+        for file in files.iter().filter(|file| fresh.contains(&*file.path)) {
+            work.stage(&folder.join(&file.path), &file.text)?;
+        }
+        if fs::read(folder.join(MANIFEST_FILE)).ok().as_deref() != Some(text.as_bytes()) {
+            work.stage(&folder.join(MANIFEST_FILE), &text)?;
+        }
+        work.swap_in(stale.iter().map(|path| folder.join(path)))
+    })();
+    if let Err(error) = result {
+        work.roll_back();
+        return Err(failed(error));
+    }
+    work.commit();
+    for path in stale {
+        // Remove folders that are empty now. Removing others fails.
+        let above = Path::new(path).ancestors().skip(1).filter(|it| !it.as_os_str().is_empty());
+        let _ = above.map(|it| fs::remove_dir(folder.join(it))).find(Result::is_err);
+    }
+    Ok(())
+}
+
+/// Reads the files of the last export.
+fn read_manifest(folder: &Path, force: bool) -> Result<BTreeMap<String, String>, CliError> {
+    let unreadable =
+        |error: io::Error| CliError::user(format!("cannot read `{}`: {error}", folder.display()));
+    let ledger = fs::read(folder.join(MANIFEST_FILE)).ok();
+    let ledger: Option<BTreeMap<String, String>> =
+        ledger.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    if let Some(mut ledger) = ledger {
+        // Ignore paths outside the folder.
+        let is_inside = |path: &String| {
+            let mut parts = Path::new(path).components();
+            !path.is_empty() && parts.all(|part| matches!(part, Component::Normal(_)))
+        };
+        ledger.retain(|path, _| is_inside(path));
+        return Ok(ledger);
+    }
+    match has_files(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(unreadable(error)),
+        Ok(true) if !force => {
+            let message =
+                format!("`{}` is not empty, and was not written by an export", folder.display());
+            let hint = "choose another folder, or use `--force`, which keeps files with other \
+                        names";
+            return Err(CliError::user(message).hint(hint));
+        }
+        Ok(_) => {}
+    }
+    Ok(BTreeMap::new())
+}
+
+fn has_files(folder: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() || has_files(&entry.path())? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// What exists at a path.
+enum PathState {
+    Nothing,
+    /// A file with the hash of its content.
+    File(String),
+    Folder,
+    /// A link or device.
+    Other,
+}
+
+fn inspect(path: &Path) -> io::Result<PathState> {
+    let metadata = match fs::symlink_metadata(path) {
+        Ok(metadata) => metadata,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(PathState::Nothing),
+        Err(error) => return Err(error),
+    };
+    Ok(match metadata.file_type() {
+        kind if kind.is_file() => PathState::File(sha256_hex(&fs::read(path)?)),
+        kind if kind.is_dir() => PathState::Folder,
+        _ => PathState::Other,
+    })
+}
+
+/// A transaction that replaces files.
+#[derive(Default)]
+struct Transaction {
+    /// Created folders, the outermost first.
+    folders: Vec<PathBuf>,
+    /// New files with temporary names, and their destinations.
+    staged: Vec<(PathBuf, PathBuf)>,
+    /// Renamed files: from, to.
+    moved: Vec<(PathBuf, PathBuf)>,
+    /// Old files with temporary names.
+    old: Vec<PathBuf>,
+    n_names: usize,
+}
+
+impl Transaction {
+    /// Returns an unused name in the same folder.
+    fn temp_sibling(&mut self, path: &Path) -> PathBuf {
+        self.n_names += 1;
+        path.with_file_name(format!(".muster-{}-{}", std::process::id(), self.n_names))
+    }
+
+    fn make_folder(&mut self, folder: &Path) -> io::Result<()> {
+        let missing =
+            folder.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
+        for folder in missing.collect::<Vec<_>>().into_iter().rev() {
+            fs::create_dir(folder)?;
+            self.folders.push(folder.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Writes a new file under a temporary name, with the owner and mode of the old one.
+    fn stage(&mut self, path: &Path, text: &str) -> io::Result<()> {
+        path.parent().map_or(Ok(()), |parent| self.make_folder(parent))?;
+        let beside = self.temp_sibling(path);
+        let is_secret = path.components().any(|part| part.as_os_str() == "secrets");
+        let mode = if is_secret { PRIVATE_MODE } else { DEFAULT_MODE };
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
+        self.staged.push((beside, path.to_owned()));
+        file.write_all(text.as_bytes())?;
+        if let Some(old) = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_file) {
+            // Only root can change the owner.
+            let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
+            file.set_permissions(old.permissions())?;
+        }
+        Ok(())
+    }
+
+    /// Moves all new files to their destinations, and `stale` ones away.
+    fn swap_in(&mut self, stale: impl Iterator<Item = PathBuf>) -> io::Result<()> {
+        for path in stale {
+            self.move_aside(&path)?;
+        }
+        for (from, to) in self.staged.clone() {
+            if fs::symlink_metadata(&to).is_ok() {
+                self.move_aside(&to)?;
+            }
+            self.rename(from, to)?;
+        }
+        Ok(())
+    }
+
+    fn move_aside(&mut self, path: &Path) -> io::Result<()> {
+        let beside = self.temp_sibling(path);
+        self.rename(path.to_owned(), beside.clone())?;
+        self.old.push(beside);
+        Ok(())
+    }
+
+    fn rename(&mut self, from: PathBuf, to: PathBuf) -> io::Result<()> {
+        fs::rename(&from, &to)?;
+        self.moved.push((from, to));
+        Ok(())
+    }
+
+    /// Undoes all changes. Files that cannot be restored keep their temporary names.
+    fn roll_back(self) {
+        for (from, to) in self.moved.iter().rev() {
+            let _ = fs::rename(to, from);
+        }
+        for (beside, _) in &self.staged {
+            let _ = fs::remove_file(beside);
+        }
+        for folder in self.folders.iter().rev() {
+            let _ = fs::remove_dir(folder);
+        }
+    }
+
+    /// Removes the old files. All new ones are in place, so errors do not matter.
+    fn commit(self) {
+        for path in &self.old {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    fn file(path: &str, text: &str) -> File {
+        File { path: path.to_owned(), text: text.to_owned() }
+    }
+
+    /// Everything below a folder: which file it is, whose, with which rights, and since when.
+    fn state(folder: &Path, found: &mut BTreeMap<PathBuf, String>) {
+        for entry in fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            let it = fs::symlink_metadata(&path).unwrap();
+            let time = if it.is_dir() { 0 } else { it.mtime_nsec() };
+            let message = format!("{} {} {:o} {time}", it.ino(), it.uid(), it.mode());
+            found.insert(path.clone(), message);
+            if it.is_dir() {
+                state(&path, found);
+            }
+        }
+    }
+
+    #[test]
+    fn only_exported_files_are_touched() {
+        let above = tempfile::tempdir().unwrap();
+        let folder = above.path().join("out");
+        let first = [file("a.yaml", "1"), file("same.yaml", "1"), file("old/deep/b.yaml", "2")];
+        write(&folder, &first, false).unwrap();
+        fs::create_dir_all(folder.join(".git/refs/tags")).unwrap();
+        fs::write(folder.join(".git/HEAD"), "ref: refs/heads/main").unwrap();
+        fs::set_permissions(folder.join(".git/HEAD"), fs::Permissions::from_mode(0o444)).unwrap();
+        symlink("a.yaml", folder.join("link")).unwrap();
+        symlink("/nowhere", folder.join("dangling")).unwrap();
+        symlink(above.path(), folder.join("linked-folder")).unwrap();
+        fs::set_permissions(folder.join("a.yaml"), fs::Permissions::from_mode(0o640)).unwrap();
+        let mut before = BTreeMap::new();
+        state(&folder.join(".git"), &mut before);
+        for name in [".git", "link", "dangling", "linked-folder", "same.yaml"] {
+            let path = folder.join(name);
+            before.insert(path.clone(), fs::symlink_metadata(&path).unwrap().ino().to_string());
+        }
+        let own = fs::metadata(&folder).unwrap().ino();
+
+        write(&folder, &[file("a.yaml", "4"), file("same.yaml", "1")], false).unwrap();
+
+        let mut after = BTreeMap::new();
+        state(&folder.join(".git"), &mut after);
+        for name in [".git", "link", "dangling", "linked-folder", "same.yaml"] {
+            let path = folder.join(name);
+            after.insert(path.clone(), fs::symlink_metadata(&path).unwrap().ino().to_string());
+        }
+        assert_eq!(after, before);
+        assert_eq!(fs::metadata(&folder).unwrap().ino(), own);
+        assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "4");
+        assert_eq!(fs::metadata(folder.join("a.yaml")).unwrap().mode() & 0o777, 0o640);
+        assert!(!folder.join("old").exists());
+        let mut names: Vec<_> =
+            fs::read_dir(&folder).unwrap().map(|it| it.unwrap().file_name()).collect();
+        names.sort();
+        let expected =
+            [".git", ".muster-export", "a.yaml", "dangling", "link", "linked-folder", "same.yaml"];
+        assert_eq!(names, expected, "nothing is left beside the files");
+    }
+
+    #[test]
+    fn modified_files_are_not_overwritten() {
+        let above = tempfile::tempdir().unwrap();
+        let folder = above.path().join("out");
+        write(&folder, &[file("a.yaml", "1")], false).unwrap();
+        fs::write(folder.join("a.yaml"), "changed").unwrap();
+        let error = write(&folder, &[file("a.yaml", "2")], false).unwrap_err();
+        assert!(error.to_string().contains("a.yaml"), "{error}");
+        assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "changed");
+        write(&folder, &[file("a.yaml", "2")], true).unwrap();
+        assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "2");
+    }
+
+    #[test]
+    fn symlink_in_place_of_a_file_is_not_followed() {
+        let above = tempfile::tempdir().unwrap();
+        let (folder, theirs) = (above.path().join("out"), above.path().join("theirs"));
+        write(&folder, &[file("a.yaml", "1")], false).unwrap();
+        fs::rename(folder.join("a.yaml"), &theirs).unwrap();
+        symlink(&theirs, folder.join("a.yaml")).unwrap();
+        assert!(write(&folder, &[file("a.yaml", "2")], false).is_err());
+        write(&folder, &[file("a.yaml", "2")], true).unwrap();
+        assert_eq!(fs::read_to_string(folder.join("a.yaml")).unwrap(), "2");
+        assert_eq!(fs::read_to_string(theirs).unwrap(), "1");
+    }
+
+    #[test]
+    fn manifest_paths_cannot_escape_the_folder() {
+        let above = tempfile::tempdir().unwrap();
+        let (folder, theirs) = (above.path().join("out"), above.path().join("theirs"));
+        fs::create_dir(&folder).unwrap();
+        fs::write(&theirs, "1").unwrap();
+        let ledger = BTreeMap::from([("../theirs", sha256_hex(b"1"))]);
+        fs::write(folder.join(MANIFEST_FILE), serde_json::to_vec(&ledger).unwrap()).unwrap();
+        write(&folder, &[file("a.yaml", "1")], false).unwrap();
+        assert_eq!(fs::read_to_string(theirs).unwrap(), "1");
+    }
+
+    #[test]
+    fn unrelated_folder_is_left_alone() {
+        let above = tempfile::tempdir().unwrap();
+        fs::write(above.path().join("theirs"), "1").unwrap();
+        assert!(write(above.path(), &[file("a.yaml", "1")], false).is_err());
+        assert_eq!(fs::read_dir(above.path()).unwrap().count(), 1);
+        write(above.path(), &[file("a.yaml", "1")], true).unwrap();
+        assert_eq!(fs::read_to_string(above.path().join("theirs")).unwrap(), "1");
+    }
+
+    #[test]
+    fn failed_export_changes_nothing() {
+        let above = tempfile::tempdir().unwrap();
+        let folder = above.path().join("out");
+        write(&folder, &[file("a.yaml", "1"), file("b.yaml", "1")], false).unwrap();
+        symlink("/nowhere", folder.join("theirs")).unwrap();
+        let mut before = BTreeMap::new();
+        state(&folder, &mut before);
+        let next = [file("a.yaml", "2"), file("new/c.yaml", "2"), file("theirs/d.yaml", "2")];
+        assert!(write(&folder, &next, false).is_err());
+        let mut after = BTreeMap::new();
+        state(&folder, &mut after);
+        assert_eq!(after, before);
+    }
+}

@@ -1,0 +1,83 @@
+//! `muster history`.
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::Column;
+use crate::ui::{printer, show};
+use muster_api::RevisionView;
+use muster_model::AppName;
+
+/// Maximum number of changes for each revision. `muster diff` shows all.
+const CHANGES_MAX: usize = 4;
+
+/// List the revisions of an app, newest first
+///
+/// The last ten are kept, and older ones that still run. `muster rollback` restores one of them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct HistoryArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// App, instead of that of the Compose file
+    #[arg(value_name = "APP")]
+    app: Option<String>,
+}
+
+pub(crate) async fn run(
+    args: HistoryArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let app = match args.app {
+        Some(app) => AppName::new(app),
+        None => load::app_name(&global.merge(args.project))?,
+    };
+    let all = context.client().history(&app).await?;
+    let columns = [
+        Column::new("REVISION"),
+        Column::new("ID").optional(2),
+        Column::new("TIME"),
+        Column::new("WHO").optional(1),
+        Column::new("HOST"),
+        Column::new("COMMAND"),
+        Column::wrapping("CHANGES"),
+    ];
+    if context.json {
+        context.printer.json(&all)?;
+    } else if context.quiet() {
+        for one in &all {
+            context.printer.data(&one.sequence.to_string())?;
+        }
+    } else {
+        let rows: Vec<_> = all.iter().map(row).collect();
+        context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
+    }
+    for one in all.iter().filter(|one| one.undone.is_some()) {
+        let why = one.undone.as_deref().unwrap_or_default();
+        context.printer.say(&format!("revision {} was rolled back: {why}", one.sequence));
+    }
+    Ok(Outcome::Done)
+}
+
+fn row(one: &RevisionView) -> Vec<String> {
+    let mark = if one.counts { " *" } else { "" };
+    let mut changes: Vec<String> =
+        one.changes.iter().take(CHANGES_MAX).map(ToString::to_string).collect();
+    let more = one.changes.len().saturating_sub(CHANGES_MAX);
+    if more > 0 {
+        changes.push(format!("{more} more"));
+    }
+    if one.undone.is_some() {
+        changes.insert(0, "rolled back".to_owned());
+    }
+    vec![
+        format!("{}{mark}", one.sequence),
+        one.revision.short().to_owned(),
+        show::time(one.at),
+        show::or_dash(one.by.as_deref().unwrap_or_default()),
+        one.host.clone(),
+        one.command.clone(),
+        show::or_dash(&changes.join(", ")),
+    ]
+}

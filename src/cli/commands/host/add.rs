@@ -1,0 +1,318 @@
+//! `muster host add`.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::{join_all, try_join_all};
+use serde::Serialize;
+
+use super::ssh::{ControlSockets, Machine, shell_quote};
+use super::steps::{Binary, SetupOptions, Step, steps};
+use super::survey::{BINARY_PATH, MachineFacts};
+use super::work::{self, HostOptions};
+use crate::commands::context as accounts;
+use crate::connection::contexts::ContextStore;
+use crate::connection::remote::RemoteCluster;
+use crate::errors::{CliError, Outcome};
+use crate::ui::line::ProgressLine;
+use crate::ui::show;
+use crate::{Context, args};
+use muster_api::client::{Client, ClientError};
+use muster_api::{Liveness, OperatorToken, TokenRequest};
+use muster_model::HostId;
+use muster_runtime::config::DEFAULT_PORT;
+
+/// Name of a new context if the user gives none.
+const DEFAULT_CONTEXT: &str = "default";
+/// How long a token for new hosts is valid.
+const TOKEN_TTL: Duration = Duration::from_secs(15 * 60);
+/// Maximum time for a new host to appear in the cluster.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Add machines to the cluster
+///
+/// Connects with `ssh`, checks each machine, shows what is missing, and installs it: muster, the agent as a service, and
+/// firewall rules. Then the machines join the cluster. After an interruption, run it again.
+///
+/// If there is no cluster yet, it creates one from these machines, and a context to manage it from here.
+#[derive(Debug, clap::Args)]
+pub(in crate::commands) struct AddArgs {
+    /// Machines with systemd, as for `ssh`; the user must be root or may use `sudo` without a password
+    #[arg(required = true, value_name = "[USER@]HOST[:PORT]")]
+    machines: Vec<String>,
+    /// Install Docker from the distribution's packages where it is missing
+    #[arg(long)]
+    install_docker: bool,
+    /// Name of the host [default: its host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Label for placement; can be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::label)]
+    labels: Vec<(String, String)>,
+    /// Private key for `ssh`
+    #[arg(short, long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    /// Program to install, for machines with another processor [default: this one]
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// A machine, in the output of `--json`.
+#[derive(Debug, Serialize)]
+struct AddedHost {
+    machine: String,
+    /// What was done, or would be done with `--dry-run`.
+    steps: Vec<String>,
+}
+
+/// A machine with its state and the steps to take.
+struct Candidate<'m> {
+    machine: &'m Machine,
+    survey: MachineFacts,
+    steps: Vec<Step>,
+}
+
+/// The cluster that the machines join.
+enum Cluster {
+    Known(Client),
+    /// There is none, or this machine has no access to it. Contains the name of the new context.
+    New(String),
+}
+
+impl Cluster {
+    /// Finds the cluster that other commands would use.
+    async fn find(context: &Context) -> Result<Self, CliError> {
+        let client = context.client();
+        if let Some(elsewhere) = context.remote() {
+            let contexts = ContextStore::for_user();
+            let exists = contexts.map_or(Ok(false), |all| all.contains(elsewhere.name()))?;
+            let name = elsewhere.name().to_owned();
+            return Ok(if exists { Self::Known(client) } else { Self::New(name) });
+        }
+        match client.status().await {
+            Ok(status) if status.cluster.is_some() => Ok(Self::Known(client)),
+            Ok(_) => Err(CliError::user("this machine has an agent without a cluster")
+                .hint("create one with `muster init`, or name a new context: `--context NAME`")),
+            Err(ClientError::NoAgent { .. }) => Ok(Self::New(DEFAULT_CONTEXT.to_owned())),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+pub(in crate::commands) async fn run(
+    args: AddArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    if args.name.is_some() && args.machines.len() > 1 {
+        let error = CliError::user("`--name` is for one machine");
+        return Err(error.hint("add the machines one by one"));
+    }
+    let begun = Instant::now();
+    context.set_interrupt_hint("nothing was changed");
+    let (path, program) = work::read_binary(args.program.as_deref())?;
+    let cluster = Cluster::find(context).await?;
+    let sockets = ControlSockets::create()?;
+    let mut machines = Vec::new();
+    // One after the other, because `ssh` may ask for passwords.
+    for target in &args.machines {
+        context.printer.detail(&format!("connecting to `{target}`"));
+        machines.push(Machine::connect(target, args.identity.as_deref(), &sockets).await?);
+    }
+    let added = add(&args, (&path, &program), cluster, &machines, context).await?;
+    if context.json {
+        context.printer.json(&added)?;
+    }
+    if args.dry_run {
+        context.printer.say("nothing was changed");
+    } else {
+        let (hosts, time) = (show::count(added.len(), "host"), show::elapsed(begun.elapsed()));
+        context.printer.say(&format!("{hosts} ready after {time}; list them with `muster nodes`"));
+    }
+    Ok(Outcome::Done)
+}
+
+async fn add(
+    args: &AddArgs,
+    (path, program): (&Path, &Binary),
+    cluster: Cluster,
+    machines: &[Machine],
+    context: &Context,
+) -> Result<Vec<AddedHost>, CliError> {
+    let before = args::now().0;
+    let surveys = try_join_all(machines.iter().map(MachineFacts::gather)).await?;
+    let surveyed = (before, args::now().0);
+    let members: BTreeSet<HostId> = match &cluster {
+        Cluster::Known(client) => client.nodes().await?.into_iter().map(|node| node.id).collect(),
+        Cluster::New(_) => {
+            surveys.iter().flat_map(|survey| &survey.nodes).map(|node| node.id.clone()).collect()
+        }
+    };
+    // An earlier attempt may have created the cluster.
+    let founder = match &cluster {
+        Cluster::Known(_) => None,
+        Cluster::New(_) => {
+            Some(surveys.iter().position(|survey| !survey.nodes.is_empty()).unwrap_or_default())
+        }
+    };
+    let install_docker = args.install_docker;
+    let wanted = SetupOptions { program, install_docker, surveyed, members: Some(&members) };
+    let candidates = candidates(wanted, machines, surveys, founder)?;
+    candidates.iter().for_each(|one| show_steps(one, context));
+    let added = candidates.iter().map(|one| AddedHost {
+        machine: one.machine.target.clone(),
+        steps: one.steps.iter().map(Step::describe).collect(),
+    });
+    let added = added.collect();
+    if args.dry_run {
+        return Ok(added);
+    }
+    context.set_interrupt_hint("run the same command again to continue");
+    let lines: Vec<ProgressLine<'_>> = machines
+        .iter()
+        .map(|machine| ProgressLine::new(&context.printer, &machine.target))
+        .collect();
+    let prepared = candidates
+        .iter()
+        .zip(&lines)
+        .map(async |(one, line)| work::prepare(one.machine, &one.steps, path, line).await);
+    let mut results = join_all(prepared).await;
+    let naming =
+        HostOptions { name: args.name.clone(), labels: args.labels.clone(), advertise: None };
+    // The context of a new cluster.
+    let mut created = None;
+    let client = match (cluster, founder) {
+        (Cluster::Known(client), _) => Some(client),
+        (Cluster::New(name), Some(index)) if results[index].is_ok() => {
+            match bootstrap(&candidates[index], &naming, &name, context).await {
+                Ok(elsewhere) => {
+                    let elsewhere = created.insert(elsewhere);
+                    Some(elsewhere.client())
+                }
+                Err(error) => {
+                    results[index] = Err(error);
+                    None
+                }
+            }
+        }
+        (Cluster::New(_), _) => None,
+    };
+    if let Some(client) = &client {
+        let joined =
+            candidates.iter().zip(&lines).zip(results).map(async |((one, line), result)| {
+                result?;
+                if !one.steps.contains(&Step::Join) {
+                    return Ok(());
+                }
+                line.set_message(&Step::Join.describe());
+                join(one.machine, &naming, client).await
+            });
+        results = join_all(joined).await;
+    }
+    for (line, result) in lines.into_iter().zip(&results) {
+        line.finish(result);
+    }
+    // Otherwise, the context could not reach the new hosts if the first one failed within the next hour.
+    if let Some(elsewhere) = created.as_ref().or(context.elsewhere.as_ref())
+        && let Err(error) = elsewhere.refresh_after(Duration::ZERO).await
+    {
+        context.printer.warn(&format!("the context does not know the new hosts yet: {error}"));
+    }
+    if let Some(elsewhere) = created {
+        elsewhere.close().await;
+    }
+    let failures: Vec<CliError> = results.into_iter().filter_map(Result::err).collect();
+    if failures.is_empty() { Ok(added) } else { Err(CliError::all(failures)) }
+}
+
+/// Determines the steps for every machine before any of them is changed.
+fn candidates<'m>(
+    wanted: SetupOptions<'_>,
+    machines: &'m [Machine],
+    surveys: Vec<MachineFacts>,
+    founder: Option<usize>,
+) -> Result<Vec<Candidate<'m>>, CliError> {
+    let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
+    for (index, (machine, survey)) in machines.iter().zip(surveys).enumerate() {
+        let wanted =
+            SetupOptions { members: wanted.members.filter(|_| founder != Some(index)), ..wanted };
+        match steps(&machine.target, &survey, &wanted) {
+            Ok(steps) => candidates.push(Candidate { machine, survey, steps }),
+            Err(error) => refusals.push(error),
+        }
+    }
+    if refusals.is_empty() { Ok(candidates) } else { Err(CliError::all(refusals)) }
+}
+
+fn show_steps(one: &Candidate<'_>, context: &Context) {
+    let Candidate { machine, survey, steps } = one;
+    let distribution = survey.distribution.split(' ').next().unwrap_or_default();
+    let about = format!("{} ({}, {distribution})", machine.target, survey.name);
+    if steps.is_empty() {
+        context.printer.say(&format!("{about} is already a host"));
+        return;
+    }
+    let words = steps.iter().map(|step| format!("\n  {}", step.describe()));
+    context.printer.say_lines(&format!("{about}{}", words.collect::<String>()));
+}
+
+/// Creates the cluster, unless it exists, and a context for it.
+async fn bootstrap(
+    founder: &Candidate<'_>,
+    naming: &HostOptions,
+    name: &str,
+    context: &Context,
+) -> Result<Arc<RemoteCluster>, CliError> {
+    let Candidate { machine, survey, steps } = founder;
+    let contexts = ContextStore::for_user()
+        .ok_or_else(|| CliError::user("cannot store contexts without a home directory"))?;
+    if steps.contains(&Step::Create) {
+        // A rented server may not know its public address.
+        let outside = machine.address().await.filter(|ip| !survey.addresses.contains(ip));
+        let advertise = outside.map(|ip| SocketAddr::from((ip, DEFAULT_PORT)));
+        work::create(machine, &HostOptions { advertise, ..naming.clone() }).await?;
+    }
+    let user = std::env::var("USER").ok().filter(|user| !user.is_empty());
+    let user = user.unwrap_or_else(|| "admin".to_owned());
+    let script = format!("{BINARY_PATH} operator create {} --json", shell_quote(&user));
+    let invited = machine.run(&script).await?;
+    let invitation: OperatorToken =
+        serde_json::from_str(&invited).map_err(|error| CliError::cluster(error.to_string()))?;
+    accounts::accept(&contexts, name, &invitation.token, context).await?;
+    if contexts.current()?.is_none() {
+        contexts.set_current(Some(name))?;
+    }
+    context.printer.say(&format!("created the context `{name}` to manage the cluster"));
+    Ok(RemoteCluster::new(Some(contexts), name.to_owned()))
+}
+
+/// Joins a machine to the cluster, and waits until it appears there.
+async fn join(machine: &Machine, naming: &HostOptions, client: &Client) -> Result<(), CliError> {
+    let request = TokenRequest { ttl_seconds: TOKEN_TTL.as_secs(), uses: 1 };
+    let token = client.create_token(&request).await?.token;
+    let status = work::join(machine, naming, &token).await?;
+    let begun = Instant::now();
+    loop {
+        let nodes = client.nodes().await?;
+        let is_seen = |node: &muster_api::Node| {
+            Some(&node.id) == status.host.as_ref() && node.liveness == Liveness::Alive
+        };
+        if nodes.iter().any(is_seen) {
+            return Ok(());
+        }
+        if begun.elapsed() >= JOIN_TIMEOUT {
+            let message =
+                format!("`{}` has joined, but does not appear in the cluster", machine.target);
+            return Err(CliError::cluster(message)
+                .hint(format!("check that UDP port {DEFAULT_PORT} is open on all hosts")));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

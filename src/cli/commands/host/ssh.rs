@@ -1,0 +1,293 @@
+//! Runs commands on other machines with the `ssh` program, so that the user's configuration, keys and known hosts apply.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, IsTerminal, Write};
+use std::net::IpAddr;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+
+use tokio::process::Command;
+
+use crate::errors::CliError;
+
+/// Seconds to wait for a machine to respond.
+const CONNECT_TIMEOUT_SECONDS: u32 = 15;
+/// How long a connection stays open if this program is killed.
+const CONTROL_PERSIST: &str = "ControlPersist=2h";
+
+/// Folder with the control sockets of the SSH connections. Closes the connections when it is dropped.
+#[derive(Debug)]
+pub(in crate::commands) struct ControlSockets(PathBuf);
+
+impl ControlSockets {
+    /// Creates the folder, which only this user can enter.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be created.
+    pub(in crate::commands) fn create() -> Result<Self, CliError> {
+        // The path of a socket has at most 107 bytes, so the folder is not below TMPDIR.
+        let folder = PathBuf::from(format!("/tmp/muster-ssh-{}", std::process::id()));
+        let created = DirBuilder::new().mode(0o700).create(&folder);
+        created.map_err(|error| {
+            CliError::cluster(format!("cannot create `{}`: {error}", folder.display()))
+        })?;
+        Ok(Self(folder))
+    }
+}
+
+impl Drop for ControlSockets {
+    fn drop(&mut self) {
+        let sockets = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        for socket in sockets.filter(|one| one.file_type().is_ok_and(|kind| kind.is_socket())) {
+            let mut exit = std::process::Command::new("ssh");
+            exit.args(["-O", "exit", "-o"]).arg(control_path(&socket.path())).arg("any");
+            // If this fails, the connection ends after `LONGEST`.
+            _ = exit.stdout(Stdio::null()).stderr(Stdio::null()).status();
+        }
+        _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// A machine with an open connection.
+#[derive(Debug)]
+pub(in crate::commands) struct Machine {
+    /// As the user named it.
+    pub(in crate::commands) target: String,
+    address: Address,
+    socket: PathBuf,
+    /// Whether commands need `sudo`.
+    sudo: bool,
+}
+
+/// Arguments of `ssh` for a machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Address {
+    port: Option<String>,
+    destination: String,
+}
+
+impl Address {
+    /// Parses `[USER@]HOST[:PORT]`. An IPv6 address with a port needs brackets.
+    fn parse(target: &str) -> Result<Self, CliError> {
+        let (user, host) = match target.rsplit_once('@') {
+            Some((user, host)) => (Some(user), host),
+            None => (None, target),
+        };
+        let (host, port) = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            Some((host, rest)) => (host, rest.strip_prefix(':')),
+            None => match host.split_once(':') {
+                Some((name, port)) if !port.contains(':') => (name, Some(port)),
+                _ => (host, None),
+            },
+        };
+        let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
+        let is_bad = |text: &str| {
+            text.is_empty() || text.starts_with('-') || text.contains(char::is_whitespace)
+        };
+        if is_bad(host) || user.is_some_and(is_bad) || port.is_some_and(|port| !is_port(port)) {
+            return Err(CliError::user(format!("invalid machine `{target}`"))
+                .hint("use for example `root@203.0.113.7`, or `admin@server:2222`"));
+        }
+        let destination = user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}"));
+        Ok(Self { port: port.map(str::to_owned), destination })
+    }
+
+    /// Returns the arguments as a user types them.
+    fn display_args(&self) -> String {
+        let port = self.port.as_ref().map(|port| format!("-p {port} ")).unwrap_or_default();
+        port + &self.destination
+    }
+}
+
+impl Machine {
+    /// Connects to a machine. On a terminal, `ssh` may ask for a password or whether the host's key is known.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be reached, refuses the user, or the user cannot become root.
+    pub(in crate::commands) async fn connect(
+        target: &str,
+        identity: Option<&Path>,
+        sockets: &ControlSockets,
+    ) -> Result<Self, CliError> {
+        let socket = sockets.0.join("%C");
+        let mut machine = Self {
+            target: target.to_owned(),
+            address: Address::parse(target)?,
+            socket,
+            sudo: false,
+        };
+        // Not a pipe, because the process in the background would keep it open.
+        let said = sockets.0.join("said");
+        let file = File::create(&said).map_err(|error| spawn_error(&error))?;
+        let mut command = machine.ssh(&["-fN", "-o", "ControlMaster=yes"]);
+        command.args([
+            "-o",
+            CONTROL_PERSIST,
+            "-o",
+            "ServerAliveInterval=5",
+            "-o",
+            "Compression=yes",
+        ]);
+        command.arg("-o").arg(format!("ConnectTimeout={CONNECT_TIMEOUT_SECONDS}"));
+        if !io::stdin().is_terminal() {
+            command.args(["-o", "BatchMode=yes"]);
+        }
+        if let Some(identity) = identity {
+            command.arg("-i").arg(identity);
+        }
+        command.arg("--").arg(&machine.address.destination);
+        let status = command.stdout(Stdio::null()).stderr(file).status().await;
+        if !status.map_err(|error| spawn_error(&error))?.success() {
+            let said = fs::read_to_string(&said).unwrap_or_default();
+            let message = format!("cannot connect to `{target}`: {}", last_line(&said));
+            return Err(CliError::user(message)
+                .hint(format!("check that `ssh {}` works", machine.address.display_args())));
+        }
+        if machine.run("id -u").await?.trim() != "0" {
+            machine.sudo = true;
+            machine.run("true").await.map_err(|_| {
+                CliError::user(format!(
+                    "`{target}` does not let you become root without a password"
+                ))
+                .hint("connect as root, or allow `sudo` without a password for this user")
+            })?;
+        }
+        Ok(machine)
+    }
+
+    /// Runs a shell script as root and returns its output.
+    ///
+    /// # Errors
+    ///
+    /// If it fails.
+    pub(in crate::commands) async fn run(&self, script: &str) -> Result<String, CliError> {
+        self.run_with(script, Stdio::null()).await
+    }
+
+    /// Runs a shell script as root with a short text, such as a secret, as standard input.
+    ///
+    /// # Errors
+    ///
+    /// If it fails.
+    pub(in crate::commands) async fn run_with_text(
+        &self,
+        script: &str,
+        text: &str,
+    ) -> Result<String, CliError> {
+        // The text fits into the pipe's buffer.
+        let input = io::pipe().and_then(|(input, mut pipe)| {
+            writeln!(pipe, "{text}")?;
+            Ok(input)
+        });
+        self.run_with(script, input.map_err(|error| spawn_error(&error))?.into()).await
+    }
+
+    /// Runs a shell script as root with this standard input.
+    ///
+    /// # Errors
+    ///
+    /// If it fails.
+    pub(in crate::commands) async fn run_with(
+        &self,
+        script: &str,
+        input: Stdio,
+    ) -> Result<String, CliError> {
+        let mut command = self.ssh(&["-o", "ControlMaster=no"]);
+        let sudo = if self.sudo { "sudo -n " } else { "" };
+        command.arg("--").arg(&self.address.destination);
+        command.arg(format!("{sudo}sh -c {}", shell_quote(script)));
+        let output = command.stdin(input).kill_on_drop(true).output().await;
+        let Output { status, stdout, stderr } = output.map_err(|error| spawn_error(&error))?;
+        if status.success() {
+            return Ok(String::from_utf8_lossy(&stdout).into_owned());
+        }
+        let said = String::from_utf8_lossy(&stderr);
+        let hint = said.lines().find_map(|line| line.trim().strip_prefix("hint: "));
+        let error = CliError::cluster(format!("`{}`: {}", self.target, last_line(&said)));
+        Err(match hint {
+            Some(hint) => error.hint(hint),
+            None => error,
+        })
+    }
+
+    /// Returns the IP address that `ssh` connects to, or `None` if it uses a jump host or a proxy.
+    pub(in crate::commands) async fn address(&self) -> Option<IpAddr> {
+        let mut command = self.ssh(&["-G"]);
+        let output = command.arg("--").arg(&self.address.destination).output().await.ok()?;
+        let said = String::from_utf8_lossy(&output.stdout);
+        let value = |key| said.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+        if value("proxyjump").or(value("proxycommand")).is_some_and(|value| value != "none") {
+            return None;
+        }
+        let mut found = tokio::net::lookup_host((value("hostname")?, 22)).await.ok()?;
+        found.next().map(|address| address.ip())
+    }
+
+    fn ssh(&self, options: &[&str]) -> Command {
+        let mut command = Command::new("ssh");
+        command.args(options).arg("-o").arg(control_path(&self.socket));
+        if let Some(port) = &self.address.port {
+            command.args(["-p", port]);
+        }
+        command
+    }
+}
+
+/// Returns the option that selects a control socket.
+fn control_path(socket: &Path) -> OsString {
+    let mut option = OsString::from("ControlPath=");
+    option.push(socket);
+    option
+}
+
+fn spawn_error(error: &io::Error) -> CliError {
+    CliError::user(format!("cannot run `ssh`: {error}"))
+        .hint("install it; the package is called `openssh-client` on Debian and Ubuntu")
+}
+
+/// Returns the line that most likely contains the reason: an error message of muster, or else the last line.
+fn last_line(said: &str) -> &str {
+    let lines = || said.lines().map(str::trim).filter(|line| !line.is_empty());
+    let error = lines().find_map(|line| line.strip_prefix("error: "));
+    error.or_else(|| lines().next_back()).unwrap_or("no error message")
+}
+
+/// Quotes a text for a shell.
+pub(in crate::commands) fn shell_quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_parses_like_ssh_with_an_optional_port() {
+        let check = |target: &str, port: Option<&str>, destination: &str| {
+            let expected =
+                Address { port: port.map(str::to_owned), destination: destination.to_owned() };
+            assert_eq!(Address::parse(target), Ok(expected));
+        };
+        check("pi", None, "pi");
+        check("root@203.0.113.7", None, "root@203.0.113.7");
+        check("root@203.0.113.7:2222", Some("2222"), "root@203.0.113.7");
+        check("root@2001:db8::7", None, "root@2001:db8::7");
+        check("root@[2001:db8::7]:22", Some("22"), "root@2001:db8::7");
+        for target in ["", "-oProxyCommand=x", "root@", "@pi", "root@-x", "pi:0", "pi:ssh", "a b"] {
+            assert!(Address::parse(target).is_err(), "{target}");
+        }
+    }
+
+    #[test]
+    fn last_line_prefers_a_muster_error() {
+        let said = "warning: old\nerror: no agent is running\n  hint: start one\n";
+        assert_eq!(last_line(said), "no agent is running");
+        assert_eq!(last_line("Warning: added\nPermission denied (publickey).\n\n"), {
+            "Permission denied (publickey)."
+        });
+    }
+}

@@ -1,0 +1,300 @@
+//! `muster image` and `muster images`.
+
+use std::collections::BTreeMap;
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::errors::{CliError, Outcome};
+use crate::ui::format::{self, Format};
+use crate::ui::reconnect::warn_unresponsive;
+use crate::ui::show::{self, Column};
+use crate::ui::terminal;
+use muster_api::{
+    ClusterImages, ImageView, ImagesRemoved, RemoveImages, RemovedImage, ReplicaView, Unused,
+};
+use muster_model::{LocalImage, normal_reference, split_tag};
+
+/// Manage images on all hosts
+///
+/// muster removes the images that it pulled, copied or built once no container uses them and no revision needs them.
+/// See `muster agent --help`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImageArgs {
+    #[command(subcommand)]
+    command: ImageCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum ImageCommand {
+    /// List images and the apps that need them
+    Ls,
+    /// Remove images from all hosts
+    Rm {
+        /// Also remove images that an app needs for a rollback
+        #[arg(short, long)]
+        force: bool,
+        /// References or ids
+        #[arg(value_name = "IMAGE", required = true)]
+        images: Vec<String>,
+    },
+    /// Remove images that no container uses and no app needs
+    Prune {
+        /// Remove all unused images, not only those without a tag
+        #[arg(short, long)]
+        all: bool,
+        /// Only show what would be removed
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation
+        #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
+        yes: bool,
+    },
+}
+
+pub(crate) async fn run(args: ImageArgs, context: &Context) -> Result<Outcome, CliError> {
+    match args.command {
+        ImageCommand::Ls => ls(context).await,
+        ImageCommand::Rm { force, images } => rm(images, force, context).await,
+        ImageCommand::Prune { all, dry_run, yes } => prune(all, dry_run, yes, context).await,
+    }
+}
+
+/// An image on one or more hosts.
+#[derive(serde::Serialize)]
+struct Row {
+    image: ImageView,
+    hosts: Vec<String>,
+}
+
+async fn ls(context: &Context) -> Result<Outcome, CliError> {
+    let images = context.client().images().await?;
+    if context.json {
+        context.printer.json(&images)?;
+    } else {
+        let columns = ["IMAGE", "SIZE", "CREATED", "HOSTS", "NEEDED BY"].map(Column::new);
+        let rows: Vec<(String, Row)> = by_name(&images).into_iter().collect();
+        context.print_list(
+            &rows,
+            |(name, _)| name,
+            &columns,
+            |(name, row)| {
+                let apps: Vec<&str> = row.image.apps.iter().map(|app| app.as_str()).collect();
+                vec![
+                    name.clone(),
+                    show::decimal_bytes(row.image.image.size),
+                    show::time(row.image.image.created.0),
+                    row.hosts.join(", "),
+                    show::or_dash(&apps.join(", ")),
+                ]
+            },
+        )?;
+    }
+    warn_unresponsive(&context.printer, &images.silent);
+    Ok(Outcome::Done)
+}
+
+/// Groups the images of all hosts by reference, or by id if they have none.
+fn by_name(images: &ClusterImages) -> BTreeMap<String, Row> {
+    let mut rows: BTreeMap<String, Row> = BTreeMap::new();
+    for host in &images.hosts {
+        for view in &host.images {
+            for name in names(&view.image) {
+                let new = || Row { image: view.clone(), hosts: Vec::new() };
+                let row = rows.entry(name).or_insert_with(new);
+                row.hosts.push(host.host.clone());
+                row.image.apps.extend(view.apps.iter().cloned());
+            }
+        }
+    }
+    rows
+}
+
+/// Returns the tags of an image, or else its digests, or else its id.
+fn names(image: &LocalImage) -> Vec<String> {
+    let (digests, tags): (Vec<_>, Vec<_>) =
+        image.references.iter().cloned().partition(|name| name.contains('@'));
+    match (tags.is_empty(), digests.is_empty()) {
+        (false, _) => tags,
+        (true, false) => digests,
+        (true, true) => vec![short_id(&image.id)],
+    }
+}
+
+/// Shortens an id as Docker does.
+fn short_id(id: &str) -> String {
+    id.strip_prefix("sha256:").unwrap_or(id).chars().take(12).collect()
+}
+
+async fn rm(names: Vec<String>, force: bool, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
+    let request = RemoveImages { names: names.clone(), force, ..RemoveImages::default() };
+    let removed = context.client().remove_images(&request).await?;
+    if removed.images.is_empty() {
+        warn_unresponsive(&context.printer, &removed.silent);
+        let message = format!("no host has image `{}`", names.join("`, `"));
+        return Err(CliError::user(message).hint("run `muster image ls` to see all images"));
+    }
+    finish(&removed, context)?;
+    let kept: Vec<&RemovedImage> = removed.images.iter().filter(|one| one.kept.is_some()).collect();
+    let Some(first) = kept.first() else { return Ok(Outcome::Done) };
+    let reason = first.kept.as_deref().unwrap_or_default();
+    let message = format!("`{}` stays on host `{}`: {reason}", first.image, first.host);
+    Err(CliError::user(message)
+        .hint("`--force` also removes images that are only needed for a rollback"))
+}
+
+async fn prune(
+    all: bool,
+    dry_run: bool,
+    yes: bool,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let unused = Some(if all { Unused::All } else { Unused::Untagged });
+    let client = context.client();
+    let look = RemoveImages { unused, dry_run: true, ..RemoveImages::default() };
+    let plan = client.remove_images(&look).await?;
+    if plan.images.is_empty() {
+        warn_unresponsive(&context.printer, &plan.silent);
+        let more = if all { "" } else { "; `--all` also removes those with a tag" };
+        context.printer.say(&format!("there is nothing to remove{more}"));
+        return Ok(Outcome::Done);
+    }
+    if dry_run {
+        return finish(&plan, context).map(|()| Outcome::Done);
+    }
+    for image in &plan.images {
+        context.printer.say(&line(image));
+    }
+    context.printer.say(&format!("this frees {}", show::decimal_bytes(freed(&plan))));
+    terminal::confirm(yes, &context.printer).await?;
+    context.set_interrupt_hint("some images may have been removed; run `muster image ls`");
+    let removed = client.remove_images(&RemoveImages { dry_run: false, ..look }).await?;
+    finish(&removed, context)?;
+    Ok(Outcome::Done)
+}
+
+fn line(image: &RemovedImage) -> String {
+    format!("{}: {} ({})", image.host, image.image, show::decimal_bytes(image.freed))
+}
+
+fn freed(removed: &ImagesRemoved) -> u64 {
+    removed.images.iter().map(|image| image.freed).sum()
+}
+
+/// Prints what was removed.
+fn finish(removed: &ImagesRemoved, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        context.printer.json(removed)?;
+    } else {
+        let gone = removed.images.iter().filter(|image| image.kept.is_none());
+        gone.clone().try_for_each(|image| context.printer.data(&line(image)))?;
+        let (count, freed) =
+            (show::count(gone.count(), "image"), show::decimal_bytes(freed(removed)));
+        context.printer.say(&format!("{count}, {freed}"));
+    }
+    warn_unresponsive(&context.printer, &removed.silent);
+    Ok(())
+}
+
+/// List the images of an app's containers
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImagesArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// `table`, `json`, or a template such as `{{.Repository}}`
+    #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
+    format: Format,
+    /// Only list images of these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+/// The image of a container.
+#[derive(Debug, serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ContainerImage {
+    #[serde(rename = "ID")]
+    id: String,
+    container_name: String,
+    repository: String,
+    tag: String,
+    host: String,
+    size: u64,
+    created: String,
+}
+
+pub(crate) async fn run_images(
+    args: ImagesArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let app = load::app_name(&global.merge(args.project))?;
+    let client = context.client();
+    let (detail, images) = (client.app(&app).await?, client.images().await?);
+    let is_wanted = |one: &&ReplicaView| {
+        args.services.is_empty() || args.services.iter().any(|s| s == one.replica.service.as_str())
+    };
+    let used: Vec<ContainerImage> =
+        detail.replicas.iter().filter(is_wanted).filter_map(|one| of(one, &images)).collect();
+    if args.format == Format::Json {
+        // Docker Compose prints a single array.
+        context.printer.json(&used)?;
+        return Ok(Outcome::Done);
+    }
+    let rows: Vec<format::Row> = used.iter().map(fields).collect();
+    if !context.json && !context.quiet() && format::print(&args.format, &rows, context)? {
+        return Ok(Outcome::Done);
+    }
+    let columns =
+        ["CONTAINER", "HOST", "REPOSITORY", "TAG", "IMAGE ID", "SIZE", "CREATED"].map(Column::new);
+    context.print_list(
+        &used,
+        |one| &one.id,
+        &columns,
+        |one| {
+            vec![
+                one.container_name.clone(),
+                one.host.clone(),
+                one.repository.clone(),
+                one.tag.clone(),
+                short_id(&one.id),
+                show::decimal_bytes(one.size),
+                one.created.clone(),
+            ]
+        },
+    )?;
+    warn_unresponsive(&context.printer, &images.silent);
+    Ok(Outcome::Done)
+}
+
+fn fields(used: &ContainerImage) -> format::Row {
+    let ContainerImage { id, container_name, repository, tag, host, size, created } = used;
+    format::row([
+        ("ID", id.clone().into()),
+        ("ContainerName", container_name.clone().into()),
+        ("Repository", repository.clone().into()),
+        ("Tag", tag.clone().into()),
+        ("Host", host.clone().into()),
+        ("Size", (*size).into()),
+        ("Created", created.clone().into()),
+    ])
+}
+
+/// Returns the image that a replica's container uses, or `None` if its host did not respond.
+fn of(replica: &ReplicaView, images: &ClusterImages) -> Option<ContainerImage> {
+    let host = images.hosts.iter().find(|host| host.host == replica.host)?;
+    let view = host.images.iter().find(|view| view.image.is_called(&replica.image))?;
+    let reference = normal_reference(&replica.image);
+    let (repository, tag) = reference.split_once('@').unwrap_or_else(|| split_tag(&reference));
+    Some(ContainerImage {
+        id: view.image.id.clone(),
+        container_name: replica.container.clone()?,
+        repository: repository.to_owned(),
+        tag: tag.to_owned(),
+        host: replica.host.clone(),
+        size: view.image.size,
+        created: show::time(view.image.created.0),
+    })
+}

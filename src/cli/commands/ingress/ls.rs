@@ -1,0 +1,114 @@
+//! `muster ingress ls`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::errors::{CliError, Outcome};
+use crate::ui::format::{self, Format};
+use crate::ui::show;
+use crate::ui::show::Column;
+use crate::{Context, args};
+use muster_api::{CertificateOrigin, SiteView, WebAddressesView};
+use muster_logic::ingress::certificates::expires_soon;
+use muster_model::WallSeconds;
+
+pub(super) async fn run(format: &Format, context: &Context) -> Result<Outcome, CliError> {
+    let mut all = context.client().web_addresses().await?;
+    if context.json {
+        context.printer.json(&all)?;
+        return Ok(Outcome::Done);
+    }
+    if context.quiet() {
+        // Several services may share a host name.
+        all.sites.dedup_by(|later, first| later.host == first.host);
+    } else if *format != Format::Table {
+        let rows: Vec<format::Row> = all.sites.iter().map(fields).collect();
+        format::print_list(format, &rows, context)?;
+        return Ok(Outcome::Done);
+    }
+    let columns = ["ADDRESS", "APP", "SERVICE", "CERTIFICATE", "EXPIRES"].map(Column::new);
+    context.print_list(&all.sites, |site| &site.host, &columns, row)?;
+    report_state(&all, context);
+    Ok(Outcome::Done)
+}
+
+/// Returns where a certificate comes from, for users.
+fn origin(site: &SiteView) -> String {
+    match site.certificate {
+        CertificateOrigin::None => "none (HTTP)".to_owned(),
+        CertificateOrigin::Service => "of the service".to_owned(),
+        CertificateOrigin::Local => "of the cluster".to_owned(),
+        CertificateOrigin::Acme => site.issuer.clone().unwrap_or_else(|| "authority".to_owned()),
+        CertificateOrigin::Own => "added".to_owned(),
+    }
+}
+
+fn row(site: &SiteView) -> Vec<String> {
+    vec![
+        site.host.clone(),
+        site.app.to_string(),
+        site.service.to_string(),
+        origin(site),
+        site.expires.map_or_else(|| "-".to_owned(), show::time),
+    ]
+}
+
+fn fields(site: &SiteView) -> format::Row {
+    format::row([
+        ("Host", site.host.clone().into()),
+        ("App", site.app.as_str().into()),
+        ("Service", site.service.as_str().into()),
+        ("Certificate", origin(site).into()),
+        ("Expires", site.expires.map(show::time).into()),
+        ("Problem", site.problem.clone().into()),
+        ("Withheld", site.withheld.clone().into()),
+    ])
+}
+
+/// Reports problems, and what to do for certificates that browsers trust.
+fn report_state(all: &WebAddressesView, context: &Context) {
+    let printer = &context.printer;
+    if all.sites.is_empty() {
+        printer.say("no web addresses; give a service one with `x-ingress` in its Compose file");
+    }
+    let withheld = all.sites.iter().filter_map(|site| site.withheld.as_ref());
+    for reason in withheld.collect::<BTreeSet<_>>() {
+        printer.warn(reason);
+    }
+    // Those of added certificates are listed with them.
+    let others = all.sites.iter().filter(|site| site.certificate != CertificateOrigin::Own);
+    let problems = others.filter_map(|site| {
+        let retry = site.retry.map(|at| format!("; next attempt at {}", show::time(at)));
+        Some((&site.host, format!("{}{}", site.problem.as_ref()?, retry.unwrap_or_default())))
+    });
+    for (host, problem) in problems.collect::<BTreeMap<_, _>>() {
+        printer.warn(&format!("`{host}`: {problem}"));
+    }
+    for (host, problems) in &all.problems {
+        for problem in problems {
+            printer.warn(&format!("host `{host}` does not serve all web addresses: {problem}"));
+        }
+    }
+    for one in &all.certificates {
+        let (name, expires) = (&one.name, show::time(one.expires));
+        match expires_soon(WallSeconds(one.expires), args::now()) {
+            true => printer.warn(&format!(
+                "the added certificate `{name}` expires at {expires}: replace it with `muster \
+                 ingress certificate add`"
+            )),
+            false => printer.say(&format!("added certificate: `{name}`, expires at {expires}")),
+        }
+    }
+    match &all.acme {
+        Some(acme) => {
+            let directory = acme.directory.as_deref().unwrap_or_default();
+            printer.say(&format!("certificates are ordered from `{directory}`"));
+        }
+        None if all.sites.iter().any(|site| site.certificate == CertificateOrigin::Local) => {
+            printer.say(
+                "for certificates that all browsers trust, run `muster ingress set --email \
+                 you@example.org`",
+            );
+        }
+        None => {}
+    }
+}

@@ -1,0 +1,30 @@
+//! `muster leave`.
+
+use crate::Context;
+use crate::errors::{CliError, Outcome};
+use muster_api::LeaveRequest;
+
+/// Delete this host's cluster so that it can join another one
+///
+/// This is for a host that is alone in its cluster. Remove other hosts with `muster node rm`. The
+/// cluster's configs, secrets, operators and history are deleted; volumes and images are kept.
+#[derive(Debug, clap::Args)]
+pub(crate) struct LeaveArgs {
+    /// Also remove the containers of apps that are still running
+    #[arg(long)]
+    force: bool,
+}
+
+pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("the agent may have left; check with `muster nodes`");
+    let left = context.client().leave(&LeaveRequest { force: args.force }).await?;
+    if context.json {
+        context.printer.json(&left)?;
+    }
+    for app in &left.apps {
+        context.printer.say(&format!("removed the containers of app `{app}`; its volumes stay"));
+    }
+    let message = format!("deleted cluster `{}`; this host can join another one", left.cluster);
+    context.printer.say(&message);
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,154 @@
+//! A change of some services of an app.
+
+use std::collections::BTreeSet;
+
+use super::ServiceArgs;
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::follow::Until;
+use crate::deploy::submit::{Wait, apply_until};
+use crate::deploy::{follow, load};
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use muster_api::{SubmitRequest, edits};
+use muster_model::{
+    AppName, Deployment, Held, Hold, Revision, RevisionId, SealedRevision, ServiceName,
+};
+
+/// A change to the current revision of an app.
+#[derive(Debug)]
+pub(crate) struct Change {
+    pub(super) revision: Revision,
+    /// The id of that revision.
+    pub(super) expected: RevisionId,
+    pub(super) names: BTreeSet<ServiceName>,
+}
+
+impl Change {
+    /// Loads the current revision and selects services.
+    pub(super) async fn begin(
+        project: ProjectArgs,
+        chosen: &ServiceArgs,
+        context: &Context,
+    ) -> Result<Self, CliError> {
+        Self::of(&load::app_name(&project)?, &chosen.services, context).await
+    }
+
+    /// Loads the current revision and selects services, or all if there are none.
+    ///
+    /// # Errors
+    ///
+    /// If the app is not running, or does not have one of the services.
+    pub(crate) async fn of(
+        app: &AppName,
+        services: &[String],
+        context: &Context,
+    ) -> Result<Self, CliError> {
+        context.set_interrupt_hint("nothing was changed");
+        Self::select(&context.client().revision(app).await?, services)
+    }
+
+    /// Selects services of the current revision, or all if there are none.
+    ///
+    /// # Errors
+    ///
+    /// If the app is not running, or does not have one of the services.
+    pub(super) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
+        let names = edits::select(current, services)?;
+        let expected = current.id().clone();
+        let revision = load::with_origin(load::edit_revision(current)?, "");
+        Ok(Self { revision, expected, names })
+    }
+
+    /// Returns the selected services.
+    pub(super) fn selected(&mut self) -> impl Iterator<Item = (&ServiceName, &mut Deployment)> {
+        let names = &self.names;
+        self.revision.deployments.iter_mut().filter(|(name, _)| names.contains(*name))
+    }
+
+    /// Stops or pauses the selected services. Services that are already stopped do not change, but those that are still
+    /// stopping can be killed.
+    pub(crate) fn hold(&mut self, state: Held, timeout: Option<u32>) {
+        for (_, deployment) in self.selected() {
+            let is_changed = deployment.held.is_none_or(|hold| match hold.state {
+                Held::Paused => true,
+                Held::Stopped => state == Held::Killed,
+                Held::Killed | Held::Removed => false,
+            });
+            if is_changed {
+                deployment.held = Some(Hold { state, timeout });
+            }
+        }
+    }
+
+    /// Returns the request to submit the change.
+    pub(crate) fn request(self, command: &str) -> SubmitRequest {
+        SubmitRequest::new(self.revision, Some(self.expected), command)
+    }
+
+    /// Stops the selected services and removes their containers.
+    pub(crate) fn remove(&mut self, timeout: Option<u32>) {
+        for (_, deployment) in self.selected() {
+            deployment.held = Some(Hold { state: Held::Removed, timeout });
+        }
+    }
+
+    /// Restarts the selected services and their dependents with `restart: true`, except for stopped ones. Does not
+    /// wait for them.
+    ///
+    /// # Errors
+    ///
+    /// If the agent returns an error.
+    pub(crate) async fn restart(mut self, context: &Context) -> Result<(), CliError> {
+        edits::restart(&mut self.revision, self.names.clone());
+        context.client().submit(&self.request("restart")).await?;
+        Ok(())
+    }
+
+    /// Submits the change, waits for it, and prints a summary with the verb `done`.
+    pub(super) async fn submit(
+        self,
+        command: &str,
+        done: &str,
+        chosen: ServiceArgs,
+        context: &Context,
+    ) -> Result<Outcome, CliError> {
+        let wait = Wait::from_flags(chosen.detach, chosen.wait_timeout);
+        let wait = if chosen.until_ready { wait } else { wait.for_dialect(context.dialect) };
+        let command = match chosen.services.as_slice() {
+            [] => command.to_owned(),
+            some => format!("{command} {}", some.join(" ")),
+        };
+        self.apply(&command, done, wait, context).await
+    }
+
+    /// See [`Change::submit`].
+    pub(crate) async fn apply(
+        self,
+        command: &str,
+        done: &str,
+        wait: Wait,
+        context: &Context,
+    ) -> Result<Outcome, CliError> {
+        let app = self.revision.app.clone();
+        let names: Vec<String> = self.names.iter().map(|name| format!("`{name}`")).collect();
+        let until = match wait {
+            Wait::No => None,
+            Wait::UpTo(limit) => Some((Until::Settled, limit)),
+            Wait::Started(limit) => Some((Until::Started, limit)),
+        };
+        let applied = apply_until(context, &context.client(), self.request(command), until).await?;
+        if context.json {
+            context.printer.json(&applied)?;
+        }
+        let time = show::elapsed(applied.elapsed);
+        context.printer.say(&match (applied.submitted.changed, wait) {
+            (false, _) => format!("nothing to do for {}", names.join(", ")),
+            (true, Wait::No) => follow::status_hint(&app),
+            (true, Wait::UpTo(_) | Wait::Started(_)) => {
+                format!("{done} {} after {time}", names.join(", "))
+            }
+        });
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,134 @@
+//! `muster network`.
+
+use crate::Context;
+use crate::errors::{CliError, Outcome};
+use crate::ui::printer;
+use crate::ui::show;
+use crate::ui::show::Column;
+use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
+
+/// Show networks with their addresses, services and replicas
+#[derive(Debug, clap::Args)]
+pub(crate) struct NetworkArgs {
+    #[command(subcommand)]
+    command: NetworkCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum NetworkCommand {
+    /// List the networks of all apps
+    Ls,
+    /// Show one network: its subnet on each host, its services and replicas
+    ///
+    /// A network that several apps share has a part in each of them. With `--json`, it is a list of these parts.
+    Inspect {
+        /// Name of the network in Docker, such as `shop_default`, or of a shared network
+        network: String,
+    },
+}
+
+pub(crate) async fn run(args: NetworkArgs, context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().networks().await?;
+    match args.command {
+        NetworkCommand::Ls => list(&all, context)?,
+        NetworkCommand::Inspect { network } => {
+            let with = |name: fn(&NetworkView) -> Option<&str>| {
+                all.iter().filter(|one| name(one) == Some(&network)).collect::<Vec<_>>()
+            };
+            match with(|one| Some(&one.name)).as_slice() {
+                [one] if context.json => context.printer.json(one)?,
+                [] => match with(|one| one.shared.as_deref()).as_slice() {
+                    [] => return Err(CliError::from(unknown_network(&network, &all))),
+                    parts => inspect(parts, true, context)?,
+                },
+                parts => inspect(parts, parts.len() > 1, context)?,
+            }
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn unknown_network(network: &str, all: &[NetworkView]) -> ApiError {
+    let known = all.iter().map(|one| one.name.as_str());
+    ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!("no network `{network}` in this cluster"),
+        hint: Some(did_you_mean(network, known, "list the networks with `muster network ls`")),
+    }
+}
+
+fn list(all: &[NetworkView], context: &Context) -> Result<(), CliError> {
+    let columns = [
+        Column::new("NAME"),
+        Column::new("APP"),
+        Column::new("HOSTS"),
+        Column::new("SERVICES"),
+        Column::new("REPLICAS"),
+        Column::new("INTERNAL"),
+        Column::new("PART OF"),
+        Column::wrapping("SUBNETS").optional(1),
+    ];
+    context.print_list(
+        all,
+        |one| &one.name,
+        &columns,
+        |one| {
+            let replicas: usize = one.services.iter().map(|service| service.replicas.len()).sum();
+            let subnets: Vec<String> = one.blocks.values().map(ToString::to_string).collect();
+            vec![
+                one.name.clone(),
+                one.app.to_string(),
+                one.blocks.len().to_string(),
+                one.services.len().to_string(),
+                replicas.to_string(),
+                if one.internal { "yes" } else { "-" }.to_owned(),
+                one.shared.clone().unwrap_or_else(|| "-".to_owned()),
+                show::or_dash(&subnets.join(", ")),
+            ]
+        },
+    )
+}
+
+/// Shows a network. The services of a `shared` one are listed with their app.
+fn inspect(parts: &[&NetworkView], shared: bool, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        return context.printer.json(&parts);
+    }
+    let width = printer::stdout_width();
+    let blocks = parts.iter().flat_map(|part| &part.blocks);
+    let blocks: Vec<_> =
+        blocks.map(|(host, block)| vec![host.clone(), block.to_string()]).collect();
+    let hosts = show::table(&[Column::new("HOST"), Column::new("ADDRESSES")], &blocks, width);
+    let mut rows = Vec::new();
+    for part in parts {
+        let app = if shared { format!("{}/", part.app) } else { String::new() };
+        part.services.iter().for_each(|service| add_rows(service, &app, &mut rows));
+    }
+    let columns = [
+        Column::new("SERVICE"),
+        Column::new("HOST"),
+        Column::new("ADDRESS"),
+        Column::wrapping("STATUS"),
+    ];
+    context.printer.data(&format!("{hosts}\n\n{}", show::table(&columns, &rows, width)))
+}
+
+/// Adds a row for a service, and one for each of its replicas.
+fn add_rows(service: &NetworkService, app: &str, rows: &mut Vec<Vec<String>>) {
+    let address = service.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
+    let fixed = service.fixed.map(|address| address.to_string());
+    let also: Vec<String> = fixed.into_iter().chain(service.aliases.iter().cloned()).collect();
+    let names = match also.is_empty() {
+        true => "-".to_owned(),
+        false => format!("also {}", also.join(", ")),
+    };
+    rows.push(vec![format!("{app}{}", service.service), "-".to_owned(), address, names]);
+    for replica in &service.replicas {
+        rows.push(vec![
+            format!("  {app}{}/{}", replica.replica.service, replica.replica.index),
+            replica.host.clone(),
+            replica.address.to_string(),
+            if replica.ready { "ready" } else { "not ready" }.to_owned(),
+        ]);
+    }
+}

@@ -1,0 +1,62 @@
+//! `muster node rm`.
+
+use crate::Context;
+use crate::deploy::submit::show_changes;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use muster_api::RemoveRequest;
+
+/// Remove a host from the cluster permanently
+///
+/// All hosts refuse its key from then on, and its replicas run elsewhere. If it comes back, it
+/// deletes its containers and keeps its volumes.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeRmArgs {
+    /// Name or id of the host, as `muster nodes` shows it
+    host: String,
+    /// Remove it even if it is alive, or has the only copy of a volume
+    #[arg(long)]
+    force: bool,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Accepted for scripts; this command never asks
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+pub(crate) async fn run(args: NodeRmArgs, context: &Context) -> Result<Outcome, CliError> {
+    let NodeRmArgs { host, force, dry_run, yes: _ } = args;
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let look = RemoveRequest { host, force, dry_run: true };
+    let planned = client.remove_node(&look).await?;
+    show_changes(&planned.changes, context);
+    let done = if dry_run {
+        planned
+    } else {
+        context.set_interrupt_hint("it may have been removed; check with `muster nodes`");
+        // Uses the id, because another host could get the name in the meantime.
+        let host = planned.id.to_string();
+        client.remove_node(&RemoveRequest { host, force, dry_run: false }).await?
+    };
+    if context.json {
+        context.printer.json(&done)?;
+    }
+    let name = &done.name;
+    if !done.removed {
+        context.printer.say(&format!("host `{name}` would be removed; nothing was changed"));
+        return Ok(Outcome::Done);
+    }
+    let (stored, hosts) = (done.stored, show::count(done.alive as usize, "live host"));
+    context.printer.say(&format!("removed host `{name}`; stored on {stored} of {hosts}"));
+    context
+        .printer
+        .say("if someone may have copied its keys, run `muster ca rotate` to make them useless");
+    if stored < 2.min(done.alive) {
+        context.printer.warn(
+            "only this host has stored the removal; the others are informed as soon as possible",
+        );
+    }
+    Ok(Outcome::Done)
+}

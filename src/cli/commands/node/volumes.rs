@@ -1,0 +1,57 @@
+//! `muster node drain --with-volumes`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::Context;
+use crate::commands::volume::mv::{MoveArgs, move_volume};
+use crate::errors::{CliError, Kind};
+use muster_api::client::Client;
+use muster_api::{Action, HostPlan, PinnedReplica};
+
+/// Changes the plan of a drain for replicas that can move with their volumes.
+pub(super) fn add_moves(plan: &mut HostPlan) {
+    let (moving, stays): (Vec<PinnedReplica>, Vec<PinnedReplica>) =
+        std::mem::take(&mut plan.stays).into_iter().partition(|one| one.fits.is_some());
+    plan.stays = stays;
+    for PinnedReplica { replica, volume, fits, .. } in moving {
+        let subject = replica.to_string();
+        for change in plan.changes.iter_mut().filter(|change| change.subject == subject) {
+            change.action = Action::Move;
+            change.host = fits.clone().unwrap_or_default();
+            change.reason = format!("together with volume `{}`", volume.as_deref().unwrap_or("?"));
+        }
+        plan.leaving.push(replica);
+    }
+}
+
+/// Moves all volumes that keep replicas on a drained host, one after the other. Reports those that cannot move.
+///
+/// # Errors
+///
+/// If the cluster does not answer, or a service does not start on its new host.
+pub(super) async fn move_all(
+    host: &str,
+    timeout: Duration,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let mut tried = BTreeSet::new();
+    loop {
+        let stays = client.host(host).await?.stays.into_iter();
+        let mut movable = stays.filter_map(|one| Some((one.volume?, one.fits?)));
+        let Some((volume, to)) = movable.find(|(volume, _)| !tried.contains(volume)) else {
+            return Ok(());
+        };
+        tried.insert(volume.clone());
+        let args = MoveArgs { replace: false, timeout, volume: volume.clone(), host: to };
+        match move_volume(&args, client, context).await {
+            Ok(_) => {}
+            // For example, because the service also has a bind mount.
+            Err(error) if error.kind == Kind::User => {
+                context.printer.warn(&format!("volume `{volume}` stays on `{host}`: {error}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `muster notify`.
+
+use std::time::Duration;
+
+use crate::deploy::stored;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::Column;
+use crate::ui::{destinations, show};
+use crate::{Context, args};
+use muster_api::{AddChannel, AlertsView, ChannelView, NameRequest};
+use muster_model::{Channel, Receiver};
+
+/// Send alerts to a webhook, ntfy, email or a command
+///
+/// Each channel gets one message when a problem begins and one when it is over: a host is down, a
+/// service is unhealthy, an update or a scheduled job has failed, a disk is nearly full, or a
+/// certificate or backup is failing.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NotifyArgs {
+    #[command(subcommand)]
+    command: NotifyCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum NotifyCommand {
+    /// Add a channel, or replace the one with this name
+    ///
+    /// It is only added if a test message can be sent. URLs may contain `USER:PASSWORD@`, and are
+    /// stored encrypted. With `-` in place of a URL, it is read from standard input.
+    Add(Box<AddArgs>),
+    /// List the channels, and the alerts that are not resolved
+    Ls,
+    /// Send a test message
+    Test {
+        /// Name of the channel
+        name: String,
+    },
+    /// Remove a channel
+    Rm {
+        /// Name of the channel
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("receiver").required(true))]
+struct AddArgs {
+    /// Name of the channel
+    name: String,
+    /// Post JSON to this URL; also works for Slack, Mattermost and Discord
+    #[arg(long, value_name = "URL", group = "receiver")]
+    webhook: Option<String>,
+    /// Publish to a topic, such as `https://ntfy.sh/TOPIC`
+    #[arg(long, value_name = "URL", group = "receiver")]
+    ntfy: Option<String>,
+    /// Send email to this address; can be repeated
+    #[arg(long, value_name = "ADDRESS", group = "receiver", requires = "smtp")]
+    email: Vec<String>,
+    /// Mail server: `smtp://HOST` with STARTTLS, `smtps://HOST`, or `smtp+plain://HOST` without encryption
+    #[arg(long, value_name = "URL", conflicts_with_all = ["webhook", "ntfy", "command"])]
+    smtp: Option<String>,
+    /// Sender of the email [default: the first recipient]
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["webhook", "ntfy", "command"])]
+    from: Option<String>,
+    /// Run this program with JSON on its standard input; it must exist on every host
+    #[arg(long, value_name = "PROGRAM", group = "receiver")]
+    command: Option<String>,
+    /// How long a problem must last before it is reported
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = args::duration)]
+    after: Duration,
+    /// Do not send a test message
+    #[arg(long)]
+    no_test: bool,
+}
+
+pub(crate) async fn run(args: NotifyArgs, context: &Context) -> Result<Outcome, CliError> {
+    match args.command {
+        NotifyCommand::Add(args) => add(*args, context).await,
+        NotifyCommand::Ls => ls(context).await,
+        NotifyCommand::Test { name } => {
+            let tested = context.client().test_channel(&NameRequest { name: name.clone() }).await?;
+            if context.json {
+                context.printer.json(&tested)?;
+            }
+            context.printer.say(&format!("`{}` sent a test message to `{name}`", tested.host));
+            Ok(Outcome::Done)
+        }
+        NotifyCommand::Rm { name } => {
+            let message = format!("channel `{name}` is removed");
+            stored::finish(
+                context.client().remove_channel(&NameRequest { name }).await?,
+                &message,
+                context,
+            )
+        }
+    }
+}
+
+async fn add(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
+    let AddArgs { name, webhook, ntfy, email, smtp, from, command, after, no_test } = args;
+    context.set_interrupt_hint("nothing was changed");
+    let url = async |text| destinations::url(text, context).await;
+    let receiver = match (webhook, ntfy, smtp) {
+        (Some(text), _, _) => Receiver::Webhook { url: url(text).await? },
+        (_, Some(text), _) => Receiver::Ntfy { url: url(text).await? },
+        (_, _, Some(text)) => {
+            let from = from.or_else(|| email.first().cloned()).unwrap_or_default();
+            Receiver::Email { smtp: url(text).await?, from, to: email }
+        }
+        (None, None, None) => Receiver::Command { program: command.unwrap_or_default() },
+    };
+    context.set_interrupt_hint("it may have been stored; check with `muster notify ls`");
+    let sent = if no_test { "" } else { "sent a test message; " };
+    let message = format!("{sent}channel `{name}` is stored");
+    let channel = Channel { receiver, after_seconds: after.as_secs() };
+    let request = AddChannel { name, channel, test: !no_test };
+    stored::finish(context.client().add_channel(&request).await?, &message, context)
+}
+
+async fn ls(context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().alerts().await?;
+    if context.json {
+        context.printer.json(&all)?;
+        return Ok(Outcome::Done);
+    }
+    let AlertsView { channels, open } = all;
+    let columns = ["NAME", "TYPE", "TARGET", "AFTER"].map(Column::new);
+    let row = |one: &ChannelView| {
+        let after =
+            format!("{:#}", jiff::SignedDuration::from_secs(one.after_seconds.cast_signed()));
+        vec![one.name.clone(), one.kind.clone(), one.target.clone(), after]
+    };
+    context.print_list(&channels, |one| &one.name, &columns, row)?;
+    if !open.is_empty() && !context.quiet() {
+        context.printer.data("")?;
+        let columns = [Column::new("SINCE"), Column::wrapping("PROBLEM")];
+        let row = |one: &muster_model::OpenAlert| {
+            vec![show::time(one.since.0), one.alert.message.clone()]
+        };
+        context.print_list(&open, |one| &one.alert.subject, &columns, row)?;
+    }
+    for one in &channels {
+        destinations::warn(&one.name, &one.failures, context);
+    }
+    if channels.is_empty() {
+        context.printer.say("no channels; add one with `muster notify add NAME --ntfy URL`");
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,145 @@
+//! `muster operator`.
+
+use std::time::Duration;
+
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use crate::ui::show::Column;
+use crate::{Context, args};
+use muster_api::{OperatorRequest, OperatorView, RemoveOperatorRequest};
+use muster_model::Role;
+
+/// Manage people who work from their own machines
+#[derive(Debug, clap::Args)]
+pub(crate) struct OperatorArgs {
+    #[command(subcommand)]
+    command: OperatorCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum OperatorCommand {
+    /// Print an invitation for one person
+    ///
+    /// It is a secret and works once. On the other machine, run `muster context add NAME TOKEN`.
+    Create {
+        /// Name of the person, also in the audit log
+        name: String,
+        /// Role of the person
+        #[arg(long, value_enum, default_value_t = RoleArg::Operator)]
+        role: RoleArg,
+        /// How long the invitation is valid
+        #[arg(long, value_name = "TIME", default_value = "15m", value_parser = args::duration)]
+        ttl: Duration,
+    },
+    /// List operators
+    Ls,
+    /// Remove an operator; this ends open connections within seconds
+    ///
+    /// It also ends the person's dashboard sessions, and the tokens, invitations and links that the person has created.
+    /// Hosts and people that have already used a token or an invitation keep their access.
+    Rm {
+        /// Name, or id of the key
+        operator: String,
+    },
+}
+
+/// A role, on the command line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum RoleArg {
+    /// Can change everything
+    Operator,
+    /// Can read everything except secrets
+    Viewer,
+    /// Only has the roles that `muster project grant` gives to the name
+    Member,
+}
+
+impl From<RoleArg> for Role {
+    fn from(role: RoleArg) -> Self {
+        match role {
+            RoleArg::Operator => Self::Operator,
+            RoleArg::Viewer => Self::Viewer,
+            RoleArg::Member => Self::Member,
+        }
+    }
+}
+
+pub(crate) async fn run(args: OperatorArgs, context: &Context) -> Result<Outcome, CliError> {
+    match args.command {
+        OperatorCommand::Create { name, role, ttl } => {
+            create(name, role.into(), ttl, context).await
+        }
+        OperatorCommand::Ls => list(context).await,
+        OperatorCommand::Rm { operator } => remove(operator, context).await,
+    }
+}
+
+async fn create(
+    name: String,
+    role: Role,
+    ttl: Duration,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    if ttl.as_secs() == 0 {
+        return Err(CliError::user("an invitation must be valid for at least a second"));
+    }
+    let request = OperatorRequest { name, role, ttl_seconds: ttl.as_secs() };
+    let token = context.client().create_operator(&request).await?;
+    if context.json {
+        context.printer.json(&token)?;
+        return Ok(Outcome::Done);
+    }
+    context.printer.data(&token.token)?;
+    context.printer.say(&format!(
+        "valid once, for {}, and makes `{}` {}; on the other machine, run `muster context add \
+         NAME TOKEN`",
+        show::age(token.ttl_seconds),
+        token.name,
+        match token.role {
+            Role::Operator => "an operator",
+            Role::Viewer => "a viewer",
+            Role::Member => "a member",
+        }
+    ));
+    Ok(Outcome::Done)
+}
+
+async fn list(context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().operators().await?;
+    let columns = [
+        Column::new("NAME"),
+        Column::new("ROLE"),
+        Column::new("ID"),
+        Column::new("INVITED BY"),
+        Column::new("HOST").optional(2),
+        Column::new("SINCE").optional(1),
+    ];
+    context.print_list(&all, |one| &one.name, &columns, row)?;
+    Ok(Outcome::Done)
+}
+
+fn row(one: &OperatorView) -> Vec<String> {
+    let OperatorView { id, name, role, invited_by, host, since } = one;
+    let time = jiff::Timestamp::from_second(i64::try_from(*since).unwrap_or(i64::MAX));
+    let since = time.map_or_else(|_| since.to_string(), |time| time.to_string());
+    let invited_by = show::or_dash(invited_by);
+    vec![name.clone(), role.to_string(), id.to_string(), invited_by, host.clone(), since]
+}
+
+async fn remove(operator: String, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("it may have been removed; check with `muster operator ls`");
+    let request = RemoveOperatorRequest { operator };
+    let removed = context.client().remove_operator(&request).await?;
+    if context.json {
+        context.printer.json(&removed)?;
+    }
+    let (name, stored) = (&removed.name, removed.stored);
+    let hosts = show::count(removed.alive as usize, "live host");
+    context.printer.say(&format!("removed operator `{name}`; stored on {stored} of {hosts}"));
+    if stored < 2.min(removed.alive) {
+        context.printer.warn(
+            "only this host has stored the removal; the others are informed as soon as possible",
+        );
+    }
+    Ok(Outcome::Done)
+}

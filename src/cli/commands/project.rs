@@ -1,0 +1,257 @@
+//! `muster project`.
+
+use crate::Context;
+use crate::deploy::{stored, submit};
+use crate::errors::{CliError, Outcome};
+use crate::ui::printer;
+use crate::ui::show::{self, Column};
+use muster_api::{GrantRole, NameRequest, ProjectChanged, ProjectView, SetLimits};
+use muster_compose::project::parse_bytes;
+use muster_model::{AppName, ProjectResource, ProjectRole};
+
+/// Share the cluster: manage the members and limits of projects
+///
+/// A project is the name of an app. It can have members and limits before the app is deployed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ProjectArgs {
+    #[command(subcommand)]
+    command: ProjectCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum ProjectCommand {
+    /// List the projects that you can see, with their usage and limits
+    Ls,
+    /// Show the members, usage and limits of a project
+    Show {
+        /// Name of the project
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        app: AppName,
+    },
+    /// Give a member a role in a project, or change it
+    ///
+    /// Invite the person with `muster operator create NAME --role member`.
+    Grant {
+        /// Name of the project
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        app: AppName,
+        /// Name of the person
+        name: String,
+        /// The role
+        #[arg(value_enum)]
+        role: RoleArg,
+    },
+    /// Take a member's role away; this also ends open logs and shells
+    Revoke {
+        /// Name of the project
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        app: AppName,
+        /// Name of the person
+        name: String,
+    },
+    /// Change the limits of a project; `none` removes one
+    ///
+    /// Other limits stay as they are. A project above a new limit keeps running, but cannot grow.
+    Limit {
+        /// Name of the project
+        #[arg(value_name = "PROJECT", value_parser = parse_project)]
+        app: AppName,
+        #[command(flatten)]
+        limits: LimitArgs,
+    },
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum RoleArg {
+    /// Can read everything about the app except secrets
+    Viewer,
+    /// Can also deploy, scale, restart, roll back, and run commands in containers
+    Deployer,
+    /// Can also delete volumes, and grant and revoke roles
+    Admin,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct LimitArgs {
+    /// Sum of the CPU limits of all containers, such as `2.5`
+    #[arg(long, value_name = "N", value_parser = parse_cpus)]
+    cpus: Option<Limit>,
+    /// Sum of the memory limits of all containers, such as `4G`
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    memory: Option<Limit>,
+    /// Measured size of all volumes, such as `20G`
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    volume_size: Option<Limit>,
+    /// Number of replicas and unfinished runs
+    #[arg(long, value_name = "N", value_parser = parse_count)]
+    replicas: Option<Limit>,
+    /// Number of published ports
+    #[arg(long, value_name = "N", value_parser = parse_count)]
+    ports: Option<Limit>,
+    /// Number of host names of web addresses
+    #[arg(long, value_name = "N", value_parser = parse_count)]
+    sites: Option<Limit>,
+}
+
+/// An amount, or `None` to remove the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Limit(Option<u64>);
+
+impl From<LimitArgs> for SetLimits {
+    fn from(LimitArgs { cpus, memory, volume_size, replicas, ports, sites }: LimitArgs) -> Self {
+        let mut request = Self::default();
+        let limits = [cpus, memory, volume_size, replicas, ports, sites];
+        for (resource, limit) in ProjectResource::ALL.into_iter().zip(limits) {
+            match limit {
+                Some(Limit(None)) => request.remove.push(resource),
+                Some(Limit(amount)) => *request.set.get_mut(resource) = amount,
+                None => {}
+            }
+        }
+        request
+    }
+}
+
+pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Result<Outcome, CliError> {
+    let client = context.client();
+    let maybe = |app: &AppName| {
+        let check = format!("check with `muster project show {app}`");
+        context.set_interrupt_hint(format!("it may have been stored; {check}"));
+    };
+    match args.command {
+        ProjectCommand::Ls => list(&client.projects().await?, context)?,
+        ProjectCommand::Show { app } => print(&client.project(&app).await?, context)?,
+        ProjectCommand::Grant { app, name, role } => {
+            maybe(&app);
+            let role = match role {
+                RoleArg::Viewer => ProjectRole::Viewer,
+                RoleArg::Deployer => ProjectRole::Deployer,
+                RoleArg::Admin => ProjectRole::Admin,
+            };
+            let message = format!("`{name}` has the role `{role}` in project `{app}`");
+            report(&client.grant_role(&app, &GrantRole { name, role }).await?, &message, context)?;
+        }
+        ProjectCommand::Revoke { app, name } => {
+            maybe(&app);
+            let message = format!("`{name}` has no role in project `{app}`");
+            report(&client.revoke_role(&app, &NameRequest { name }).await?, &message, context)?;
+        }
+        ProjectCommand::Limit { app, limits } => {
+            maybe(&app);
+            let changed = client.set_limits(&app, &limits.into()).await?;
+            context.printer.say_lines(&usage(&changed.project, printer::stderr_width()));
+            report(&changed, &format!("project `{app}` has these limits"), context)?;
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn report(changed: &ProjectChanged, message: &str, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        context.printer.json(changed)?;
+    }
+    match changed.stored.changed {
+        true => stored::report(changed.stored, &format!("{message}; stored"), context),
+        false => context.printer.say(&format!("{message}; nothing changed")),
+    }
+    changed.notes.iter().for_each(|note| submit::show_advice(note, context));
+    Ok(())
+}
+
+fn list(all: &[ProjectView], context: &Context) -> Result<(), CliError> {
+    let columns = [
+        Column::new("PROJECT"),
+        Column::new("CPUS"),
+        Column::new("MEMORY"),
+        Column::new("VOLUMES").optional(1),
+        Column::new("REPLICAS"),
+        Column::new("PORTS").optional(2),
+        Column::new("SITES").optional(2),
+        Column::wrapping("MEMBERS"),
+    ];
+    let row = |project: &ProjectView| {
+        let amounts = ProjectResource::ALL.map(|resource| {
+            let used = amount(resource, project.usage.get(resource));
+            match project.limits.get(resource) {
+                Some(limit) => format!("{used}/{}", amount(resource, Some(limit))),
+                None => used,
+            }
+        });
+        let members: Vec<&str> = project.members.keys().map(String::as_str).collect();
+        let members = show::or_dash(&members.join(", "));
+        [project.app.to_string()].into_iter().chain(amounts).chain([members]).collect()
+    };
+    context.print_list(all, |project| project.app.as_str(), &columns, row)
+}
+
+fn print(project: &ProjectView, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        return context.printer.json(project);
+    }
+    let width = printer::stdout_width();
+    let mut parts = vec![usage(project, width)];
+    let members = project.members.iter().map(|(name, role)| vec![name.clone(), role.to_string()]);
+    let members: Vec<_> = members.collect();
+    if !members.is_empty() {
+        parts.push(show::table(&["MEMBER", "ROLE"].map(Column::new), &members, width));
+    }
+    context.printer.data(&parts.join("\n\n"))?;
+    for resource in ProjectResource::ALL {
+        let both = project.usage.get(resource).zip(project.limits.get(resource));
+        if both.is_some_and(|(used, limit)| used > limit) {
+            context.printer.warn(&format!("`{}` is above its limit for {resource}", project.app));
+        }
+    }
+    Ok(())
+}
+
+/// Formats a table with the usage and limit of each resource.
+fn usage(project: &ProjectView, width: Option<u16>) -> String {
+    let rows = ProjectResource::ALL.map(|resource| {
+        let [used, limit] =
+            [project.usage, project.limits].map(|all| amount(resource, all.get(resource)));
+        vec![resource.to_string(), used, limit]
+    });
+    show::table(&["RESOURCE", "USED", "LIMIT"].map(Column::new), &rows, width)
+}
+
+fn amount(resource: ProjectResource, amount: Option<u64>) -> String {
+    let Some(amount) = amount else { return "-".to_owned() };
+    match resource {
+        ProjectResource::Cpu => show::cpus(amount),
+        ProjectResource::Memory | ProjectResource::VolumeSize => show::bytes(amount),
+        ProjectResource::Replicas | ProjectResource::Ports | ProjectResource::Sites => {
+            amount.to_string()
+        }
+    }
+}
+
+/// Accepts what can be part of a URL. The agent checks the rest.
+fn parse_project(text: &str) -> Result<AppName, String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => Ok(AppName::new(text)),
+        false => Err("use the name of an app: lowercase letters, digits, `-` and `_`".to_owned()),
+    }
+}
+
+fn parse_limit(text: &str, amount: Option<u64>, expected: &str) -> Result<Limit, String> {
+    match text == "none" || amount.is_some() {
+        true => Ok(Limit(amount)),
+        false => Err(format!("use {expected}, or `none`")),
+    }
+}
+
+fn parse_cpus(text: &str) -> Result<Limit, String> {
+    let cpus = text.parse::<f64>().ok().filter(|cpus| cpus.is_finite() && *cpus >= 0.0);
+    parse_limit(text, cpus.map(|cpus| (cpus * 1000.0).round() as u64), "a number such as `2.5`")
+}
+
+fn parse_size(text: &str) -> Result<Limit, String> {
+    parse_limit(text, parse_bytes(text), "a number with a unit, such as `4G`")
+}
+
+fn parse_count(text: &str) -> Result<Limit, String> {
+    parse_limit(text, text.parse().ok(), "a whole number")
+}

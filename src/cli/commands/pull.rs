@@ -1,0 +1,180 @@
+//! `muster pull` and `muster push`.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, stream};
+
+use crate::args::ProjectArgs;
+use crate::deploy::desired::{DesiredApp, Selection};
+use crate::errors::{CliError, Outcome};
+use crate::ui::show;
+use crate::{Context, build};
+use muster_api::client::Client;
+use muster_api::{PullImage, PulledImage, PushImage};
+use muster_model::PullPolicy;
+use muster_translate::Translation;
+
+/// Maximum number of images to pull at the same time.
+const CONCURRENT_PULLS_MAX: usize = 4;
+
+/// Pull the latest versions of an app's images
+///
+/// One host pulls each image, and the others copy it. The next `muster up` replaces containers whose image has changed.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PullArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Go on if an image cannot be pulled
+    #[arg(long)]
+    ignore_pull_failures: bool,
+    /// Accepted for compatibility; images with `build` are never pulled
+    #[arg(long)]
+    ignore_buildable: bool,
+    /// Also pull images of dependencies
+    #[arg(long)]
+    include_deps: bool,
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+pub(crate) async fn run(
+    args: PullArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("running containers were not changed");
+    let selection = Selection::new(args.project, args.services, !args.include_deps);
+    let wanted = DesiredApp::load(selection, global, "pull", context)?;
+    let images = images(&wanted.translation, |_| true);
+    if images.is_empty() {
+        context.printer.say("there are no images to pull");
+        return Ok(Outcome::Done);
+    }
+    let client = context.client();
+    let (mut pulled, mut failed) = (Vec::new(), None);
+    let answers = stream::iter(images).map(|image| pull(&client, image, context));
+    let mut answers = std::pin::pin!(answers.buffer_unordered(CONCURRENT_PULLS_MAX));
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(image) => pulled.push(image),
+            Err(error) if args.ignore_pull_failures => context.printer.warn(&error.to_string()),
+            Err(error) => failed = failed.or(Some(error)),
+        }
+    }
+    if let Some(error) = failed {
+        return Err(error);
+    }
+    if context.json {
+        context.printer.json(&pulled)?;
+    }
+    let new = pulled.iter().filter(|image| image.changed).count();
+    context.printer.say(&match new {
+        0 => "all images are up to date".to_owned(),
+        new => format!("{} changed; run `muster up` to use them", show::count(new, "image")),
+    });
+    Ok(Outcome::Done)
+}
+
+/// Returns the images with one of these pull policies, except for images with `build`.
+fn images(translation: &Translation, is_wanted: impl Fn(PullPolicy) -> bool) -> BTreeSet<String> {
+    let Translation { revision, builds, .. } = translation;
+    let built = builds.iter().filter_map(|build| {
+        let deployment = revision.deployment(&build.service.as_str().into())?;
+        Some(&deployment.container.image)
+    });
+    let built: BTreeSet<&String> = built.collect();
+    let containers = revision.all_deployments().flat_map(|(_, one)| one.containers());
+    let wanted = containers
+        .filter(|container| is_wanted(container.pull_policy) && !built.contains(&container.image));
+    wanted.map(|container| container.image.clone()).collect()
+}
+
+async fn pull(client: &Client, image: String, context: &Context) -> Result<PulledImage, CliError> {
+    context.printer.say(&format!("{image}: pulling"));
+    let pulled = client.pull_image(&PullImage { reference: image.clone() }).await?;
+    let digest: String = pulled.digest.chars().take("sha256:".len() + 12).collect();
+    let state = if pulled.changed { "new version" } else { "up to date" };
+    context.printer.say(&format!("{image}: {state} ({digest})"));
+    Ok(pulled)
+}
+
+/// Pulls images for `up`: all images without `build`, or only those with `pull_policy: always`.
+pub(crate) async fn for_up(
+    translation: &Translation,
+    all: bool,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let is_wanted = |policy| match policy {
+        PullPolicy::Always => true,
+        PullPolicy::Missing => all,
+        PullPolicy::Never => false,
+    };
+    for image in images(translation, is_wanted) {
+        pull(client, image, context).await?;
+    }
+    Ok(())
+}
+
+/// Push the images that an app builds
+///
+/// Each image is pushed to the name in `image`. Log in with `muster registry login`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct PushArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Go on if an image cannot be pushed
+    #[arg(long)]
+    ignore_push_failures: bool,
+    /// Also push images of dependencies
+    #[arg(long)]
+    include_deps: bool,
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+pub(crate) async fn run_push(
+    args: PushArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let selection = Selection::new(args.project, args.services, !args.include_deps);
+    let mut wanted = DesiredApp::load(selection, global, "push", context)?;
+    let client = context.client();
+    if wanted.translation.builds.is_empty() {
+        context.printer.say("no service has `build`, so there is nothing to push");
+        return Ok(Outcome::Done);
+    }
+    let missing = build::name_images(&client, &mut wanted.translation).await?;
+    if let Some(image) = missing.first() {
+        let message = format!("image `{image}` has not been built");
+        return Err(CliError::user(message).hint("run `muster build`"));
+    }
+    push_all(&wanted.translation, &client, args.ignore_push_failures, context).await?;
+    Ok(Outcome::Done)
+}
+
+/// Pushes the built images of a translated project.
+pub(crate) async fn push_all(
+    translation: &Translation,
+    client: &Client,
+    ignore_failures: bool,
+    context: &Context,
+) -> Result<(), CliError> {
+    for build in &translation.builds {
+        let deployment = translation.revision.deployment(&build.service.as_str().into());
+        let Some(deployment) = deployment else { continue };
+        let (image, target) = (deployment.container.image.clone(), build.reference.clone());
+        context.printer.say(&format!("{target}: pushing"));
+        match client.push_image(&PushImage { image, target: target.clone() }).await {
+            Ok(()) => context.printer.say(&format!("{target}: pushed")),
+            Err(error) if ignore_failures => {
+                context.printer.warn(&format!("cannot push `{target}`: {error}"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}

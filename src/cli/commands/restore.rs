@@ -1,0 +1,139 @@
+//! `muster restore`.
+
+use super::backup::{short_id, with_progress};
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::deploy::volume_users::WaitArgs;
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::Column;
+use crate::ui::{printer, show, terminal};
+use crate::{Context, args};
+use muster_api::{RestoreVolumes, VolumesRestored};
+use muster_model::AppName;
+
+/// Restore the volumes of an app from a backup
+///
+/// The files are first restored beside the current ones. The services are stopped only while both are exchanged, and
+/// the command waits until they run with the restored data. The replaced data is set aside for 7 days. On a new
+/// cluster, restore the app first, with `muster cluster restore` or `muster up`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// App, instead of that of the Compose file
+    #[arg(value_name = "APP")]
+    app: Option<String>,
+    /// Last backups until this time, such as `2h` ago or `2026-12-22T19:48:30Z`, or a snapshot from `muster backup ls`
+    /// [default: the newest]
+    #[arg(long, value_name = "TIME|SNAPSHOT")]
+    at: Option<String>,
+    /// Only this volume
+    #[arg(long, value_name = "VOLUME")]
+    volume: Option<String>,
+    /// Only backups that this host has made
+    #[arg(long, value_name = "HOST")]
+    host: Option<String>,
+    /// Only show what would be restored
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before existing data is replaced
+    #[arg(short = 'y', long)]
+    yes: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+}
+
+pub(crate) async fn run(
+    args: RestoreArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let app = match args.app {
+        Some(app) => app,
+        None => load::app_name(&global.merge(args.project))?.to_string(),
+    };
+    let look = RestoreVolumes {
+        app,
+        volume: args.volume,
+        host: args.host,
+        // The agent decides whether it is a time, because an id can look like one.
+        until: args.at.as_deref().and_then(|at| args::parse_time(at).ok()),
+        at: args.at,
+        dry_run: true,
+    };
+    let client = context.client();
+    let plan = client.restore_volumes(&look).await?;
+    if args.dry_run && context.json {
+        context.printer.json(&plan)?;
+        return Ok(Outcome::Done);
+    }
+    let text = table(&plan);
+    if args.dry_run {
+        context.printer.data(&text)?;
+    } else {
+        context.printer.say_lines(&text);
+    }
+    for volume in &plan.without {
+        context
+            .printer
+            .say(&format!("volume `{volume}` has no matching backup and stays as it is"));
+    }
+    if args.dry_run {
+        return Ok(Outcome::Done);
+    }
+    let replaced = || plan.volumes.iter().filter(|one| one.replaces);
+    for one in replaced().filter(|one| !one.sets_aside) {
+        context.printer.say(&format!(
+            "the current data of volume `{}` will be deleted, because host `{}` has an older version",
+            one.volume, one.host
+        ));
+    }
+    let n_kept = replaced().filter(|one| one.sets_aside).count();
+    if n_kept > 0 {
+        let volumes = show::count(n_kept, "volume");
+        let message =
+            format!("the current data of {volumes} will be replaced, and set aside for 7 days");
+        context.printer.say(&message);
+    }
+    if replaced().next().is_some() {
+        terminal::confirm(args.yes, &context.printer).await?;
+    }
+    context.set_interrupt_hint("the restore continues; `muster backup ls` shows its progress");
+    // Exactly what was shown, even if there is a newer backup by now.
+    let until = plan.volumes.iter().map(|one| one.snapshot.at.0).max();
+    let request = RestoreVolumes { dry_run: false, until: look.until.or(until), ..look };
+    let restored = with_progress(context, client.restore_volumes(&request)).await?;
+    if context.json {
+        context.printer.json(&restored)?;
+    }
+    let mut failures = restored.volumes.iter().filter_map(|one| {
+        let reason = one.failure.as_ref()?;
+        let message = format!("cannot restore volume `{}` on host `{}`", one.volume, one.host);
+        Some(format!("{message}: {reason}"))
+    });
+    if let Some(first) = failures.next() {
+        failures.for_each(|other| context.printer.warn(&other));
+        let hint = "remove the cause and try again; a host restores all of its volumes or none";
+        return Err(CliError::cluster(first).hint(hint));
+    }
+    context.printer.say(&format!("restored {}", show::count(restored.volumes.len(), "volume")));
+    let volumes = restored.volumes.iter().map(|one| (&one.volume, &one.host));
+    args.wait.until_running(&AppName::new(request.app), volumes, None, context).await?;
+    Ok(Outcome::Done)
+}
+
+fn table(plan: &VolumesRestored) -> String {
+    let columns = ["VOLUME", "HOST", "BACKUP", "SNAPSHOT", "SIZE"].map(Column::new);
+    let rows = plan.volumes.iter().map(|one| {
+        vec![
+            printer::line(&one.volume),
+            one.host.clone(),
+            show::time(one.snapshot.at.0),
+            short_id(&one.snapshot.id),
+            one.snapshot.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
+        ]
+    });
+    let rows: Vec<Vec<String>> = rows.collect();
+    show::table(&columns, &rows, printer::stdout_width())
+}

@@ -1,0 +1,379 @@
+//! `muster up`, and `muster create`, which starts no containers.
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use super::lifecycle::manually_stopped;
+use super::watch::WatchConfig;
+use super::{pull, registry, scale};
+use crate::args::{ProjectArgs, Timeout, TimeoutParser};
+use crate::build::{self, Mode};
+use crate::compose_cli::drop_in::Dialect;
+use crate::deploy::desired::{ApplyOptions, DesiredApp, Recreate, Selection};
+use crate::deploy::follow::{Until, earlier_failures};
+use crate::deploy::foreground::{OutputArgs, Session};
+use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
+use crate::deploy::{autostart, exits, folders, one_host};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::client::Client;
+use muster_api::{AppDetail, SubmitRequest};
+use muster_model::AppName;
+
+/// Run a Compose file on the cluster
+///
+/// Shows the changes, applies them, and waits until all replicas are serving. If standard error is not a terminal, it
+/// also waits until new replicas have proven stable, so that a crash fails a script. The cluster rolls back a failed
+/// update in either case. If no agent is running, `up` starts one and creates a single-host cluster.
+///
+/// With an output option other than `--no-color` and `-t`, it stays in the foreground like `docker compose up`: it
+/// prints the output of the containers until all have exited, and stops them on Ctrl-C.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpArgs {
+    #[command(flatten)]
+    what: CommonArgs,
+    /// Do not wait until all replicas are running
+    #[arg(short, long)]
+    detach: bool,
+    /// Wait until new replicas have proven stable and old ones are gone, even with `--detach`
+    #[arg(long)]
+    wait: bool,
+    /// Return once all replicas are serving, as in a terminal
+    #[arg(long)]
+    no_monitor: bool,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not start services that are not running yet, like `muster create`
+    #[arg(long)]
+    no_start: bool,
+    /// Then update containers when source files change, like `muster watch`
+    #[arg(short, long, conflicts_with_all = ["detach", "wait", "dry_run", "no_start"])]
+    watch: bool,
+    /// Maximum time to wait until all replicas are running. In the foreground, there is no limit by default
+    #[arg(long, visible_alias = "wait-timeout", value_name = "TIME", default_value = "10m",
+        value_parser = TimeoutParser)]
+    timeout: Timeout,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Default of `--timeout`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
+
+impl UpArgs {
+    /// Returns the arguments without any further options.
+    fn new(what: CommonArgs) -> Self {
+        Self {
+            what,
+            detach: false,
+            wait: false,
+            no_monitor: false,
+            dry_run: false,
+            no_start: false,
+            watch: false,
+            timeout: Timeout { time: DEFAULT_TIMEOUT, is_given: false },
+            output: OutputArgs::default(),
+        }
+    }
+
+    /// Returns true for `--dry-run`.
+    #[cfg(test)]
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry_run
+    }
+
+    /// Returns true if the command prints the output of the containers until they exit.
+    fn stays_in_foreground(&self, dialect: Dialect) -> bool {
+        let returns = self.detach || self.wait || self.no_start || self.dry_run;
+        !returns && (self.output.is_requested() || dialect == Dialect::Compose)
+    }
+}
+
+/// Prepare the services of a Compose file without starting them
+///
+/// Builds images and chooses hosts. `muster start` then creates and starts the containers. Unchanged services that are
+/// already running continue.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateArgs {
+    #[command(flatten)]
+    what: CommonArgs,
+    /// Maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+/// Arguments of both commands.
+#[derive(Debug, Default, clap::Args)]
+struct CommonArgs {
+    #[command(flatten)]
+    selection: Selection,
+    /// Build images even if nothing changed
+    #[arg(long, conflicts_with = "no_build")]
+    build: bool,
+    /// Do not build images; a missing one is an error
+    #[arg(long)]
+    no_build: bool,
+    /// Also replace unchanged containers, one after another
+    #[arg(long, conflicts_with = "no_recreate")]
+    force_recreate: bool,
+    /// Also replace unchanged containers of services that others depend on
+    #[arg(long, conflicts_with = "no_recreate")]
+    always_recreate_deps: bool,
+    /// Do not change existing services, even if the file has changed
+    #[arg(long)]
+    no_recreate: bool,
+    /// Pull newer versions of images first, like `muster pull`
+    #[arg(long, value_name = "POLICY", value_enum)]
+    pull: Option<Pull>,
+    /// Number of replicas of a service, instead of that in the file
+    #[arg(long = "scale", value_name = "SERVICE=N", value_parser = scale::parse_target)]
+    scale: Vec<(String, u32)>,
+    /// Accepted for compatibility; this command never prompts
+    #[arg(short = 'y', long)]
+    yes: bool,
+}
+
+/// When to pull images.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Pull {
+    /// Check the registry for all images
+    Always,
+    /// Follow `pull_policy` (default)
+    #[value(aliases = ["policy", "build", "if_not_present"])]
+    Missing,
+    #[value(hide = true)]
+    Never,
+}
+
+pub(crate) async fn create(
+    args: CreateArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let CreateArgs { what, timeout } = args;
+    let timeout = Timeout { time: timeout, is_given: true };
+    bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(what) }, global, context)
+        .await
+}
+
+/// Runs services for `muster watch`, and does not wait for them.
+///
+/// # Errors
+///
+/// If a build fails, or the change is refused.
+pub(crate) async fn start(
+    project: ProjectArgs,
+    services: Vec<String>,
+    context: &Context,
+) -> Result<(), CliError> {
+    let selection = Selection::new(project, services, false);
+    up_detached(CommonArgs { selection, ..CommonArgs::default() }, context).await
+}
+
+/// Builds and replaces services whose source has changed, without their dependencies. Does not wait for them.
+///
+/// # Errors
+///
+/// If a build fails, or the change is refused.
+pub(crate) async fn rebuild(
+    project: ProjectArgs,
+    services: Vec<String>,
+    mut scale: Vec<(String, u32)>,
+    context: &Context,
+) -> Result<(), CliError> {
+    scale.retain(|(service, _)| services.contains(service));
+    let selection = Selection::new(project, services, true);
+    up_detached(CommonArgs { selection, scale, ..CommonArgs::default() }, context).await
+}
+
+async fn up_detached(what: CommonArgs, context: &Context) -> Result<(), CliError> {
+    let args = UpArgs { detach: true, ..UpArgs::new(what) };
+    bring_up(args, ProjectArgs::default(), context).await.map(|_| ())
+}
+
+pub(crate) async fn run(
+    args: UpArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    if !args.watch {
+        return bring_up(args, global, context).await;
+    }
+    let (project, services) = args.what.selection.parts(&global);
+    let watching = WatchConfig::load(project, services, args.what.scale.clone(), context)?;
+    let args = UpArgs { detach: true, ..args };
+    let up = async { bring_up(args, global, context).await.map(|_| true) };
+    watching.run(up, context).await
+}
+
+async fn bring_up(
+    args: UpArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let command = if args.no_start { "create" } else { "up" };
+    let in_foreground = args.stays_in_foreground(context.dialect);
+    let CommonArgs {
+        selection,
+        build,
+        no_build,
+        force_recreate,
+        always_recreate_deps,
+        no_recreate,
+        pull,
+        scale,
+        yes: _,
+    } = args.what;
+    if pull == Some(Pull::Never) {
+        let message = "`--pull never` is not supported";
+        return Err(CliError::user(message).hint("set `pull_policy: never` in the Compose file"));
+    }
+    let mut manner = ApplyOptions {
+        scale,
+        no_recreate,
+        no_start: args.no_start,
+        recreate: match (force_recreate, always_recreate_deps) {
+            (true, _) => Recreate::All,
+            (false, true) => Recreate::Dependencies,
+            (false, false) => Recreate::Changed,
+        },
+        on_exit: in_foreground.then(|| args.output.on_exit()),
+        may_complete: context.dialect == Dialect::Compose,
+        ..ApplyOptions::default()
+    };
+    let mut wanted = DesiredApp::load(selection, global, command, context)?;
+    let client = context.client();
+    if args.dry_run {
+        let (preview, _) = wanted.preview(&client, &manner).await?;
+        return submit::print_plan(&preview, context).map(|_| Outcome::Done);
+    }
+    autostart::ensure_agent(context, &client).await?;
+    let mode = match (build, no_build) {
+        (true, _) => Mode::Always,
+        (false, true) => Mode::Never,
+        (false, false) => Mode::Missing,
+    };
+    build::build_images(context, &client, &mut wanted.translation, mode).await?;
+    let mut session = None;
+    let before = current_state(&client, &wanted.translation.revision.app).await?;
+    // In the foreground, the last command has shown how its containers ended.
+    for failure in before.iter().filter(|_| !in_foreground).flat_map(earlier_failures) {
+        context.printer.warn(&format!("since the last change, {failure}"));
+    }
+    if !args.no_start {
+        manner.stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
+    }
+    if in_foreground || manner.may_complete && !args.no_start {
+        manner.again = before.as_ref().map(exits::completed).unwrap_or_default();
+    }
+    if in_foreground {
+        let (selected, translation) = (wanted.selected.clone(), &wanted.translation);
+        session =
+            Some(Session::new(&args.output, selected, translation, before.as_ref(), context)?);
+    }
+    let pulls_all = pull == Some(Pull::Always);
+    let monitored = std::mem::take(&mut wanted.monitored);
+    let request = prepare_request(wanted, (&manner, pulls_all), command, &client, context).await?;
+    if let Some(session) = session {
+        return session.run(request, args.timeout.explicit()).await;
+    }
+    // Docker Compose also waits until the containers are running.
+    let detach = args.detach && !args.wait && context.dialect == Dialect::Muster;
+    let wait = Wait::from_flags(detach, args.timeout.time);
+    let wait = if args.wait { wait } else { wait.for_dialect(context.dialect) };
+    let app = request.revision.app.clone();
+    // Scripts rely on the exit code, and those that read the JSON on the final state of the app.
+    let returns_early = args.no_monitor || io::stderr().is_terminal();
+    let applied = match wait {
+        Wait::UpTo(limit) if returns_early && !args.wait && !context.json => {
+            let until = Some((Until::Serving(&monitored), limit));
+            apply_until(context, &client, request, until).await?
+        }
+        Wait::UpTo(_) | Wait::Started(_) | Wait::No => {
+            apply(context, &client, request, wait).await?
+        }
+    };
+    if detach {
+        context.printer.say(&crate::deploy::follow::status_hint(&app));
+    }
+    submit::finish(&applied, app.as_str(), context)?;
+    for warning in applied.app.iter().flat_map(|app| &app.warnings) {
+        context.printer.warn(warning);
+    }
+    one_host::report_remote(applied.app.as_ref(), &client, context).await?;
+    Ok(Outcome::Done)
+}
+
+/// Pulls images, copies folders from a laptop, prints the changes, and returns the request to apply them. With
+/// `pulls_all`, also pulls images that a host already has.
+///
+/// # Errors
+///
+/// If an image cannot be pulled, or the plan has refusals.
+pub(crate) async fn prepare_request(
+    wanted: DesiredApp,
+    (manner, pulls_all): (&ApplyOptions, bool),
+    command: &str,
+    client: &Client,
+    context: &Context,
+) -> Result<SubmitRequest, CliError> {
+    let revision = wanted.revision(client, manner).await?;
+    registry::share(&revision, client, context).await?;
+    pull::for_up(&wanted.translation, pulls_all, client, context).await?;
+    folders::send(&wanted, &revision, client, context).await?;
+    let preview = client.plan_project(&revision, &wanted.folder).await?;
+    submit::show_plan(&preview, context)?;
+    // Refers to the revision of the plan, so that the shown changes are applied.
+    let request = SubmitRequest::new(revision, preview.from, command).retrying();
+    Ok(SubmitRequest { folder: Some(wanted.folder), ..request })
+}
+
+/// Applies a project like `muster up` with default options. Waits for `until`, if that is given with a time limit.
+///
+/// # Errors
+///
+/// If a build fails, the change is refused, or the app is not up in time.
+pub(crate) async fn apply_project(
+    mut wanted: DesiredApp,
+    command: &str,
+    until: Option<(Until<'_>, Duration)>,
+    context: &Context,
+) -> Result<ApplyOutput, CliError> {
+    let client = context.client();
+    build::build_images(context, &client, &mut wanted.translation, Mode::Missing).await?;
+    let before = current_state(&client, &wanted.translation.revision.app).await?;
+    let stopped = before.as_ref().map(manually_stopped).unwrap_or_default();
+    let manner = ApplyOptions { stopped, ..ApplyOptions::default() };
+    let request = prepare_request(wanted, (&manner, false), command, &client, context).await?;
+    apply_until(context, &client, request, until).await
+}
+
+/// Returns the current state of an app, or `None` if it does not exist.
+async fn current_state(client: &Client, app: &AppName) -> Result<Option<AppDetail>, CliError> {
+    match client.app(app).await {
+        Ok(detail) => Ok(Some(detail)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(clap::Parser)]
+    struct Up {
+        #[command(flatten)]
+        args: UpArgs,
+    }
+
+    #[test]
+    fn explicit_default_timeout_applies_in_the_foreground() {
+        let timeout = |line: &str| <Up as clap::Parser>::parse_from(line.split(' ')).args.timeout;
+        assert_eq!((timeout("up").time, timeout("up").explicit()), (DEFAULT_TIMEOUT, None));
+        assert_eq!(timeout("up --timeout 10m").explicit(), Some(DEFAULT_TIMEOUT));
+        assert_eq!(timeout("up --wait-timeout 600").explicit(), Some(DEFAULT_TIMEOUT));
+    }
+}

@@ -1,0 +1,279 @@
+//! `muster upgrade`: replaces the program on all hosts over SSH, one at a time.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use super::host::ssh::{ControlSockets, Machine, shell_quote};
+use super::host::steps::Binary;
+use super::host::survey::MachineFacts;
+use super::host::work::{copy, read_binary};
+use crate::deploy::follow::is_transient;
+use crate::errors::{CliError, ErrorMessage, Outcome};
+use crate::ui::line::ProgressLine;
+use crate::ui::show;
+use crate::{Context, args};
+use muster_api::client::{Client, ClientError};
+use muster_api::{AppSummary, Liveness, Node};
+use muster_model::HostId;
+
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Replaces `$path` by the copied program, keeps the previous one, and restarts the agent.
+const REPLACE_SCRIPT: &str = r#"
+# The file may be newer than the program that runs, after an interruption.
+agent=$(systemctl show --property=MainPID --value muster)
+if [ "$agent" = 0 ]; then previous=$path; else previous=/proc/$agent/exe; fi
+install "$previous" "$path.previous" && mv "$path.new" "$path" || exit
+restart "$@"
+"#;
+
+/// Puts the previous program back. It may be unable to read encrypted state, so the present one decrypts it first.
+const ROLLBACK_SCRIPT: &str = r#"
+[ -x "$path.previous" ] || { echo "error: there is no previous program" >&2; exit 1; }
+systemctl stop muster
+log=$(mktemp)
+"$path" agent "$@" --state-key none >"$log" 2>&1 &
+agent=$!
+for n in $(seq 300); do
+  if grep -q 'agent ready' "$log" || ! kill -0 "$agent" 2>/dev/null; then break; fi
+  sleep 0.1
+done
+kill "$agent" 2>/dev/null
+wait "$agent"
+rm -f "$log"
+mv "$path.previous" "$path" || exit
+restart "$@"
+"#;
+
+/// The unit of a package only needs a restart; that of `agent install` is written again, with the same options.
+const RESTART_SCRIPT: &str = r#"
+restart() {
+  if [ -e /etc/systemd/system/muster.service ]; then "$path" agent install "$@"
+  else systemctl restart muster; fi
+}
+"#;
+
+/// Upgrade muster on all hosts, one at a time
+///
+/// Copies this program to each host with `ssh`, restarts the agent, and continues once the host and all apps are
+/// as healthy as before. Otherwise, it restores the previous program on that host and stops. Containers keep running.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpgradeArgs {
+    /// The hosts, as for `ssh` [default: root at the address of each host of the cluster]
+    #[arg(value_name = "[USER@]HOST[:PORT]")]
+    machines: Vec<String>,
+    /// The new program [default: this one]
+    #[arg(long, value_name = "FILE", conflicts_with = "back")]
+    program: Option<PathBuf>,
+    /// Put back the program that the last upgrade replaced
+    #[arg(long)]
+    back: bool,
+    /// Private key for `ssh`
+    #[arg(short, long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    /// Maximum time until a host and its apps are healthy again
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = args::duration)]
+    timeout: Duration,
+    /// Only show which hosts would change
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// A host, in the output of `--json`.
+#[derive(Debug, Serialize)]
+struct UpgradedHost {
+    machine: String,
+    /// Whether it was changed, or would be with `--dry-run`.
+    changed: bool,
+}
+
+pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let begun = Instant::now();
+    let client = context.client();
+    let new = if args.back { None } else { Some(read_binary(args.program.as_deref())?) };
+    let mut targets = args.machines.clone();
+    if targets.is_empty() {
+        targets = client.nodes().await?.iter().map(target).collect();
+    }
+    let sockets = ControlSockets::create()?;
+    let mut hosts = Vec::new();
+    // Check all hosts before changing any.
+    for target in &targets {
+        let machine = Machine::connect(target, args.identity.as_deref(), &sockets).await?;
+        let survey = MachineFacts::gather(&machine).await?;
+        hosts.push(Host::of(machine, &survey, new.as_ref().map(|(_, program)| program))?);
+    }
+    upgrade(&args, new.as_ref().map(|(path, _)| &**path), &hosts, context).await?;
+    let done: Vec<UpgradedHost> = hosts
+        .iter()
+        .map(|host| UpgradedHost {
+            machine: host.machine.target.clone(),
+            changed: !host.is_current,
+        })
+        .collect();
+    if context.json {
+        context.printer.json(&done)?;
+    }
+    let changed = show::count(done.iter().filter(|host| host.changed).count(), "host");
+    let message = match args.dry_run {
+        true => format!("{changed} would change"),
+        false => format!("{changed} changed after {}", show::elapsed(begun.elapsed())),
+    };
+    context.printer.say(&message);
+    Ok(Outcome::Done)
+}
+
+/// Returns how `ssh` reaches a host.
+fn target(node: &Node) -> String {
+    match node.address.ip() {
+        IpAddr::V4(ip) => format!("root@{ip}"),
+        IpAddr::V6(ip) => format!("root@[{ip}]"),
+    }
+}
+
+/// A host to upgrade.
+struct Host {
+    machine: Machine,
+    id: HostId,
+    /// Path of the agent's program.
+    path: String,
+    /// Options of the agent.
+    options: String,
+    /// Whether it has the new program already.
+    is_current: bool,
+}
+
+impl Host {
+    fn of(machine: Machine, survey: &MachineFacts, new: Option<&Binary>) -> Result<Self, CliError> {
+        let refuse = |message: &str| CliError::user(format!("`{}` {message}", machine.target));
+        let Some(node) = survey.local_node() else {
+            return Err(refuse("is not a host of a cluster").hint("add it with `muster host add`"));
+        };
+        let Some((path, options)) = &survey.service else {
+            return Err(refuse("does not run the agent as a service of systemd")
+                .hint("run `muster agent install` there, or replace the program by hand"));
+        };
+        if let Some(new) = new.filter(|new| new.machine != survey.machine) {
+            let message = format!("has the processor {}, not {}", survey.machine, new.machine);
+            return Err(refuse(&message)
+                .hint("upgrade hosts with another processor separately, with `--program FILE`"));
+        }
+        let id = node.id.clone();
+        let is_current = new.is_some_and(|new| survey.service_hash.as_ref() == Some(&new.hash));
+        let (path, options) = (path.clone(), options.clone());
+        Ok(Self { machine, id, path, options, is_current })
+    }
+
+    /// Runs [`REPLACE_SCRIPT`] or [`ROLLBACK_SCRIPT`].
+    async fn run(&self, script: &str) -> Result<(), CliError> {
+        let variables = format!("path={}; set -- {}", shell_quote(&self.path), self.options);
+        self.machine.run(&format!("{variables}{RESTART_SCRIPT}{script}")).await.map(drop)
+    }
+}
+
+async fn upgrade(
+    args: &UpgradeArgs,
+    new: Option<&Path>,
+    hosts: &[Host],
+    context: &Context,
+) -> Result<(), CliError> {
+    let client = context.client();
+    for host in hosts {
+        let target = &host.machine.target;
+        if host.is_current {
+            context.printer.say(&format!("{target} already has this program"));
+            continue;
+        }
+        if args.dry_run {
+            context.printer.say(&format!("{target} would change"));
+            continue;
+        }
+        let before = client.apps().await?;
+        context.set_interrupt_hint("the hosts may have different versions; run the command again");
+        let line = ProgressLine::new(&context.printer, target);
+        let replaced = match new {
+            Some(program) => {
+                line.set_message("copying the program");
+                let copied = copy(&host.machine, program, &format!("{}.new", host.path)).await;
+                if copied.is_err() {
+                    line.finish(&copied);
+                    return copied;
+                }
+                line.set_message("restarting the agent");
+                host.run(REPLACE_SCRIPT).await
+            }
+            None => {
+                line.set_message("putting back the previous program");
+                host.run(ROLLBACK_SCRIPT).await
+            }
+        };
+        line.set_message("waiting until the host and its apps are healthy");
+        let result = match replaced {
+            Ok(()) => await_healthy(&client, &host.id, &before, args.timeout).await,
+            Err(error) => Err(error),
+        };
+        let Err(mut error) = result else {
+            line.finish(&Ok(()));
+            continue;
+        };
+        if !args.back {
+            line.set_message("putting back the previous program");
+            let message = match host.run(ROLLBACK_SCRIPT).await {
+                Ok(()) => format!("`{target}` runs its previous program again"),
+                Err(error) => format!("the previous program could not be put back: {error}"),
+            };
+            let hint = Some(format!("see `journalctl -u muster` on `{target}`"));
+            error.complaints.push(ErrorMessage { message, hint });
+        }
+        let result = Err(error);
+        line.finish(&result);
+        return result;
+    }
+    Ok(())
+}
+
+/// Waits until the cluster sees a host, and each app has as many ready replicas as before.
+async fn await_healthy(
+    client: &Client,
+    host: &HostId,
+    before: &[AppSummary],
+    limit: Duration,
+) -> Result<(), CliError> {
+    let begun = Instant::now();
+    loop {
+        let wrong = match regressions(client, host, before).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(wrong)) => wrong,
+            Err(error) if is_transient(&error) => error.to_string(),
+            Err(error) => return Err(error.into()),
+        };
+        if begun.elapsed() >= limit {
+            let time = show::elapsed(limit);
+            return Err(CliError::cluster(format!("not healthy within {time}: {wrong}")));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns what is worse than before.
+async fn regressions(
+    client: &Client,
+    host: &HostId,
+    before: &[AppSummary],
+) -> Result<Option<String>, ClientError> {
+    let nodes = client.nodes().await?;
+    if !nodes.iter().any(|node| node.id == *host && node.liveness == Liveness::Alive) {
+        return Ok(Some("the other hosts do not see it".to_owned()));
+    }
+    let apps = client.apps().await?;
+    let worse = apps.iter().find(|app| {
+        let before = before.iter().find(|one| one.app == app.app);
+        before.is_some_and(|before| app.ready < before.ready.min(app.wanted))
+    });
+    Ok(worse.map(|app| format!("app `{}` has {} of {} replicas", app.app, app.ready, app.wanted)))
+}

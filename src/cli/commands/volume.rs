@@ -1,0 +1,199 @@
+//! `muster volume`.
+
+mod moved;
+pub(crate) mod mv;
+mod promote;
+
+use std::time::{Duration, Instant};
+
+use crate::Context;
+use crate::errors::{CliError, Outcome};
+use crate::ui::reconnect::warn_unresponsive;
+use crate::ui::show::{self, Column};
+use crate::ui::{printer, terminal};
+use muster_api::client::Client;
+use muster_api::{ClusterVolumes, RemoveVolumes, RemovedVolume, VolumeView, VolumesRemoved};
+use muster_model::AppName;
+
+/// Longest pause between two listings of volumes, for which Docker reads all their files.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+
+/// Manage volumes on all hosts
+#[derive(Debug, clap::Args)]
+pub(crate) struct VolumeArgs {
+    #[command(subcommand)]
+    command: VolumeCommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum VolumeCommand {
+    /// List volumes with their size, and the apps that need them
+    Ls,
+    /// Remove volumes that no app needs
+    Rm {
+        /// Only remove the copy on this host
+        #[arg(long)]
+        host: Option<String>,
+        /// Do not ask for confirmation
+        #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
+        yes: bool,
+        /// Names, as `muster volume ls` shows them
+        #[arg(value_name = "VOLUME", required = true)]
+        volumes: Vec<String>,
+    },
+    /// Remove all volumes that no container uses and no app needs
+    ///
+    /// Volumes that muster did not create are kept.
+    Prune {
+        /// Only show what would be removed
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation
+        #[arg(short = 'y', long, visible_short_alias = 'f', visible_alias = "force")]
+        yes: bool,
+    },
+    Mv(mv::MoveArgs),
+    Promote(promote::PromoteArgs),
+}
+
+pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Result<Outcome, CliError> {
+    match args.command {
+        VolumeCommand::Ls => ls(context).await,
+        VolumeCommand::Rm { host, yes, volumes } => {
+            let request = RemoveVolumes { names: volumes, host, ..RemoveVolumes::default() };
+            remove(request, yes, context).await
+        }
+        VolumeCommand::Prune { dry_run, yes } => {
+            let request = RemoveVolumes { unused: true, dry_run, ..RemoveVolumes::default() };
+            remove(request, yes, context).await
+        }
+        VolumeCommand::Mv(args) => mv::run(args, context).await,
+        VolumeCommand::Promote(args) => promote::run(args, context).await,
+    }
+}
+
+/// Lists the volumes of all hosts until they satisfy a condition or the time is over. Returns the last listing.
+///
+/// # Errors
+///
+/// If the agent does not respond.
+pub(crate) async fn poll(
+    client: &Client,
+    deadline: Instant,
+    is_done: impl Fn(&ClusterVolumes) -> bool,
+) -> Result<ClusterVolumes, CliError> {
+    let mut pause = Duration::from_millis(100);
+    loop {
+        let all = client.volumes().await?;
+        if is_done(&all) || Instant::now() >= deadline {
+            return Ok(all);
+        }
+        tokio::time::sleep(pause).await;
+        pause = POLL_INTERVAL_MAX.min(pause * 2);
+    }
+}
+
+async fn ls(context: &Context) -> Result<Outcome, CliError> {
+    let all = context.client().volumes().await?;
+    if context.json {
+        context.printer.json(&all)?;
+    } else {
+        let rows: Vec<(&str, &VolumeView)> = all
+            .hosts
+            .iter()
+            .flat_map(|host| host.volumes.iter().map(|volume| (host.host.as_str(), volume)))
+            .collect();
+        let columns = ["VOLUME", "HOST", "SIZE", "APPS", "STATE"].map(Column::new);
+        context.print_list(
+            &rows,
+            |(_, view)| &view.volume.name,
+            &columns,
+            |(host, view)| {
+                let apps: Vec<&str> = view.apps.iter().map(AppName::as_str).collect();
+                vec![
+                    printer::line(&view.volume.name),
+                    (*host).to_owned(),
+                    view.volume.size.map_or_else(|| "-".to_owned(), show::decimal_bytes),
+                    show::or_dash(&apps.join(", ")),
+                    state(view),
+                ]
+            },
+        )?;
+    }
+    warn_unresponsive(&context.printer, &all.silent);
+    Ok(Outcome::Done)
+}
+
+/// Describes how a volume is used.
+fn state(view: &VolumeView) -> String {
+    if let Some(about) = &view.about {
+        return about.clone();
+    }
+    match (&view.used_on, view.volume.containers.is_empty(), view.apps.is_empty()) {
+        (None, true, true) if view.spare => "kept for a replica that was removed".to_owned(),
+        (Some(host), true, _) => format!("old copy; `{host}` has the current one"),
+        (_, false, _) => "in use".to_owned(),
+        (None, true, false) => "needed".to_owned(),
+        (None, true, true) => "unused".to_owned(),
+    }
+}
+
+async fn remove(request: RemoveVolumes, yes: bool, context: &Context) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let client = context.client();
+    let look = RemoveVolumes { dry_run: true, ..request.clone() };
+    let plan = client.remove_volumes(&look).await?;
+    if let Some(kept) = plan.volumes.iter().find(|one| one.kept.is_some()) {
+        let reason = kept.kept.as_deref().unwrap_or_default();
+        let message = format!("`{}` stays on host `{}`: {reason}", kept.volume, kept.host);
+        return Err(CliError::user(message)
+            .hint("`muster down -v` removes an app together with its volumes"));
+    }
+    if plan.volumes.is_empty() {
+        warn_unresponsive(&context.printer, &plan.silent);
+        if request.unused {
+            context.printer.say("there is nothing to remove");
+            return Ok(Outcome::Done);
+        }
+        let message = format!("no host has volume `{}`", request.names.join("`, `"));
+        return Err(CliError::user(message).hint("run `muster volume ls` to see all volumes"));
+    }
+    if request.dry_run {
+        return finish(&plan, context).map(|()| Outcome::Done);
+    }
+    for volume in &plan.volumes {
+        context.printer.say(&line(volume));
+    }
+    context.printer.say("their data will be deleted");
+    terminal::confirm(yes, &context.printer).await?;
+    context.set_interrupt_hint("some volumes may have been removed; run `muster volume ls`");
+    let removed = client.remove_volumes(&request).await?;
+    finish(&removed, context)?;
+    match removed.volumes.iter().find(|one| one.kept.is_some()) {
+        None => Ok(Outcome::Done),
+        Some(kept) => {
+            let reason = kept.kept.as_deref().unwrap_or_default();
+            let message =
+                format!("cannot remove `{}` on host `{}`: {reason}", kept.volume, kept.host);
+            Err(CliError::user(message))
+        }
+    }
+}
+
+fn line(removed: &RemovedVolume) -> String {
+    let size = removed.size.map(|size| format!(" ({})", show::decimal_bytes(size)));
+    format!("{}: {}{}", removed.host, printer::line(&removed.volume), size.unwrap_or_default())
+}
+
+/// Prints what was removed.
+fn finish(removed: &VolumesRemoved, context: &Context) -> Result<(), CliError> {
+    if context.json {
+        context.printer.json(removed)?;
+    } else {
+        let gone = removed.volumes.iter().filter(|one| one.kept.is_none());
+        gone.clone().try_for_each(|one| context.printer.data(&printer::line(&line(one))))?;
+        context.printer.say(&show::count(gone.count(), "volume"));
+    }
+    warn_unresponsive(&context.printer, &removed.silent);
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! `muster volumes`.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::load;
+use crate::errors::{CliError, Outcome};
+use crate::ui::format::{self, Format};
+use crate::ui::show::Column;
+use crate::ui::{printer, show};
+use muster_api::ReplicaView;
+use muster_api::edits;
+use muster_model::{Deployment, ServiceName, VolumeSpec};
+
+/// List the named volumes of an app
+///
+/// `HOSTS` shows the hosts that run a service with the volume.
+#[derive(Debug, clap::Args)]
+pub(crate) struct VolumesArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// `table`, `json` for one object per line, or a template such as `{{.Name}}`
+    #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
+    format: Format,
+    /// Only list volumes of these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+/// A volume in the output.
+#[derive(Debug, Clone, serde::Serialize)]
+struct VolumeRow {
+    name: String,
+    /// Key in the Compose file.
+    key: String,
+    driver: String,
+    external: bool,
+    services: Vec<ServiceName>,
+    hosts: BTreeSet<String>,
+    #[serde(skip)]
+    labels: Vec<String>,
+}
+
+pub(crate) async fn run(
+    args: VolumesArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let app = load::app_name(&global.merge(args.project))?;
+    let client = context.client();
+    let revision = client.revision(&app).await?;
+    let wanted: Vec<ServiceName> = args.services.iter().map(ServiceName::new).collect();
+    if let Some(unknown) = wanted.iter().find(|name| revision.deployment(name).is_none()) {
+        return Err(edits::no_service(&revision, unknown.as_str()).into());
+    }
+    let replicas = client.app(&app).await?.replicas;
+    let uses = |deployment: &Deployment, key: &str| deployment.volumes().contains(key);
+    let all_of = |(key, volume): (&String, &VolumeSpec)| {
+        let of = revision.all_deployments().filter(|(_, deployment)| uses(deployment, key));
+        let services: Vec<ServiceName> = of.map(|(name, _)| name.clone()).collect();
+        let names = revision.volume_names(key, 0, None).into_iter();
+        let mut hosts: BTreeMap<String, BTreeSet<String>> =
+            names.map(|name| (name, BTreeSet::new())).collect();
+        for ReplicaView { replica, host, .. } in &replicas {
+            let Some(deployment) = revision.deployment(&replica.service) else { continue };
+            if services.contains(&replica.service) && !host.is_empty() {
+                let values = deployment.template_values(&app, replica.index, None);
+                let name = values.map_or(Cow::Borrowed(&*volume.name), |v| v.fill(&volume.name));
+                hosts.entry(name.into_owned()).or_default().insert(host.clone());
+            }
+        }
+        let labels = volume.labels.iter().map(|(key, value)| format!("{key}={value}"));
+        let one = VolumeRow {
+            name: String::new(),
+            key: key.clone(),
+            driver: volume.driver.clone().unwrap_or_else(|| "local".to_owned()),
+            external: volume.external,
+            hosts: BTreeSet::new(),
+            labels: labels.collect(),
+            services,
+        };
+        hosts.into_iter().map(move |(name, hosts)| VolumeRow { name, hosts, ..one.clone() })
+    };
+    let is_wanted = |one: &VolumeRow| {
+        wanted.is_empty() || one.services.iter().any(|service| wanted.contains(service))
+    };
+    let all: Vec<VolumeRow> = revision.volumes.iter().flat_map(all_of).filter(is_wanted).collect();
+    let rows: Vec<format::Row> = all.iter().map(fields).collect();
+    if !context.json && !context.quiet() && format::print(&args.format, &rows, context)? {
+        return Ok(Outcome::Done);
+    }
+    let columns = ["DRIVER", "VOLUME NAME", "SERVICES", "HOSTS"].map(Column::new);
+    context.print_list(
+        &all,
+        |one| &one.name,
+        &columns,
+        |one| {
+            let services: Vec<&str> = one.services.iter().map(ServiceName::as_str).collect();
+            let hosts: Vec<&str> = one.hosts.iter().map(String::as_str).collect();
+            vec![
+                one.driver.clone(),
+                printer::line(&one.name),
+                show::or_dash(&services.join(", ")),
+                show::or_dash(&hosts.join(", ")),
+            ]
+        },
+    )?;
+    Ok(Outcome::Done)
+}
+
+fn fields(one: &VolumeRow) -> format::Row {
+    format::row([
+        ("Name", one.name.clone().into()),
+        ("Driver", one.driver.clone().into()),
+        ("Hosts", one.hosts.iter().cloned().collect::<Vec<_>>().join(",").into()),
+        ("Labels", one.labels.join(",").into()),
+        ("Scope", "local".into()),
+        // Docker only has values for these fields in a swarm.
+        ("Availability", "N/A".into()),
+        ("Group", "N/A".into()),
+        ("Links", "N/A".into()),
+        ("Mountpoint", "N/A".into()),
+        ("Size", "N/A".into()),
+        ("Status", "N/A".into()),
+    ])
+}

@@ -1,0 +1,66 @@
+//! Messages about updates of the app and copied files.
+
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use crate::ui::printer::Printer;
+use crate::ui::show;
+use muster_api::AppDetail;
+use muster_model::{Phase, ServiceName};
+
+/// Number of copied paths in a message.
+const LISTED_MAX: usize = 3;
+
+/// An update of the app in progress. It may not finish until the user has fixed the code.
+#[derive(Debug)]
+pub(super) struct Update {
+    begun: Instant,
+    /// The reported problems of replicas.
+    told: BTreeSet<String>,
+}
+
+impl Update {
+    pub(super) fn begin() -> Self {
+        Self { begun: Instant::now(), told: BTreeSet::new() }
+    }
+
+    /// Reports new problems or the end of the update. Returns true at the end. `asked` is when the state of the app was
+    /// requested: a state from before the update says nothing about it.
+    pub(super) fn report(&mut self, asked: Instant, detail: &AppDetail, printer: &Printer) -> bool {
+        if asked < self.begun {
+            return false;
+        }
+        if detail.settled {
+            let time = show::elapsed(self.begun.elapsed());
+            printer.say(&format!("app `{}` is up after {time}", detail.summary.app));
+            return true;
+        }
+        for one in &detail.replicas {
+            let has_failed = matches!(one.phase, Some(Phase::Failed | Phase::Backoff));
+            let reason = one.reason.as_ref().filter(|_| has_failed || one.stuck);
+            let Some(reason) = reason else { continue };
+            let message = format!("`{}/{}`: {reason}", one.replica.service, one.replica.index);
+            if self.told.insert(message.clone()) {
+                printer.warn(&message);
+            }
+        }
+        false
+    }
+}
+
+/// Reports paths that were copied to all replicas of a service.
+pub(super) fn report_copied(
+    printer: &Printer,
+    service: &ServiceName,
+    paths: BTreeSet<String>,
+    begun: Instant,
+) {
+    let n_paths = paths.len();
+    let mut named: Vec<String> = paths.into_iter().take(LISTED_MAX).collect();
+    if n_paths > LISTED_MAX {
+        named.push(format!("{} more", n_paths - LISTED_MAX));
+    }
+    let time = show::elapsed(begun.elapsed());
+    printer.say(&format!("synced to `{service}` in {time}: {}", named.join(", ")));
+}

@@ -1,0 +1,226 @@
+//! Decides when `muster up` in the foreground ends, and with which exit code. Pure.
+
+use std::collections::BTreeSet;
+
+use super::{failure_logs, follow};
+use crate::errors::CliError;
+use crate::ui::show;
+use muster_api::{AppDetail, ReplicaView};
+use muster_model::{AppName, Held, Phase, ReplicaId, RestartPolicy, ServiceName};
+
+/// What happens when a container exits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnExit {
+    /// Keep the others running.
+    Continue,
+    /// Stop the others if its exit code is not 0.
+    StopAfterFailure,
+    /// Stop the others.
+    Stop,
+}
+
+impl OnExit {
+    /// Returns true if a container must not restart, so that its exit can end the command. As in Docker Compose, a
+    /// service without a restart policy never restarts.
+    pub(crate) fn runs_once(self, policy: RestartPolicy, is_default: bool) -> bool {
+        match (self, policy) {
+            (Self::Continue, _) => is_default,
+            (Self::StopAfterFailure, RestartPolicy::OnFailure { .. }) | (Self::Stop, _) => true,
+            (Self::StopAfterFailure, RestartPolicy::Always | RestartPolicy::Never) => is_default,
+        }
+    }
+}
+
+/// When to end the command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ExitRules {
+    pub(crate) on_exit: OnExit,
+    /// The service whose exit code is returned.
+    pub(crate) exit_code_from: Option<ServiceName>,
+    /// Services to wait for; empty means all.
+    pub(crate) services: BTreeSet<ServiceName>,
+    /// Services whose completion others wait for. Their successful exit does not stop the others.
+    pub(crate) awaited: BTreeSet<ServiceName>,
+}
+
+/// A container that has exited.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Exit {
+    pub(crate) replica: ReplicaId,
+    pub(crate) code: i64,
+    /// Whether it will restart.
+    pub(crate) restarts: bool,
+}
+
+/// A run of a container: the replica, and the start time of its process.
+type Run = (ReplicaId, Option<u64>);
+
+/// The exits since the command began.
+#[derive(Debug)]
+pub(crate) struct ExitTracker {
+    rules: ExitRules,
+    /// Runs that had ended before the command began, or that are in `all`.
+    known: BTreeSet<Run>,
+    /// Replicas that had ended before, and do not run again because others of their service are running.
+    rest: BTreeSet<ReplicaId>,
+    all: Vec<Exit>,
+}
+
+impl ExitTracker {
+    /// Creates an empty list. `before` is the state of the app before the command changed it.
+    pub(crate) fn new(rules: ExitRules, before: Option<&AppDetail>) -> Self {
+        let replicas = before.map(|detail| detail.replicas.as_slice()).unwrap_or_default();
+        let exit = |one: &ReplicaView| before.and_then(|detail| exit(detail, one));
+        let ended: Vec<&ReplicaView> = replicas.iter().filter(|one| exit(one).is_some()).collect();
+        let runs = |service: &ServiceName| {
+            replicas.iter().any(|one| one.replica.service == *service && exit(one).is_none())
+        };
+        let rest = ended.iter().filter(|one| runs(&one.replica.service));
+        Self {
+            rules,
+            known: ended.iter().map(|one| run(one)).collect(),
+            rest: rest.map(|one| one.replica.clone()).collect(),
+            all: Vec::new(),
+        }
+    }
+
+    /// Returns the containers that have exited since the last call, failed ones first.
+    pub(crate) fn observe(&mut self, detail: &AppDetail) -> Vec<Exit> {
+        let mut new: Vec<Exit> = Vec::new();
+        for replica in detail.replicas.iter().filter(|one| one.current) {
+            if let Some(exit) =
+                exit(detail, replica).filter(|_| self.is_tracked(&replica.replica.service))
+                && self.known.insert(run(replica))
+            {
+                new.push(exit);
+            }
+        }
+        new.sort_by_key(|exit| exit.code == 0);
+        self.all.extend(new.iter().cloned());
+        new
+    }
+
+    fn is_tracked(&self, service: &ServiceName) -> bool {
+        let ExitRules { services, exit_code_from, .. } = &self.rules;
+        services.is_empty()
+            || services.contains(service)
+            || exit_code_from.as_ref() == Some(service)
+    }
+
+    /// Returns the exit that stops the other containers.
+    pub(crate) fn trigger(&self) -> Option<&Exit> {
+        self.all.iter().find(|exit| match self.rules.on_exit {
+            OnExit::Continue => false,
+            OnExit::StopAfterFailure => exit.code != 0,
+            OnExit::Stop => exit.code != 0 || !self.rules.awaited.contains(&exit.replica.service),
+        })
+    }
+
+    /// Returns true if all containers to wait for have exited and will not restart.
+    pub(crate) fn are_complete(&self, detail: &AppDetail) -> bool {
+        let mut counted = detail.services.iter().filter(|one| self.is_tracked(&one.service));
+        counted.all(|service| {
+            let mut mine = replicas(detail, &service.service);
+            mine.clone().count() >= service.wanted as usize
+                && mine.all(|one| self.is_finished(detail, one))
+        })
+    }
+
+    /// Returns true if all containers of the app have started.
+    pub(crate) fn have_started(&self, detail: &AppDetail) -> bool {
+        detail.services.iter().all(|service| {
+            let is_up =
+                |one: &&ReplicaView| one.current && (one.ready || self.is_finished(detail, one));
+            let up = replicas(detail, &service.service).filter(is_up);
+            up.count() >= service.wanted as usize
+        })
+    }
+
+    /// Returns true if a container has exited since the command began, or had ended before and will not run again.
+    fn is_finished(&self, detail: &AppDetail, replica: &ReplicaView) -> bool {
+        let has_ended = exit(detail, replica).is_some_and(|exit| !exit.restarts);
+        let is_new = || self.all.iter().any(|exit| exit.replica == replica.replica);
+        has_ended
+            && (!self.is_tracked(&replica.replica.service)
+                || self.rest.contains(&replica.replica)
+                || is_new())
+    }
+
+    /// Returns true if the exit code of the command is that of a container.
+    pub(crate) fn sets_exit_code(&self) -> bool {
+        self.rules.exit_code_from.is_some() || self.rules.on_exit != OnExit::Continue
+    }
+
+    /// Returns the exit code of the command.
+    pub(crate) fn code(&self) -> i64 {
+        let from = self.rules.exit_code_from.as_ref();
+        let mut exits = self.all.iter();
+        let chosen = exits.find(|exit| from == Some(&exit.replica.service));
+        chosen.or_else(|| self.trigger()).map_or(0, |exit| exit.code)
+    }
+}
+
+impl Exit {
+    /// Describes the exit for users.
+    pub(crate) fn describe(&self) -> String {
+        let again = if self.restarts { " and restarts" } else { "" };
+        format!("{} exited with code {}{again}", show::log_name(&self.replica), self.code)
+    }
+}
+
+fn replicas<'d>(
+    detail: &'d AppDetail,
+    service: &'d ServiceName,
+) -> impl Iterator<Item = &'d ReplicaView> + Clone {
+    detail.replicas.iter().filter(move |one| one.replica.service == *service)
+}
+
+fn run(replica: &ReplicaView) -> Run {
+    (replica.replica.clone(), replica.began)
+}
+
+/// Returns the exit of a container that is not running.
+fn exit(detail: &AppDetail, replica: &ReplicaView) -> Option<Exit> {
+    let service = detail.services.iter().find(|one| one.service == replica.replica.service);
+    // Otherwise, it is only waiting for its dependencies.
+    let stays_stopped = service.and_then(|service| service.held).is_some_and(Held::is_stopped);
+    let restarts = match replica.phase {
+        _ if replica.held.is_some_and(Held::is_stopped) && stays_stopped => false,
+        _ if replica.past.stopped_by_hand => false,
+        Some(Phase::Completed) => false,
+        // Without an exit code, it could not be started.
+        Some(Phase::Failed) if replica.exit_code.is_some() => false,
+        Some(Phase::Backoff) => true,
+        Some(
+            Phase::Failed
+            | Phase::Pending
+            | Phase::Pulling
+            | Phase::Starting
+            | Phase::Running
+            | Phase::Stopping,
+        )
+        | None => return None,
+    };
+    let code = replica.exit_code.unwrap_or_default();
+    Some(Exit { replica: replica.replica.clone(), code, restarts })
+}
+
+/// Returns an error if containers cannot be started. An exit is not an error here.
+pub(crate) fn start_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
+    let mut failed = failure_logs::failed_replicas(detail).peekable();
+    let is_it = detail.failed && failed.peek().is_some();
+    (is_it && failed.all(|one| one.exit_code.is_none())).then(|| follow::failure(detail, app))
+}
+
+/// Returns the services whose containers have all completed. They only run again on request.
+pub(crate) fn completed(detail: &AppDetail) -> BTreeSet<ServiceName> {
+    let services = detail.services.iter().map(|service| &service.service);
+    let is_over = |service: &&ServiceName| {
+        let mut mine = replicas(detail, service);
+        mine.clone().next().is_some() && mine.all(|one| one.phase == Some(Phase::Completed))
+    };
+    services.filter(is_over).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,275 @@
+//! Copies folders of this machine to new volumes, for a cluster that is elsewhere. A volume that exists is data of the
+//! cluster, and is never overwritten.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::llistxattr;
+use rustix::io::Errno;
+
+use super::desired::DesiredApp;
+use super::submit;
+use crate::Context;
+use crate::commands::cp;
+use crate::errors::CliError;
+use crate::ui::show;
+use muster_api::client::Client;
+use muster_api::{Advice, FillVolume, PlanPreview};
+use muster_model::{Intent, SealedRevision};
+use muster_translate::Folder;
+
+/// Maximum size of a folder in bytes. For more, `up` on a host uses the folder in place.
+const BYTES_MAX: u64 = 10_000_000_000;
+/// Maximum size of the names of a file's extended attributes in bytes.
+const XATTR_NAMES_MAX: usize = 64 * 1024;
+/// The label that Docker sets itself.
+const SELINUX_XATTR: &[u8] = b"security.selinux";
+
+/// A folder and its volume.
+struct FolderVolume<'w> {
+    folder: &'w Folder,
+    /// Name of the volume in Docker.
+    volume: String,
+    /// Whether the cluster has the volume.
+    exists: bool,
+    about: FolderStats,
+}
+
+/// Content of a folder.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct FolderStats {
+    files: usize,
+    /// Size without holes.
+    bytes: u64,
+    /// Number of files and folders with extended attributes or ACLs, and the first of them.
+    attributed: Option<(usize, PathBuf)>,
+}
+
+impl FolderVolume<'_> {
+    fn is_copied(&self) -> bool {
+        !self.exists && self.about.files > 0
+    }
+
+    /// Returns what happens with the folder, unless it is empty.
+    fn advice(&self) -> Option<Advice> {
+        let Self { folder: Folder { path, .. }, volume, exists, about } = self;
+        let FolderStats { files, bytes, attributed: _ } = about;
+        let (message, hint) = match exists {
+            true => {
+                let message = format!(
+                    "volume `{volume}` has the data of `{path}`, which is not copied again"
+                );
+                (message, Some("copy single files with `muster cp`".to_owned()))
+            }
+            false => {
+                let what = format!("{}, {}", show::count(*files, "file"), show::bytes(*bytes));
+                (format!("`{path}` ({what}) is copied once, to volume `{volume}`"), None)
+            }
+        };
+        (*files > 0).then_some(Advice { message, hint })
+    }
+
+    /// Returns what the copy loses, if anything.
+    fn warning(&self) -> Option<Advice> {
+        let (n, first) = self.about.attributed.as_ref().filter(|_| self.is_copied())?;
+        let more = if *n > 1 { format!(" and {} more", n - 1) } else { String::new() };
+        let message = format!(
+            "the extended attributes and ACLs of `{}`{more} are not copied",
+            first.display()
+        );
+        let hint = "set them again in the volume if the service needs them".to_owned();
+        Some(Advice { message, hint: Some(hint) })
+    }
+}
+
+/// Returns what `up` does with the folders that services write to.
+///
+/// # Errors
+///
+/// If a folder cannot be read or is too large, or the agent does not respond.
+pub(crate) async fn notes(
+    wanted: &DesiredApp,
+    revision: &SealedRevision,
+    client: &Client,
+) -> Result<Vec<Advice>, CliError> {
+    let found = find(wanted, revision, client).await?;
+    Ok(found.iter().flat_map(|one| [one.advice(), one.warning()]).flatten().collect())
+}
+
+/// Copies the folders whose volumes do not exist yet to the hosts where their services will run.
+///
+/// # Errors
+///
+/// If a folder cannot be copied, or the plan has refusals.
+pub(crate) async fn send(
+    wanted: &DesiredApp,
+    revision: &SealedRevision,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let found = find(wanted, revision, client).await?;
+    let line = |Advice { message, hint }| match hint {
+        Some(hint) => format!("{message}; {hint}"),
+        None => message,
+    };
+    for one in &found {
+        one.advice().into_iter().for_each(|advice| context.printer.say(&line(advice)));
+        one.warning().into_iter().for_each(|warning| context.printer.warn(&line(warning)));
+    }
+    let new: Vec<&FolderVolume<'_>> = found.iter().filter(|one| one.is_copied()).collect();
+    if new.is_empty() {
+        return Ok(());
+    }
+    let preview = client.plan_project(revision, &wanted.folder).await?;
+    submit::check_refusals(&preview)?;
+    for FolderVolume { folder, volume, .. } in new {
+        let host = match host_of(&preview, folder) {
+            Some(host) => host,
+            None => client.status().await?.name,
+        };
+        let path = Path::new(&folder.path);
+        let about = fs::metadata(path).map_err(|error| read_error(path, &error))?;
+        let request = FillVolume {
+            app: revision.app.clone(),
+            key: folder.volume.clone(),
+            name: volume.clone(),
+            service: folder.service.clone(),
+            host,
+            owner: (about.uid(), about.gid()),
+            mode: about.mode() & 0o7777,
+        };
+        cp::fill(context, client, path, &request).await?;
+    }
+    Ok(())
+}
+
+/// Returns the host where a service that mounts the folder will run.
+fn host_of(preview: &PlanPreview, folder: &Folder) -> Option<String> {
+    let prefix = format!("{}/", folder.service);
+    let mut mine = preview.changes.iter().filter(|change| change.subject.starts_with(&prefix));
+    mine.find(|change| !change.host.is_empty()).map(|change| change.host.clone())
+}
+
+async fn find<'w>(
+    wanted: &'w DesiredApp,
+    revision: &SealedRevision,
+    client: &Client,
+) -> Result<Vec<FolderVolume<'w>>, CliError> {
+    let folders = wanted.translation.folders.iter();
+    let folders = folders.filter_map(|one| Some((one, revision.volumes.get(&one.volume)?)));
+    let folders: Vec<_> = folders.map(|(one, spec)| (one, spec.name.clone())).collect();
+    if folders.is_empty() {
+        return Ok(Vec::new());
+    }
+    let current = match client.revision(&revision.app).await {
+        Ok(current) => Some(current).filter(|current| current.intent == Intent::Run),
+        Err(error) if error.is_not_found() => None,
+        Err(error) => return Err(error.into()),
+    };
+    let all = client.volumes().await?;
+    let is_there = |name: &str| {
+        let mut volumes = all.hosts.iter().flat_map(|host| &host.volumes);
+        volumes.any(|one| one.volume.name == name)
+    };
+    let mut found = Vec::new();
+    for (folder, volume) in folders {
+        let is_used = current.iter().flat_map(|current| current.volumes.values());
+        // While a copy is incomplete, it has another name.
+        let is_whole = is_there(&volume) && !is_there(&format!("{volume}.incoming"));
+        let exists = is_whole || is_used.into_iter().any(|spec| spec.name == volume);
+        let path = PathBuf::from(&folder.path);
+        let measured = tokio::task::spawn_blocking(move || scan(&path)).await;
+        let about =
+            measured.unwrap_or_else(|error| Err(CliError::cluster(format!("bug: {error}"))))?;
+        let one = FolderVolume { folder, volume, exists, about };
+        if let Some(silent) = all.silent.first().filter(|_| one.is_copied()) {
+            let message = format!(
+                "host `{}` does not respond, and may already have the data of `{}`",
+                silent.host, folder.path
+            );
+            return Err(CliError::cluster(message)
+                .hint("try again when it is back, or remove it with `muster node rm`"));
+        }
+        if one.is_copied() && one.about.bytes > BYTES_MAX {
+            let (bytes, most) = (show::bytes(one.about.bytes), show::bytes(BYTES_MAX));
+            let message = format!("`{}` has {bytes}, but at most {most} are copied", folder.path);
+            return Err(CliError::user(message)
+                .hint("copy it to a host, and run `up` there, or use a named volume"));
+        }
+        found.push(one);
+    }
+    Ok(found)
+}
+
+/// Counts the files of a folder. A missing one is empty.
+fn scan(folder: &Path) -> Result<FolderStats, CliError> {
+    // With `.`, a link to the folder is followed.
+    let (mut content, mut paths) = (FolderStats::default(), vec![folder.join(".")]);
+    let mut names = vec![0; XATTR_NAMES_MAX];
+    while let Some(path) = paths.pop() {
+        let shown: PathBuf = path.components().collect();
+        let failed = |error: io::Error| read_error(&shown, &error);
+        let about = match fs::symlink_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            about => about.map_err(failed)?,
+        };
+        if has_xattrs(&path, &mut names).map_err(failed)? {
+            content.attributed.get_or_insert_with(|| (0, shown.clone())).0 += 1;
+        }
+        if about.is_dir() {
+            for entry in fs::read_dir(&shown).map_err(failed)? {
+                paths.push(entry.map_err(failed)?.path());
+            }
+            continue;
+        }
+        content.files += 1;
+        content.bytes += about.len().min(about.blocks() * 512);
+    }
+    Ok(content)
+}
+
+/// Returns true if a file has extended attributes, which include ACLs. `names` is a buffer.
+fn has_xattrs(path: &Path, names: &mut [u8]) -> io::Result<bool> {
+    let length = match llistxattr(path, &mut *names) {
+        Err(Errno::OPNOTSUPP | Errno::NOENT) => 0,
+        length => length?,
+    };
+    Ok(names[..length]
+        .split(|byte| *byte == 0)
+        .any(|name| !name.is_empty() && name != SELINUX_XATTR))
+}
+
+fn read_error(path: &Path, error: &io::Error) -> CliError {
+    CliError::user(format!("cannot read `{}`: {error}", path.display()))
+        .hint("change its permissions, or use a named volume")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_files_count() {
+        let folder = tempfile::tempdir().expect("there is room for temporary files");
+        let at = |name: &str| folder.path().join(name);
+        assert_eq!(scan(&at("missing")), Ok(FolderStats::default()));
+        fs::create_dir(at("inner")).expect("the folder is ours");
+        assert_eq!(scan(folder.path()), Ok(FolderStats::default()));
+        fs::write(at("inner/file"), "text").expect("the folder is ours");
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 4, attributed: None }));
+    }
+
+    #[test]
+    fn scan_ignores_holes_and_detects_xattrs() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("sparse");
+        fs::File::create(&path).unwrap().set_len(2 * BYTES_MAX).unwrap();
+        for path in [&path, folder.path()] {
+            rustix::fs::setxattr(path, "user.key", b"", rustix::fs::XattrFlags::empty()).unwrap();
+        }
+        let attributed = Some((2, folder.path().to_owned()));
+        assert_eq!(scan(folder.path()), Ok(FolderStats { files: 1, bytes: 0, attributed }));
+    }
+}

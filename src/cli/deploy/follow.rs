@@ -1,0 +1,409 @@
+//! Waits until an app is in its desired state.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::failure_logs::{self, failure_logs};
+use super::started::StartTracker;
+use super::volume_users::VolumeUsers;
+use crate::Context;
+use crate::errors::{CliError, ErrorMessage, Kind};
+use crate::ui::bars::Bars;
+use crate::ui::progress::describe;
+use crate::ui::show;
+use muster_api::client::{Client, ClientError};
+use muster_api::{AppDetail, AppSummary, ReplicaView, ServiceView, Submitted};
+use muster_model::{AppName, Intent, ServiceName, Stage};
+
+/// Polling interval.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Initial polling interval. It grows with the elapsed time, up to [`POLL_INTERVAL`].
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// How long a command that could return early waits before it prints the reason for waiting.
+const EXPLAIN_DELAY: Duration = Duration::from_secs(1);
+/// Maximum time without a response, as an agent may be restarting or its host may be busy.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum time that a detached command waits for its revision to reach the agent. Gossip takes a few round trips.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum time without progress while a replica waits for something that the cluster cannot
+/// provide.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// When an app has reached its goal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until<'a> {
+    /// All replicas are serving, and the listed services have also proven stable.
+    Serving(&'a BTreeSet<ServiceName>),
+    /// All replicas are ready, and have proven stable.
+    Ready,
+    /// The same after a change that updates no service. An update that was rolled back before is not its failure.
+    Settled,
+    /// All containers have been started.
+    Started,
+    /// The app has no containers and networks left.
+    Removed,
+    /// The replicas that use some volumes are running, and have proven stable.
+    Using(&'a VolumeUsers),
+}
+
+/// What to wait for.
+#[derive(Debug)]
+pub(crate) struct Goal<'a> {
+    /// The app.
+    pub(crate) app: &'a AppName,
+    /// The submitted revision.
+    pub(crate) submitted: &'a Submitted,
+    /// When to stop waiting.
+    pub(crate) until: Until<'a>,
+    /// Maximum time to wait; `None` means no limit.
+    pub(crate) limit: Option<Duration>,
+}
+
+/// Like [`follow`], for the revision that the app has now.
+///
+/// # Errors
+///
+/// If the app does not exist. See also [`follow`].
+pub(crate) async fn follow_current(
+    context: &Context,
+    app: &AppName,
+    until: Until<'_>,
+    limit: Duration,
+) -> Result<(), CliError> {
+    let client = context.client();
+    let AppSummary { revision, sequence, intent, .. } = client.app(app).await?.summary;
+    if intent != Intent::Run {
+        return Err(removed_error(app));
+    }
+    let submitted = Submitted { revision, sequence, changed: false, stored: 0, alive: 0 };
+    let goal = Goal { app, submitted: &submitted, until, limit: Some(limit) };
+    follow(context, &client, &goal).await.map(drop)
+}
+
+/// Waits briefly until the agent has a revision that another host has accepted, so that the next command sees it. The
+/// revision is stored in any case, so this cannot fail.
+pub(crate) async fn await_revision(client: &Client, app: &AppName, submitted: &Submitted) {
+    let is_it = |one: &AppSummary| one.app == *app && one.sequence >= submitted.sequence;
+    let arrival = async {
+        while client.apps().await.is_ok_and(|apps| !apps.iter().any(is_it)) {
+            tokio::time::sleep(POLL_INTERVAL_MIN).await;
+        }
+    };
+    let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, arrival).await;
+}
+
+/// Returns the last state of the app once it has reached the goal, or `None` if its removal has left nothing.
+///
+/// # Errors
+///
+/// If a replica failed permanently, another revision was submitted, or the time is over. The
+/// cluster continues in any case.
+pub(crate) async fn follow(
+    context: &Context,
+    client: &Client,
+    goal: &Goal<'_>,
+) -> Result<Option<AppDetail>, CliError> {
+    let mut progress = Bars::new(&context.printer);
+    let begun = Instant::now();
+    let mut heard = Instant::now();
+    let mut last: Option<AppDetail> = None;
+    let mut moved = Instant::now();
+    let mut told = false;
+    let mut start = (goal.until == Until::Started).then(StartTracker::default);
+    let result = loop {
+        match client.app(goal.app).await {
+            Ok(mut detail) => {
+                heard = Instant::now();
+                if let Until::Using(users) = goal.until {
+                    detail.replicas.retain(|replica| users.includes(replica));
+                }
+                // Do not show the state of an older revision.
+                if has_revision(&detail, goal) {
+                    progress.update(&detail);
+                }
+                if last.as_ref().is_none_or(|last| has_progressed(last, &detail)) {
+                    moved = Instant::now();
+                }
+                let mut end = evaluate(&detail, goal, start.as_mut(), moved.elapsed());
+                if end.is_none()
+                    && !told
+                    && (matches!(goal.until, Until::Ready | Until::Settled | Until::Using(_))
+                        || moved.elapsed() >= EXPLAIN_DELAY)
+                    && let Some(message) = monitoring_message(&detail, goal)
+                {
+                    told = true;
+                    context.printer.say(&message);
+                }
+                if end.is_none() && moved.elapsed() >= STALL_TIMEOUT {
+                    end = stall_error(&detail).map(Err);
+                }
+                last = Some(detail);
+                if let Some(end) = end {
+                    break end;
+                }
+            }
+            Err(error) if error.is_not_found() => {
+                heard = Instant::now();
+                let had_arrived = last.take().is_some_and(|last| has_revision(&last, goal));
+                if goal.until == Until::Removed {
+                    break Ok(());
+                }
+                if had_arrived {
+                    break Err(removed_error(goal.app));
+                }
+                // The coordinator has accepted a new app, which this agent does not know yet.
+            }
+            Err(error) if is_transient(&error) && heard.elapsed() < RESPONSE_TIMEOUT => {
+                context.printer.detail(&error.to_string());
+            }
+            Err(error) => {
+                let error = CliError::from(error);
+                break Err(CliError { kind: Kind::Cluster, ..error });
+            }
+        }
+        if let Some(limit) = goal.limit.filter(|limit| begun.elapsed() >= *limit) {
+            break Err(timeout_error(goal.app, limit));
+        }
+        tokio::time::sleep((begun.elapsed() / 25).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)).await;
+    };
+    progress.finish(last.as_ref());
+    match (result, &last) {
+        (Err(error), Some(detail)) if detail.failed => {
+            let excerpt = failure_logs(client, detail).await;
+            Err(CliError { excerpt, ..error })
+        }
+        (result, _) => result.map(|()| last),
+    }
+}
+
+/// Returns how to check an app later.
+pub(crate) fn status_hint(app: &AppName) -> String {
+    format!("the cluster continues; check with `muster ps -p {app}`")
+}
+
+/// Returns true if the agent has the submitted revision, or a later one.
+fn has_revision(detail: &AppDetail, goal: &Goal<'_>) -> bool {
+    detail.summary.sequence >= goal.submitted.sequence
+}
+
+/// Returns the result if waiting is over. `unchanged` is the time since the last progress.
+fn evaluate(
+    detail: &AppDetail,
+    goal: &Goal<'_>,
+    start: Option<&mut StartTracker>,
+    unchanged: Duration,
+) -> Option<Result<(), CliError>> {
+    let (summary, submitted) = (&detail.summary, goal.submitted);
+    if !has_revision(detail, goal) {
+        return None;
+    }
+    if summary.revision != submitted.revision {
+        let message = format!("app `{}` was changed by someone else in the meantime", goal.app);
+        let hint = format!("check its current state with `muster ps -p {}`", goal.app);
+        return Some(Err(CliError::user(message).hint(hint)));
+    }
+    if let Until::Using(users) = goal.until {
+        return users.result(detail, goal.app);
+    }
+    if let Some(start) = start {
+        // A paused update may have started all containers.
+        let started = detail.started.then_some(Ok(()));
+        let undone = || rollout_error(detail, goal.app).map(Err);
+        return started.or_else(undone).or_else(|| start.result(detail, goal.app, unchanged));
+    }
+    if let Some(error) = rollout_error(detail, goal.app)
+        .filter(|_| !matches!(goal.until, Until::Settled) || is_paused(detail))
+    {
+        return Some(Err(error));
+    }
+    if detail.failed {
+        return Some(Err(failure(detail, goal.app)));
+    }
+    let serves = match goal.until {
+        Until::Serving(monitored) => {
+            !detail.watched.is_empty() && !detail.watched.iter().any(|one| monitored.contains(one))
+        }
+        Until::Ready | Until::Settled | Until::Started | Until::Removed | Until::Using(_) => false,
+    };
+    (detail.settled || serves).then_some(Ok(()))
+}
+
+/// Returns a message if all replicas are running and only being monitored. Waits below a second are
+/// not worth one.
+fn monitoring_message(detail: &AppDetail, goal: &Goal<'_>) -> Option<String> {
+    let seconds = detail.watched_ms?.div_ceil(1_000);
+    let message = format!("all replicas are running; watching them for {seconds} s");
+    (has_revision(detail, goal) && seconds > 1).then_some(message)
+}
+
+/// Returns true if an update or its rollback is paused, so that the app will not settle.
+fn is_paused(detail: &AppDetail) -> bool {
+    let mut rollouts = detail.services.iter().filter_map(|one| one.rollout.as_ref());
+    rollouts.any(|one| matches!(one.stage, Stage::Paused | Stage::RollbackPaused))
+}
+
+/// Returns an error for updates that failed, once nothing changes any more.
+fn rollout_error(detail: &AppDetail, app: &AppName) -> Option<CliError> {
+    let ended = |one: &&ServiceView| match one.rollout.as_ref().map(|rollout| rollout.stage) {
+        Some(Stage::Paused | Stage::RollbackPaused | Stage::RolledBack) => true,
+        Some(Stage::Rolling | Stage::Canary | Stage::RollingBack) | None => false,
+    };
+    let moves = |one: &ServiceView| one.rollout.as_ref().is_some_and(|r| r.stage.is_moving());
+    if detail.services.iter().any(moves) {
+        return None;
+    }
+    let ended = detail.services.iter().filter(ended);
+    let complaints: Vec<ErrorMessage> = ended
+        .filter_map(|one| {
+            let hint = format!("check its output with `muster logs -p {app} {}`", one.service);
+            Some(ErrorMessage { message: show::rollout(one)?, hint: Some(hint) })
+        })
+        .collect();
+    let error = CliError { kind: Kind::User, complaints, excerpt: None };
+    (!error.complaints.is_empty()).then_some(error)
+}
+
+/// Returns an app's failures, which may have happened after the last command returned.
+pub(crate) fn earlier_failures(detail: &AppDetail) -> Vec<String> {
+    let app = &detail.summary.app;
+    let error = rollout_error(detail, app).or_else(|| detail.failed.then(|| failure(detail, app)));
+    error.into_iter().flat_map(|error| error.complaints).map(|one| one.message).collect()
+}
+
+/// Returns true if a replica or an update has changed.
+pub(crate) fn has_progressed(before: &AppDetail, now: &AppDetail) -> bool {
+    let state = |one: &ReplicaView| {
+        (one.replica.clone(), one.host.clone(), one.phase, one.ready, one.current, one.restarts)
+    };
+    let all = |detail: &AppDetail| detail.replicas.iter().map(state).collect::<Vec<_>>();
+    let stages = |detail: &AppDetail| {
+        detail.services.iter().map(|one| one.rollout.clone()).collect::<Vec<_>>()
+    };
+    before.summary.sequence != now.summary.sequence
+        || all(before) != all(now)
+        || stages(before) != stages(now)
+}
+
+/// Returns an error if replicas wait for something that the cluster cannot provide.
+pub(crate) fn stall_error(detail: &AppDetail) -> Option<CliError> {
+    let stuck = detail.replicas.iter().filter(|replica| replica.stuck);
+    let mut complaints: Vec<ErrorMessage> = stuck
+        .map(|replica| {
+            let reason = replica.reason.as_deref().unwrap_or("it waits");
+            let name = show::replica_name(replica);
+            ErrorMessage { message: format!("replica `{name}` cannot run: {reason}"), hint: None }
+        })
+        .collect();
+    complaints.last_mut()?.hint = Some(
+        "check the hosts with `muster nodes`; the replicas start as soon as there is room or the \
+         host is back"
+            .to_owned(),
+    );
+    Some(CliError { kind: Kind::Cluster, complaints, excerpt: None })
+}
+
+/// Returns the error for an app with replicas that failed or keep failing.
+pub(crate) fn failure(detail: &AppDetail, app: &AppName) -> CliError {
+    failure_of(failure_logs::failed_replicas(detail), app)
+}
+
+/// Returns the error for these replicas.
+pub(crate) fn failure_of<'r>(
+    replicas: impl Iterator<Item = &'r ReplicaView>,
+    app: &AppName,
+) -> CliError {
+    let complaints: Vec<ErrorMessage> = replicas
+        .map(|replica| {
+            let service = &replica.replica.service;
+            ErrorMessage {
+                message: format!("replica `{}` {}", show::replica_name(replica), describe(replica)),
+                hint: Some(format!("check its output with `muster logs -p {app} {service}`")),
+            }
+        })
+        .collect();
+    if complaints.is_empty() {
+        return CliError::user(format!("app `{app}` failed")).hint(status_hint(app));
+    }
+    CliError { kind: Kind::User, complaints, excerpt: None }
+}
+
+/// Returns the error for an app that disappeared while a command was waiting for it.
+pub(crate) fn removed_error(app: &AppName) -> CliError {
+    CliError::user(format!("app `{app}` was removed in the meantime"))
+        .hint("run `muster audit` to see who removed it")
+}
+
+pub(crate) fn timeout_error(app: &AppName, limit: Duration) -> CliError {
+    let limit = show::elapsed(limit);
+    CliError::cluster(format!("app `{app}` is not ready after {limit}")).hint(status_hint(app))
+}
+
+/// Returns true for errors of an agent that is restarting.
+pub(crate) fn is_transient(error: &ClientError) -> bool {
+    match error {
+        ClientError::NoAgent { .. } | ClientError::Broken { .. } | ClientError::TimedOut { .. } => {
+            true
+        }
+        ClientError::Away { is_ours, .. } => !is_ours,
+        ClientError::Denied { .. } | ClientError::Refused(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_api::fake::samples;
+    use muster_model::Phase;
+
+    fn detail(ready: bool, stuck: bool) -> AppDetail {
+        let replica = ReplicaView {
+            phase: ready.then_some(Phase::Running),
+            ready,
+            current: ready,
+            reason: stuck.then(|| "no host fits: port taken (3 hosts)".to_owned()),
+            stuck,
+            ..samples::replica("web", 1)
+        };
+        samples::detail(vec![replica], Vec::new())
+    }
+
+    #[test]
+    fn unschedulable_replica_fails_with_the_reason() {
+        assert!(stall_error(&detail(false, false)).is_none(), "it may still come");
+        let error = stall_error(&detail(false, true)).expect("no host fits");
+        let said = &error.complaints[0];
+        assert_eq!(said.message, "replica `web/1` cannot run: no host fits: port taken (3 hosts)");
+        assert!(said.hint.is_some());
+    }
+
+    fn submitted() -> Submitted {
+        Submitted { revision: "r".into(), sequence: 2, changed: true, stored: 2, alive: 2 }
+    }
+
+    #[test]
+    fn monitoring_message_is_omitted_for_short_waits() {
+        let (app, submitted) = (AppName::new("shop"), submitted());
+        let goal = Goal { app: &app, submitted: &submitted, until: Until::Ready, limit: None };
+        let said = |watched_ms, sequence| {
+            let mut detail = AppDetail { watched_ms, ..detail(true, false) };
+            detail.summary.sequence = sequence;
+            monitoring_message(&detail, &goal)
+        };
+        let message = "all replicas are running; watching them for 5 s";
+        assert_eq!(said(Some(4_800), 2).as_deref(), Some(message));
+        assert_eq!(said(Some(900), 2), None, "it is over in a moment");
+        assert_eq!(said(Some(4_800), 1), None, "that is the revision before");
+        assert_eq!(said(None, 2), None);
+    }
+
+    #[test]
+    fn any_replica_change_counts_as_progress() {
+        let before = detail(false, true);
+        assert!(!has_progressed(&before, &before));
+        assert!(has_progressed(&before, &detail(true, true)));
+        let mut again = before.clone();
+        again.summary.sequence = 2;
+        assert!(has_progressed(&before, &again));
+    }
+}

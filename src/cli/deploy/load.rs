@@ -1,0 +1,341 @@
+//! Loads and translates the Compose file, and finds the name of the app.
+
+use std::collections::BTreeSet;
+
+use super::one_host;
+use crate::Context;
+use crate::args::{ProjectArgs, now};
+use crate::errors::{CliError, ErrorMessage, Kind};
+use crate::ui::printer::{self, Paint, coloured, line};
+use muster_api::edits;
+use muster_compose::{Diagnostic, LoadOptions, Loaded, Location, Related, Skip, Uninterpolated};
+use muster_model::{
+    AppName, HostId, MountSource, Revision, SealedRevision, ServiceName, is_os_path,
+};
+use muster_translate::{LocationIndex, Note, Translation, Verdict};
+
+/// Returns the app: `-p`, `COMPOSE_PROJECT_NAME`, or the name of the project. The first two need no
+/// Compose file.
+///
+/// # Errors
+///
+/// If the name is invalid, or the file cannot be loaded.
+pub(crate) fn app_name(args: &ProjectArgs) -> Result<AppName, CliError> {
+    let given = args.rest.project_name.clone();
+    let given = given.or_else(|| std::env::var("COMPOSE_PROJECT_NAME").ok());
+    match given.filter(|name| !name.is_empty()) {
+        Some(name) if AppName::new(&name).is_valid() => Ok(AppName::new(name)),
+        Some(name) => Err(CliError::user(format!("invalid project name `{name}`"))
+            .hint("use lower-case letters, digits, `-` and `_`, starting with a letter or digit")),
+        None => {
+            let loaded = load(args, &[], None)
+                .map_err(|error| error.hint("without a Compose file, choose the app with `-p`"))?;
+            Ok(AppName::new(loaded.project.name))
+        }
+    }
+}
+
+/// Loads the Compose file. Named services are enabled regardless of their profiles. Prints warnings
+/// if there is a `context`.
+///
+/// # Errors
+///
+/// If it cannot be loaded. The error contains the locations.
+pub(crate) fn load(
+    args: &ProjectArgs,
+    services: &[String],
+    context: Option<&Context>,
+) -> Result<Loaded, CliError> {
+    let mut options = options(args)?;
+    let mut loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+    let disabled = loaded.project.disabled_services.iter();
+    let profiles: Vec<String> = disabled
+        .filter(|(name, _)| services.contains(name))
+        .flat_map(|(_, service)| service.profiles.clone())
+        .collect();
+    if !profiles.is_empty() {
+        if options.profiles.is_empty() {
+            // Profiles from options replace those from the environment.
+            let active = loaded.project.environment.get("COMPOSE_PROFILES");
+            options.profiles = active.iter().flat_map(|all| all.split(',')).map(trimmed).collect();
+        }
+        options.profiles.extend(profiles);
+        loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+    }
+    if let Some(context) = context {
+        print_diagnostics(&loaded.warnings, context);
+    }
+    Ok(loaded)
+}
+
+/// Loads the Compose file without some steps, and prints warnings.
+///
+/// # Errors
+///
+/// If it cannot be loaded. The error contains the locations.
+pub(crate) fn load_without(
+    skip: Skip,
+    args: &ProjectArgs,
+    context: &Context,
+) -> Result<Loaded, CliError> {
+    let options = LoadOptions { skip, ..options(args)? };
+    let loaded = muster_compose::load(&options).map_err(|failed| load_error(&failed))?;
+    print_diagnostics(&loaded.warnings, context);
+    Ok(loaded)
+}
+
+/// Loads the Compose file without interpolation. With `any_value`, values are not checked.
+///
+/// # Errors
+///
+/// If it cannot be loaded. The error contains the locations.
+pub(crate) fn load_uninterpolated(
+    skip: Skip,
+    any_value: bool,
+    args: &ProjectArgs,
+    context: &Context,
+) -> Result<Uninterpolated, CliError> {
+    let options = LoadOptions { skip, ..options(args)? };
+    let loaded = muster_compose::load_uninterpolated(&options, any_value);
+    let loaded = loaded.map_err(|failed| load_error(&failed))?;
+    print_diagnostics(&loaded.warnings, context);
+    Ok(loaded)
+}
+
+/// Does the same without messages. Returns `None` after an error.
+pub(crate) fn try_load_raw(skip: Skip, args: &ProjectArgs) -> Option<Uninterpolated> {
+    let options = LoadOptions { skip, ..options(args).ok()? };
+    muster_compose::load_uninterpolated(&options, true).ok()
+}
+
+fn print_diagnostics(warnings: &[Diagnostic], context: &Context) {
+    for warning in warnings {
+        context.printer.say_lines(&render_diagnostic(warning));
+    }
+}
+
+fn trimmed(name: &str) -> String {
+    name.trim().to_owned()
+}
+
+/// Variables that select a project.
+const PROJECT_VARIABLES: [&str; 3] = ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "COMPOSE_ENV_FILES"];
+
+fn options(args: &ProjectArgs) -> Result<LoadOptions, CliError> {
+    let ProjectArgs { files, rest } = args.clone();
+    let is_elsewhere = rest.folder.is_some();
+    let working_directory = rest
+        .folder
+        .map_or_else(std::env::current_dir, Ok)
+        .map_err(|error| CliError::user(format!("cannot use the current folder: {error}")))?;
+    // Skip variables that are not UTF-8.
+    let environment = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| !is_elsewhere || !PROJECT_VARIABLES.contains(&name.as_str()));
+    Ok(LoadOptions {
+        files,
+        project_directory: rest.project_directory,
+        project_name: rest.project_name,
+        profiles: rest.profiles,
+        env_files: rest.env_files,
+        environment: rest.checkout.map_or_else(|| environment.collect(), |one| one.variables),
+        working_directory,
+        stdin: None,
+        skip: Skip::default(),
+    })
+}
+
+fn load_error(failed: &muster_compose::Failed) -> CliError {
+    let all: Vec<String> = failed.diagnostics.iter().map(render_diagnostic).collect();
+    CliError { kind: Kind::User, complaints: Vec::new(), excerpt: Some(all.join("\n\n")) }
+}
+
+/// Renders a message about a Compose file with the lines. Control characters in the file are
+/// escaped.
+fn render_diagnostic(diagnostic: &Diagnostic) -> String {
+    let at =
+        |location: &Location| Location { file: line(&location.file).into(), ..location.clone() };
+    let related = diagnostic.related.iter().map(|one| Related {
+        location: at(&one.location),
+        excerpt: one.excerpt.clone(),
+        label: line(&one.label),
+    });
+    let shown = Diagnostic {
+        severity: diagnostic.severity,
+        message: line(&diagnostic.message),
+        location: diagnostic.location.as_ref().map(at),
+        excerpt: diagnostic.excerpt.clone(),
+        related: related.collect(),
+        hint: diagnostic.hint.as_deref().map(line),
+    };
+    coloured(&shown.render_within(printer::stderr_has_colours(), printer::stderr_width()))
+}
+
+/// A project for the cluster.
+#[derive(Debug)]
+pub(crate) struct TranslatedProject {
+    pub(crate) translation: Translation,
+    /// See [`muster_api::SubmitRequest::folder`].
+    pub(crate) folder: String,
+    /// The only host for the app, see [`one_host`].
+    pub(crate) host: Option<String>,
+    /// Services for which the file says how updates are judged.
+    pub(crate) monitored: BTreeSet<ServiceName>,
+}
+
+/// Returns the project for the cluster. Prints what differs from the file.
+///
+/// # Errors
+///
+/// If the file cannot be loaded, or has refused keys.
+pub(crate) fn translate_project(
+    args: &ProjectArgs,
+    services: &[String],
+    command: &str,
+    context: &Context,
+) -> Result<TranslatedProject, CliError> {
+    let loaded = load(args, services, Some(context))?;
+    // The agent sets the host.
+    let origin = muster_translate::Context {
+        host: HostId::new(""),
+        remote: context.remote().is_some(),
+        command: command.to_owned(),
+        at: now(),
+    };
+    let translation = match &args.rest.checkout {
+        Some(checkout) => {
+            muster_translate::translate_checkout(&loaded.project, &origin, &checkout.root)
+        }
+        None => muster_translate::translate(&loaded.project, &origin),
+    };
+    let places = LocationIndex::of(&loaded);
+    // Informative notes are only shown by `check`.
+    for note in translation.notes.iter().filter(|note| note.verdict != Verdict::Done) {
+        print_note(note, &places, context);
+    }
+    if translation.refusals.is_empty() {
+        if let Some(elsewhere) = context.remote() {
+            reject_local_data(&translation.revision, elsewhere.name())?;
+        }
+        let folder = loaded.project.working_dir.to_string_lossy().into_owned();
+        let host = one_host::selected_host(&loaded.project.environment);
+        let monitored = monitored_services(&loaded);
+        return Ok(TranslatedProject { translation, folder, host, monitored });
+    }
+    let complaints = translation.refusals.iter().map(|note| ErrorMessage {
+        message: format!(
+            "`{}`{} cannot be run: {}",
+            note.path,
+            location_suffix(&places, &note.path),
+            note.reason
+        ),
+        hint: note.remedy.clone(),
+    });
+    Err(CliError { kind: Kind::User, complaints: complaints.collect(), excerpt: None })
+}
+
+/// Returns the services for which the file says how updates are judged or ended. A revision does not show whether a
+/// default value was spelled out.
+fn monitored_services(loaded: &Loaded) -> BTreeSet<ServiceName> {
+    let services = loaded.project.services.iter().filter(|(_, service)| {
+        let deploy = service.deploy.as_ref();
+        let update = deploy.and_then(|deploy| deploy.update_config.as_ref());
+        let is_judged = update.is_some_and(|update| {
+            update.monitor.is_some()
+                || update.failure_action.is_some()
+                || update.max_failure_ratio.is_some()
+        });
+        is_judged
+            || deploy.is_some_and(|deploy| deploy.rollback_config.is_some())
+            || service.other.contains_key("x-rollout")
+    });
+    services.map(|(name, _)| ServiceName::new(name)).collect()
+}
+
+/// Refuses services that need files or volumes of this machine. With a context, this machine is not
+/// a host of the cluster.
+fn reject_local_data(revision: &Revision, context: &str) -> Result<(), CliError> {
+    let mut complaints = Vec::new();
+    for (service, deployment) in revision.all_deployments() {
+        let external = |key: &str| revision.volumes.get(key).is_some_and(|spec| spec.external);
+        let volumes = deployment.volumes().into_iter().filter(|key| external(key));
+        let volumes = volumes.map(|key| format!("uses the external volume `{key}`"));
+        let binds = deployment.mounts().filter_map(|mount| match &mount.source {
+            // Hosts may have a path that this machine does not have.
+            MountSource::Bind { path, .. } if !is_os_path(path) && is_data(path) => {
+                Some(format!("mounts `{path}`"))
+            }
+            MountSource::Bind { .. }
+            | MountSource::Volume { .. }
+            | MountSource::Tmpfs { .. }
+            | MountSource::Anonymous => None,
+        });
+        complaints.extend(binds.chain(volumes).map(|message| {
+            ErrorMessage {
+                message: format!(
+                    "service `{service}` {message}, which context `{context}` does not have"
+                ),
+                hint: Some(
+                    "run this on the host that has it, or use a volume from the file or `configs`"
+                        .to_owned(),
+                ),
+            }
+        }));
+    }
+    if complaints.is_empty() {
+        return Ok(());
+    }
+    Err(CliError { kind: Kind::User, complaints, excerpt: None })
+}
+
+fn is_data(path: &str) -> bool {
+    std::fs::metadata(path).is_ok_and(|found| found.is_dir() || found.is_file())
+}
+
+fn print_note(note: &Note, places: &LocationIndex<'_>, context: &Context) {
+    let word = match note.verdict {
+        Verdict::Ignored => Paint::Yellow.on("warning:"),
+        Verdict::Done | Verdict::Approximated | Verdict::Refused => Paint::Cyan.on("note:"),
+    };
+    let place = location_suffix(places, &note.path);
+    let Note { path, verdict, reason, remedy } = note;
+    context.printer.say(&format!("{word} `{path}`{place} is {verdict}: {reason}"));
+    if let Some(remedy) = remedy {
+        context.printer.say(&format!("  {} {remedy}", Paint::Cyan.on("hint:")));
+    }
+}
+
+/// Returns a location such as ` at compose.yaml:3`, if it is known.
+fn location_suffix(places: &LocationIndex<'_>, path: &str) -> String {
+    let location = places.find(path);
+    location.map_or_else(String::new, |at| format!(" at {}:{}", at.file, at.line))
+}
+
+/// Returns the current revision for changes.
+///
+/// # Errors
+///
+/// If it was created by a newer version of muster, and this one would lose a part of it.
+pub(crate) fn edit_revision(current: &SealedRevision) -> Result<Revision, CliError> {
+    Ok(edits::open(current)?)
+}
+
+/// Sets the origin of a changed revision.
+pub(crate) fn with_origin(revision: Revision, command: &str) -> Revision {
+    edits::with_origin(revision, command, now())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn project_names_follow_compose_rules() {
+        for name in ["shop", "0", "a-b_c"] {
+            assert!(AppName::new(name).is_valid(), "{name}");
+        }
+        for name in ["", "-a", "_a", "Shop", "a b", "a/b", "ä"] {
+            assert!(!AppName::new(name).is_valid(), "{name}");
+        }
+    }
+}

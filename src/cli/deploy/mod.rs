@@ -1,0 +1,17 @@
+//! Shared by the commands that change apps: loads a Compose file, submits a revision, and waits for the result.
+
+pub(crate) mod autostart;
+pub(crate) mod desired;
+pub(crate) mod drain;
+pub(crate) mod exits;
+pub(crate) mod failure_logs;
+pub(crate) mod folders;
+pub(crate) mod follow;
+pub(crate) mod foreground;
+pub(crate) mod load;
+pub(crate) mod one_host;
+pub(crate) mod rotate;
+pub(crate) mod started;
+pub(crate) mod stored;
+pub(crate) mod submit;
+pub(crate) mod volume_users;

@@ -1,0 +1,122 @@
+//! `muster secret rotate` and `muster configs rotate`: replaces the content, and updates the apps
+//! that use it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::load;
+use super::stored::{InputArgs, of_kind, report};
+use super::submit::{self, ApplyOutput, Wait, apply};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::{StoreRequest, StoredChanged, SubmitRequest};
+use muster_model::{AppName, Revision, RevisionId, SealedRevision, StoredKind, StoredName};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RotateArgs {
+    /// Name in Compose files
+    name: String,
+    #[command(flatten)]
+    input: InputArgs,
+    /// Do not update apps until their next `muster up`
+    #[arg(long)]
+    no_update: bool,
+    /// Do not wait until the apps are updated
+    #[arg(short, long, conflicts_with = "no_update")]
+    detach: bool,
+    /// Maximum time to wait for each app
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+/// An app to update.
+struct Update {
+    app: AppName,
+    revision: SealedRevision,
+    /// The revision that the plan is based on.
+    from: Option<RevisionId>,
+}
+
+/// Output of `--json`.
+#[derive(Debug, Serialize)]
+struct RotateOutput {
+    stored: StoredChanged,
+    apps: Vec<ApplyOutput>,
+}
+
+pub(crate) async fn run(
+    kind: StoredKind,
+    args: RotateArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let RotateArgs { name, input, no_update, detach, timeout } = args;
+    let name = StoredName { kind, name };
+    let content = input.read(&name, context).await?;
+    let client = context.client();
+    let mut all = of_kind(kind, context).await?.into_iter();
+    let apps = all.find(|one| one.name == name).map(|one| one.apps).unwrap_or_default();
+    let command = format!("{kind} rotate {}", name.name);
+    let mut updates = Vec::new();
+    for app in apps.iter().filter(|_| !no_update) {
+        let current = client.revision(app).await?;
+        let mut revision = load::with_origin(load::edit_revision(&current)?, &command);
+        replace(&mut revision, &name, &content);
+        let revision = revision.into();
+        let preview = client.plan(&revision, true).await?;
+        context.printer.say(&format!("app `{app}` will be updated:"));
+        submit::show_plan(&preview, context)?;
+        updates.push(Update { app: app.clone(), revision, from: preview.from });
+    }
+    context.set_interrupt_hint(format!(
+        "the new {kind} may have been stored; apply it with `muster up`"
+    ));
+    let request =
+        StoreRequest { name: name.clone(), content, labels: BTreeMap::new(), replace: true };
+    let stored = client.store(&request).await?;
+    match stored.changed {
+        true => report(stored, &format!("the new content of {name} is stored"), context),
+        false => context.printer.say(&format!("{name} already has this content")),
+    }
+    if no_update {
+        report_skipped(&apps, kind, context);
+    }
+    let wait = Wait::from_flags(detach, timeout);
+    let mut applied = Vec::new();
+    for Update { app, revision, from } in updates {
+        let request = SubmitRequest::new(revision, from, command.clone()).retrying();
+        let one = apply(context, &client, request, wait).await;
+        if one.is_err() {
+            // Content that breaks one app would probably break the others.
+            report_skipped(&apps[applied.len() + 1..], kind, context);
+        }
+        let one = one?;
+        submit::report(&one, app.as_str(), context);
+        applied.push(one);
+    }
+    if context.json {
+        context.printer.json(&RotateOutput { stored, apps: applied })?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// Reports the apps that were not updated.
+fn report_skipped(apps: &[AppName], kind: StoredKind, context: &Context) {
+    if !apps.is_empty() {
+        let apps: Vec<String> = apps.iter().map(|app| format!("`{app}`")).collect();
+        let message = format!(
+            "not updated to the new {kind}: {}; run `muster up` to update",
+            apps.join(", ")
+        );
+        context.printer.say(&format!("{message} {}", if apps.len() == 1 { "it" } else { "them" }));
+    }
+}
+
+/// Replaces the content of a config or secret in a revision.
+fn replace(revision: &mut Revision, name: &StoredName, content: &str) {
+    for file in revision.files_mut().filter(|file| file.stored_name().as_ref() == Some(name)) {
+        content.clone_into(&mut file.content);
+    }
+}

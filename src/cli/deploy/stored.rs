@@ -1,0 +1,190 @@
+//! Shared functions of `muster secret` and `muster configs`.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::PathBuf;
+
+use data_encoding::BASE64;
+
+use crate::errors::{CliError, Outcome};
+use crate::ui::show::Column;
+use crate::ui::{show, terminal};
+use crate::{Context, args};
+use muster_api::{StoreRequest, StoredChanged, StoredView, UnstoreRequest};
+use muster_model::{AppName, StoredKind, StoredName};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateArgs {
+    /// Name in Compose files
+    name: String,
+    #[command(flatten)]
+    input: InputArgs,
+    /// Add a label; can be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = args::label)]
+    labels: Vec<(String, String)>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RmArgs {
+    /// Names to remove
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
+}
+
+/// The new content.
+#[derive(Debug, clap::Args)]
+pub(crate) struct InputArgs {
+    /// File with the content [default: standard input]
+    #[arg(value_name = "FILE", default_value = "-", hide_default_value = true)]
+    file: PathBuf,
+}
+
+impl InputArgs {
+    /// Returns the content in base64. Prompts for a secret if standard input is a terminal.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read or is too large.
+    pub(crate) async fn read(
+        self,
+        name: &StoredName,
+        context: &Context,
+    ) -> Result<String, CliError> {
+        let max = name.kind.kib_max() * 1024;
+        let is_input = self.file.as_os_str() == "-";
+        if is_input && name.kind == StoredKind::Secret && terminal::can_prompt() {
+            let secret = terminal::prompt(&context.printer, &format!("{name}: "), true).await?;
+            return Ok(BASE64.encode(secret.as_bytes()));
+        }
+        if is_input && io::stdin().is_terminal() {
+            context.printer.say(&format!("type the {name}, then press Ctrl-D on a new line"));
+        }
+        let source = match is_input {
+            true => "standard input".to_owned(),
+            false => format!("`{}`", self.file.display()),
+        };
+        let read = move || {
+            let mut bytes = Vec::new();
+            // One more byte to detect files that are too large.
+            let limit = max as u64 + 1;
+            match is_input {
+                true => io::stdin().lock().take(limit).read_to_end(&mut bytes),
+                false => File::open(&self.file)?.take(limit).read_to_end(&mut bytes),
+            }?;
+            Ok(bytes)
+        };
+        // In a thread, because reading from a terminal would block Ctrl-C.
+        let bytes = tokio::task::spawn_blocking(read).await.map_err(io::Error::other);
+        let bytes = bytes.and_then(|bytes| bytes);
+        let bytes =
+            bytes.map_err(|error| CliError::user(format!("cannot read {source}: {error}")))?;
+        if bytes.len() > max {
+            let (kind, max) = (name.kind, name.kind.kib_max());
+            return Err(CliError::user(format!("{source} is larger than {max} KiB"))
+                .hint(format!("split it into several {kind}s, or use a volume")));
+        }
+        Ok(BASE64.encode(&bytes))
+    }
+}
+
+pub(crate) async fn create(
+    kind: StoredKind,
+    args: CreateArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    context.set_interrupt_hint("nothing was changed");
+    let CreateArgs { name, input, labels } = args;
+    let name = StoredName { kind, name };
+    let content = input.read(&name, context).await?;
+    context
+        .set_interrupt_hint(format!("it may have been stored; check with `{} ls`", kind.command()));
+    let labels = args::labels(labels);
+    let request = StoreRequest { name: name.clone(), content, labels, replace: false };
+    let changed = context.client().store(&request).await?;
+    finish(changed, &format!("{name} is stored"), context)
+}
+
+pub(crate) async fn ls(kind: StoredKind, context: &Context) -> Result<Outcome, CliError> {
+    let all = of_kind(kind, context).await?;
+    let columns = [
+        Column::new("NAME"),
+        Column::new("SIZE"),
+        Column::wrapping("APPS"),
+        Column::new("UPDATED"),
+        Column::new("CREATED").optional(2),
+        Column::wrapping("LABELS").optional(1),
+    ];
+    context.print_list(&all, |one| &one.name.name, &columns, row)?;
+    if all.is_empty() {
+        let command = kind.command();
+        context.printer.say(&format!("no {kind}s; create one with `{command} create NAME`"));
+    }
+    Ok(Outcome::Done)
+}
+
+/// Returns the stored configs or secrets.
+///
+/// # Errors
+///
+/// If the agent does not answer.
+pub(crate) async fn of_kind(
+    kind: StoredKind,
+    context: &Context,
+) -> Result<Vec<StoredView>, CliError> {
+    let mut all = context.client().stored().await?;
+    all.retain(|one| one.name.kind == kind);
+    Ok(all)
+}
+
+fn row(one: &StoredView) -> Vec<String> {
+    let StoredView { name, created, updated, size, labels, apps } = one;
+    let apps: Vec<&str> = apps.iter().map(AppName::as_str).collect();
+    vec![
+        name.name.clone(),
+        // Viewers do not get the size of a secret.
+        if *size == 0 { "-".to_owned() } else { show::bytes(*size) },
+        show::or_dash(&apps.join(", ")),
+        show::time(*updated),
+        show::time(*created),
+        show::or_dash(&show::labels(labels)),
+    ]
+}
+
+pub(crate) async fn rm(
+    kind: StoredKind,
+    args: RmArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let ls = format!("{} ls", kind.command());
+    context.set_interrupt_hint(format!("some may have been removed; check with `{ls}`"));
+    let names: Vec<String> = args.names.iter().map(|name| format!("`{name}`")).collect();
+    let request = UnstoreRequest { kind, names: args.names };
+    let changed = context.client().unstore(&request).await?;
+    let (noun, verb) = if names.len() == 1 { ("", "is") } else { ("s", "are") };
+    finish(changed, &format!("{kind}{noun} {} {verb} removed", names.join(", ")), context)
+}
+
+pub(crate) fn finish(
+    changed: StoredChanged,
+    message: &str,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    if context.json {
+        context.printer.json(&changed)?;
+    }
+    report(changed, message, context);
+    Ok(Outcome::Done)
+}
+
+/// Reports a change to the user.
+pub(crate) fn report(changed: StoredChanged, message: &str, context: &Context) {
+    let StoredChanged { changed: _, stored, alive } = changed;
+    let hosts = show::count(alive as usize, "host");
+    context.printer.say(&format!("{message} on {stored} of {hosts}"));
+    if stored < 2.min(alive) {
+        context.printer.warn(
+            "only this host has stored the change; it is lost if the disk fails before another \
+             host has a copy",
+        );
+    }
+}

@@ -1,0 +1,162 @@
+//! Waits for the replicas that use some volumes, after a command has replaced their data. The rest of the app may be in
+//! any state: such commands are for recovering from failures.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::failure_logs;
+use super::follow::{Until, failure_of, follow_current, status_hint};
+use crate::errors::CliError;
+use crate::{Context, args};
+use muster_api::{AppDetail, ReplicaView};
+use muster_logic::placement::locate::own_data_of;
+use muster_model::{AppName, Phase, SealedRevision, ServiceName, is_of_any_host};
+
+/// Options of commands that replace the data of services.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WaitArgs {
+    /// Do not wait until the services are running
+    #[arg(short, long)]
+    detach: bool,
+    /// Maximum time to wait until the services are running
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+impl WaitArgs {
+    /// Waits, unless detached, until the users of `volumes` run. Each has its name in Docker, and its host. `from` is
+    /// the host that they have to leave.
+    ///
+    /// # Errors
+    ///
+    /// If one of them fails, the app is gone, or the time is over.
+    pub(crate) async fn until_running(
+        &self,
+        app: &AppName,
+        volumes: impl Iterator<Item = (&String, &String)>,
+        from: Option<&str>,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        if self.detach {
+            context.printer.say(&status_hint(app));
+            return Ok(());
+        }
+        context.set_interrupt_hint(status_hint(app));
+        let revision = context.client().revision(app).await?;
+        let all = volumes.flat_map(|(volume, host)| users_of(&revision, volume, host)).collect();
+        let users = VolumeUsers { all, from: from.map(str::to_owned) };
+        if users.all.is_empty() {
+            return Ok(());
+        }
+        follow_current(context, app, Until::Using(&users), self.timeout).await
+    }
+}
+
+/// The replicas that use some volumes.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct VolumeUsers {
+    all: BTreeSet<VolumeUser>,
+    /// The host that they have to leave.
+    from: Option<String>,
+}
+
+/// A service that mounts a volume.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct VolumeUser {
+    service: ServiceName,
+    /// Number of the replica, if the volume belongs to a single one.
+    index: Option<u32>,
+    /// Host of the volume.
+    host: String,
+}
+
+/// Returns the services that mount a volume, except for those that are stopped or paused.
+fn users_of(revision: &SealedRevision, volume: &str, host: &str) -> Vec<VolumeUser> {
+    let index = own_data_of(revision, volume).map(|own| own.replica.index);
+    // A name that depends on the host could be any name.
+    let is_it = |name: &String| name == volume || is_of_any_host(name);
+    let mounting = revision.deployments.iter().filter(|(service, deployment)| {
+        let keys = deployment.volumes().into_iter();
+        let mut names = keys.flat_map(|key| revision.volume_names(key, 0, None));
+        revision.hold(service).is_none() && names.any(|name| is_it(&name))
+    });
+    let user =
+        |service: &ServiceName| VolumeUser { service: service.clone(), index, host: host.into() };
+    mounting.map(|(service, _)| user(service)).collect()
+}
+
+impl VolumeUsers {
+    /// Returns true if a replica uses one of the volumes, or will once it has a new host.
+    pub(crate) fn includes(&self, replica: &ReplicaView) -> bool {
+        let is_coming = replica.host.is_empty() || replica.current && self.must_move(replica);
+        self.all.iter().any(|VolumeUser { service, index, host }| {
+            *service == replica.replica.service
+                && index.is_none_or(|index| index == replica.replica.index)
+                && (*host == replica.host || is_coming)
+        })
+    }
+
+    /// Returns the result if waiting is over. `detail` has only the replicas that this [includes](Self::includes).
+    pub(crate) fn result(&self, detail: &AppDetail, app: &AppName) -> Option<Result<(), CliError>> {
+        // The last report of a failed host says nothing about the new one.
+        if detail.replicas.iter().any(|replica| self.must_move(replica)) {
+            return None;
+        }
+        if detail.failed && failure_logs::failed_replicas(detail).next().is_some() {
+            return Some(Err(failure_of(failure_logs::failed_replicas(detail), app)));
+        }
+        let is_up = |one: &ReplicaView| {
+            one.ready || one.phase == Some(Phase::Completed) || one.past.stopped_by_hand
+        };
+        (detail.replicas.iter().all(is_up) && detail.watched_ms.is_none()).then_some(Ok(()))
+    }
+
+    fn must_move(&self, replica: &ReplicaView) -> bool {
+        self.from.as_ref() == Some(&replica.host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_api::fake::samples;
+
+    /// Checks the result for a volume of `db/1` that moves from `old` to `new`.
+    #[track_caller]
+    fn check(replicas: &[(&str, u32, &str, Phase)], watched_ms: Option<u64>, is_ok: Option<bool>) {
+        let user = VolumeUser { service: "db".into(), index: Some(1), host: "new".to_owned() };
+        let users = VolumeUsers { all: [user].into(), from: Some("old".to_owned()) };
+        let all = replicas.iter().map(|&(service, index, host, phase)| ReplicaView {
+            host: host.to_owned(),
+            phase: Some(phase),
+            ready: phase == Phase::Running,
+            ..samples::replica(service, index)
+        });
+        let failed = replicas.iter().any(|one| one.3 == Phase::Failed);
+        let included = all.filter(|one| users.includes(one)).collect();
+        let detail = AppDetail { failed, watched_ms, ..samples::detail(included, Vec::new()) };
+        assert_eq!(users.result(&detail, &"shop".into()).map(|result| result.is_ok()), is_ok);
+    }
+
+    #[test]
+    fn stale_report_from_the_old_host_is_ignored() {
+        check(&[("db", 1, "old", Phase::Running)], None, None);
+        check(&[("db", 1, "old", Phase::Failed)], None, None);
+        check(&[("db", 1, "", Phase::Pending)], None, None);
+    }
+
+    #[test]
+    fn replica_must_be_running_and_stable() {
+        check(&[("db", 1, "new", Phase::Starting)], None, None);
+        check(&[("db", 1, "new", Phase::Running)], Some(3_000), None);
+        check(&[("db", 1, "new", Phase::Running)], None, Some(true));
+        check(&[("db", 1, "new", Phase::Failed)], None, Some(false));
+    }
+
+    #[test]
+    fn replicas_with_other_volumes_are_ignored() {
+        let running = ("db", 1, "new", Phase::Running);
+        check(&[running, ("db", 2, "old", Phase::Pending)], None, Some(true));
+        check(&[running, ("web", 1, "new", Phase::Failed)], None, Some(true));
+    }
+}

@@ -1,0 +1,417 @@
+//! Shows the progress of services: a progress bar for each on a terminal, otherwise a line for each
+//! step of a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use super::printer::{Paint, Printer};
+use super::progress::{BARS_MAX, Progress};
+use muster_api::{AppDetail, ReplicaView, RolloutView};
+use muster_model::{Health, Held, Phase, ServiceName, Stage};
+
+/// Progress of the services of an app.
+pub(crate) struct Bars<'p> {
+    printer: &'p Printer,
+    /// Used without a terminal.
+    plain: Progress<'p>,
+    bars: BTreeMap<ServiceName, ProgressBar>,
+}
+
+/// Progress of a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Line {
+    service: ServiceName,
+    mark: Status,
+    ready: u32,
+    wanted: u32,
+    /// State and reason.
+    words: String,
+}
+
+/// State of a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Status {
+    Good,
+    Bad,
+    Moving,
+}
+
+impl<'p> Bars<'p> {
+    /// Creates an empty progress display.
+    pub(crate) fn new(printer: &'p Printer) -> Self {
+        Self { printer, plain: Progress::new(printer), bars: BTreeMap::new() }
+    }
+
+    /// Shows the current state of the app.
+    pub(crate) fn update(&mut self, detail: &AppDetail) {
+        if self.printer.can_move() {
+            self.draw(&lines(detail));
+        } else {
+            self.plain.update(&detail.replicas);
+        }
+    }
+
+    /// Replaces the progress bars with normal text.
+    pub(crate) fn finish(self, last: Option<&AppDetail>) {
+        if !self.printer.can_move() {
+            return;
+        }
+        self.bars.values().for_each(ProgressBar::finish_and_clear);
+        self.printer.clear();
+        let lines = last.map(lines).unwrap_or_default();
+        let width = longest(&lines);
+        for Line { service, mark, ready, wanted, words } in &lines {
+            let symbol = symbol(*mark).unwrap_or_else(|| "-".to_owned());
+            let name = format!("{:width$}", service.as_str());
+            self.printer.say(&format!("{symbol} {name}  {ready}/{wanted}  {words}"));
+        }
+    }
+
+    fn draw(&mut self, lines: &[Line]) {
+        let shown: BTreeSet<&ServiceName> = lines.iter().map(|line| &line.service).collect();
+        self.bars.retain(|service, bar| {
+            let stays = shown.contains(service);
+            if !stays {
+                bar.finish_and_clear();
+            }
+            stays
+        });
+        let width = longest(lines);
+        for line in lines {
+            let bar = self.bar(&line.service);
+            let symbol = symbol(line.mark).map(|symbol| self.printer.moving(&symbol));
+            let head = symbol.as_deref().unwrap_or("{spinner}");
+            let template = format!("{head} {{prefix}}  {{bar:12}} {{pos}}/{{len}}  {{wide_msg}}");
+            let style = ProgressStyle::with_template(&template)
+                .expect("no symbol has braces")
+                .progress_chars("━╸─");
+            bar.set_style(style);
+            bar.set_prefix(self.printer.moving(&format!("{:width$}", line.service.as_str())));
+            bar.set_length(u64::from(line.wanted));
+            bar.set_position(u64::from(line.ready));
+            bar.set_message(self.printer.moving(&line.words));
+            bar.tick();
+        }
+    }
+
+    /// Returns the bar of a service. A new one is inserted in the order of the names.
+    fn bar(&mut self, service: &ServiceName) -> ProgressBar {
+        if let Some(bar) = self.bars.get(service) {
+            return bar.clone();
+        }
+        let before = self.bars.range(..service).next_back().map(|(_, bar)| bar.clone());
+        let bar = ProgressBar::new(0);
+        let bar = match before {
+            Some(before) => self.printer.bars().insert_after(&before, bar),
+            None => self.printer.bars().insert(0, bar),
+        };
+        self.bars.insert(service.clone(), bar.clone());
+        bar
+    }
+}
+
+/// Returns the symbol for a service that is finished.
+fn symbol(mark: Status) -> Option<String> {
+    match mark {
+        Status::Good => Some(Paint::Green.on("✓")),
+        Status::Bad => Some(Paint::Red.on("✗")),
+        Status::Moving => None,
+    }
+}
+
+fn longest(lines: &[Line]) -> usize {
+    lines.iter().map(|line| line.service.as_str().chars().count()).max().unwrap_or_default()
+}
+
+/// Returns a line for each service, and for services whose replicas are being removed. If there are
+/// too many, ready services are left out first.
+fn lines(detail: &AppDetail) -> Vec<Line> {
+    let mut replicas: BTreeMap<&ServiceName, Vec<&ReplicaView>> = BTreeMap::new();
+    for one in &detail.replicas {
+        replicas.entry(&one.replica.service).or_default().push(one);
+    }
+    let mut lines = Vec::new();
+    for one in &detail.services {
+        let mine = replicas.remove(&one.service).unwrap_or_default();
+        let (mark, words) = describe_state(&mine, one.rollout.as_ref(), one.ready >= one.wanted);
+        let (service, ready, wanted) = (one.service.clone(), one.ready, one.wanted);
+        lines.push(Line { service, mark, ready, wanted, words });
+    }
+    for (service, left) in replicas {
+        let words = format!("being removed, {} left", left.len());
+        lines.push(Line {
+            service: service.clone(),
+            mark: Status::Moving,
+            ready: 0,
+            wanted: 0,
+            words,
+        });
+    }
+    if lines.len() > BARS_MAX {
+        lines.sort_by_key(|line| line.mark == Status::Good);
+        lines.truncate(BARS_MAX);
+    }
+    lines.sort_by(|a, b| a.service.cmp(&b.service));
+    lines
+}
+
+/// Describes the state of a service: problems first, then what it waits for.
+fn describe_state(
+    replicas: &[&ReplicaView],
+    rollout: Option<&RolloutView>,
+    all: bool,
+) -> (Status, String) {
+    let mut left: BTreeMap<Blocker, Vec<&ReplicaView>> = BTreeMap::new();
+    for one in replicas {
+        if let Some(step) = blocker(one) {
+            left.entry(step).or_default().push(one);
+        }
+    }
+    let first = left.first_key_value().map(|(step, those)| (*step, those[0], those.len()));
+    let now = first.map(|(step, one, n)| step.describe(one, n));
+    let update = rollout.map(|rollout| describe_update(rollout, now.is_none()));
+    let message = match (update, now) {
+        (Some(update), Some(now)) => format!("{update}, {now}"),
+        (Some(update), None) => update,
+        (None, Some(now)) => now,
+        (None, None) if !all => "waiting".to_owned(),
+        (None, None) => {
+            let is_over = |one: &&ReplicaView| one.phase == Some(Phase::Completed);
+            let is_over = !replicas.is_empty() && replicas.iter().all(is_over);
+            let hosts: BTreeSet<&str> = replicas.iter().map(|one| one.host.as_str()).collect();
+            let hosts: Vec<&str> = hosts.into_iter().filter(|host| !host.is_empty()).collect();
+            let on =
+                if hosts.is_empty() { String::new() } else { format!(" on {}", hosts.join(", ")) };
+            let held = replicas.first().and_then(|one| one.held).map(Held::as_str);
+            format!("{}{on}", held.unwrap_or(if is_over { "completed" } else { "ready" }))
+        }
+    };
+    let is_bad = first.is_some_and(|(step, ..)| step.is_failure())
+        || rollout.is_some_and(|rollout| is_rolled_back(rollout.stage));
+    let mark = match (is_bad, first.is_some() || rollout.is_some() || !all) {
+        (true, _) => Status::Bad,
+        (false, true) => Status::Moving,
+        (false, false) => Status::Good,
+    };
+    (mark, message)
+}
+
+/// What prevents a replica from being ready; the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Blocker {
+    Stuck,
+    Failed,
+    Restarting,
+    Unhealthy,
+    Pulling,
+    Starting,
+    Health,
+    Pending,
+    Waiting,
+    Leaving,
+}
+
+fn blocker(one: &ReplicaView) -> Option<Blocker> {
+    if one.stuck {
+        return Some(Blocker::Stuck);
+    }
+    if one.held.is_some() {
+        return None;
+    }
+    match one.phase {
+        None => Some(Blocker::Waiting),
+        Some(Phase::Failed) => Some(Blocker::Failed),
+        Some(Phase::Backoff) => Some(Blocker::Restarting),
+        Some(Phase::Completed) => None,
+        Some(Phase::Stopping) => Some(Blocker::Leaving),
+        Some(_) if !one.current => Some(Blocker::Leaving),
+        Some(Phase::Pending) => Some(Blocker::Pending),
+        Some(Phase::Pulling) => Some(Blocker::Pulling),
+        Some(Phase::Starting) => Some(Blocker::Starting),
+        Some(Phase::Running) if one.ready => None,
+        Some(Phase::Running) if one.health == Health::Unhealthy => Some(Blocker::Unhealthy),
+        Some(Phase::Running) => Some(Blocker::Health),
+    }
+}
+
+impl Blocker {
+    fn is_failure(self) -> bool {
+        match self {
+            Self::Stuck | Self::Failed | Self::Restarting => true,
+            Self::Unhealthy
+            | Self::Pulling
+            | Self::Starting
+            | Self::Health
+            | Self::Pending
+            | Self::Waiting
+            | Self::Leaving => false,
+        }
+    }
+
+    /// Describes `n` replicas in this state, with the reason of one of them.
+    fn describe(self, one: &ReplicaView, n: usize) -> String {
+        let count = if n > 1 { format!("{n} ") } else { String::new() };
+        let message = match self {
+            Self::Stuck => format!("{count}stuck"),
+            Self::Failed => format!("{count}failed"),
+            Self::Restarting => format!("{count}restarting"),
+            Self::Unhealthy => format!("{count}unhealthy"),
+            Self::Pulling => match &one.reason {
+                Some(reason) => format!("{count}pulling {}: {reason}", one.image),
+                None => format!("{count}pulling {}", one.image),
+            },
+            Self::Starting => format!("{count}starting"),
+            Self::Health => format!("{count}waiting for health checks"),
+            Self::Pending => format!("{count}waiting for the host"),
+            Self::Leaving => return format!("{n} old to remove"),
+            Self::Waiting => match &one.reason {
+                Some(reason) => return reason.clone(),
+                None => format!("{count}waiting"),
+            },
+        };
+        match &one.reason {
+            Some(reason) => format!("{message}: {reason}"),
+            None => message,
+        }
+    }
+}
+
+/// Describes an update. `is_calm` means that nothing is changing.
+fn describe_update(rollout: &RolloutView, is_calm: bool) -> String {
+    let RolloutView { stage, from: _, updated, total, failed: _, reason } = rollout;
+    let why = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    match stage {
+        Stage::Rolling if is_calm && updated == total => {
+            format!("rolling {updated}/{total}, monitoring")
+        }
+        Stage::Rolling => format!("rolling {updated}/{total}"),
+        Stage::Canary => format!("canary {updated}/{total}"),
+        Stage::Paused => format!("paused at {updated}/{total}{why}"),
+        Stage::RollingBack => format!("rolling back{why}"),
+        Stage::RollbackPaused => format!("rollback failed{why}"),
+        Stage::RolledBack => format!("rolled back{why}"),
+    }
+}
+
+fn is_rolled_back(stage: Stage) -> bool {
+    match stage {
+        Stage::Rolling | Stage::Canary => false,
+        Stage::Paused | Stage::RollingBack | Stage::RollbackPaused | Stage::RolledBack => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use muster_api::ServiceView;
+    use muster_api::fake::samples;
+
+    fn replica(index: u32, phase: Option<Phase>) -> ReplicaView {
+        let (host, ready) = (format!("h{index}"), phase == Some(Phase::Running));
+        ReplicaView { host, phase, ready, ..samples::replica("web", index) }
+    }
+
+    fn with_reason(mut one: ReplicaView, reason: &str) -> ReplicaView {
+        one.reason = Some(reason.to_owned());
+        one
+    }
+
+    fn with_health(index: u32, health: Health) -> ReplicaView {
+        ReplicaView { health, ready: false, ..replica(index, Some(Phase::Running)) }
+    }
+
+    fn old_replica(index: u32) -> ReplicaView {
+        ReplicaView { current: false, ..replica(index, Some(Phase::Running)) }
+    }
+
+    fn detail(replicas: Vec<ReplicaView>, rollout: Option<(Stage, u32, &str)>) -> AppDetail {
+        let is_well = |one: &&ReplicaView| one.current && one.ready;
+        let ready = replicas.iter().filter(is_well).count() as u32;
+        let over = replicas.iter().filter(|one| one.phase == Some(Phase::Completed)).count();
+        let service = ServiceView {
+            ready: ready + over as u32,
+            completed: over as u32,
+            rollout: rollout.map(|(stage, updated, reason)| RolloutView {
+                stage,
+                from: Some(1),
+                updated,
+                total: 3,
+                failed: 0,
+                reason: Some(reason.to_owned()).filter(|reason| !reason.is_empty()),
+            }),
+            ..samples::service("web", 3)
+        };
+        samples::detail(replicas, vec![service])
+    }
+
+    #[track_caller]
+    fn check(
+        replicas: &[ReplicaView],
+        rollout: Option<(Stage, u32, &str)>,
+        mark: Status,
+        words: &str,
+    ) {
+        let lines = lines(&detail(replicas.to_vec(), rollout));
+        let [line] = lines.as_slice() else { panic!("{lines:?}") };
+        assert_eq!((line.mark, line.words.as_str()), (mark, words), "{line:?}");
+        assert_eq!(line.wanted, 3);
+    }
+
+    #[test]
+    fn service_line_lists_blockers_worst_first() {
+        let runs = |index| replica(index, Some(Phase::Running));
+        let pulls = |index| replica(index, Some(Phase::Pulling));
+        check(&[runs(1), runs(2), runs(3)], None, Status::Good, "ready on h1, h2, h3");
+        check(&[runs(1), pulls(2), pulls(3)], None, Status::Moving, "2 pulling nginx:1");
+        let starts = replica(3, Some(Phase::Starting));
+        check(&[runs(1), pulls(2), starts.clone()], None, Status::Moving, "pulling nginx:1");
+        check(&[runs(1), runs(2), starts], None, Status::Moving, "starting");
+        let waits = with_reason(with_health(3, Health::Starting), "nothing answers");
+        let message = "waiting for health checks: nothing answers";
+        check(&[runs(1), runs(2), waits], None, Status::Moving, message);
+        let ill = with_health(3, Health::Unhealthy);
+        check(&[runs(1), runs(2), ill], None, Status::Moving, "unhealthy");
+        let again = with_reason(replica(3, Some(Phase::Backoff)), "exited with code 1");
+        let message = "restarting: exited with code 1";
+        check(&[runs(1), pulls(2), again], None, Status::Bad, message);
+        let stuck = with_reason(ReplicaView { stuck: true, ..replica(3, None) }, "no host fits");
+        check(&[runs(1), pulls(2), stuck], None, Status::Bad, "stuck: no host fits");
+        let waits = with_reason(replica(3, None), "waits until `db` is healthy");
+        check(&[runs(1), runs(2), waits], None, Status::Moving, "waits until `db` is healthy");
+        let over = |index| replica(index, Some(Phase::Completed));
+        check(&[over(1), over(2), over(3)], None, Status::Good, "completed on h1, h2, h3");
+        let stopped = ReplicaView { held: Some(Held::Stopped), ..over(1) };
+        check(&[stopped, over(2), over(3)], None, Status::Good, "stopped on h1, h2, h3");
+        check(&[], None, Status::Moving, "waiting");
+    }
+
+    #[test]
+    fn update_line_shows_progress_and_result() {
+        let runs = |index| replica(index, Some(Phase::Running));
+        let rolling = |updated| Some((Stage::Rolling, updated, ""));
+        let mixed = [runs(1), with_health(2, Health::Starting), old_replica(2), old_replica(3)];
+        check(&mixed, rolling(2), Status::Moving, "rolling 2/3, waiting for health checks");
+        check(
+            &[runs(1), old_replica(2), old_replica(3)],
+            rolling(1),
+            Status::Moving,
+            "rolling 1/3, 2 old to remove",
+        );
+        let all = [runs(1), runs(2), runs(3)];
+        check(&all, rolling(3), Status::Moving, "rolling 3/3, monitoring");
+        let back = Some((Stage::RolledBack, 0, "`web/1` exited with code 1"));
+        check(&all, back, Status::Bad, "rolled back: `web/1` exited with code 1");
+        check(&all, Some((Stage::Paused, 1, "")), Status::Bad, "paused at 1/3");
+        check(&all, Some((Stage::Canary, 1, "")), Status::Moving, "canary 1/3");
+    }
+
+    #[test]
+    fn removed_replicas_are_shown_until_gone() {
+        let mut detail = detail(vec![replica(1, Some(Phase::Stopping))], None);
+        detail.services.clear();
+        let lines = lines(&detail);
+        assert_eq!(lines.len(), 1);
+        assert_eq!((lines[0].wanted, lines[0].words.as_str()), (0, "being removed, 1 left"));
+    }
+}

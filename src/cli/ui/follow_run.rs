@@ -1,0 +1,224 @@
+//! Follows a run until it ends: prints its output, or connects the terminal to it.
+
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+
+use super::interactive::{LocalIo, input_channel, interact};
+use crate::Context;
+use crate::deploy::follow::{RESPONSE_TIMEOUT, is_transient};
+use crate::errors::{CliError, Outcome};
+use muster_api::client::{Client, ClientError};
+use muster_api::{ApiError, AttachRequest, LogLine, LogsQuery, RunName, RunView};
+use muster_docker::BoxStream;
+use muster_model::{AppName, RunState};
+
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Polling interval while a user waits for a prompt.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+enum Event {
+    Line(LogLine),
+    Broken(ApiError),
+    /// No output for a while, or the end of it.
+    Look,
+}
+
+/// Returns the query for the output of a run.
+pub(crate) fn logs_query(app: &AppName, run: &RunName, follow: bool) -> LogsQuery {
+    LogsQuery {
+        services: vec![run.name.clone()],
+        follow,
+        index: Some(run.run),
+        ..LogsQuery::new(app.clone())
+    }
+}
+
+/// Returns the current state of a run.
+///
+/// # Errors
+///
+/// If it was removed, or the cluster does not respond.
+pub(crate) async fn fetch_run(
+    client: &Client,
+    app: &AppName,
+    run: &RunName,
+) -> Result<RunView, CliError> {
+    let jobs = client.jobs(app).await?;
+    let job = jobs.into_iter().find(|job| job.name == run.name);
+    let mut runs = job.into_iter().flat_map(|job| job.runs);
+    runs.find(|known| known.run == run.run).ok_or_else(|| {
+        CliError::user(format!("run {} of `{}` was removed", run.run, run.name))
+            .hint("list jobs with `muster job ls`")
+    })
+}
+
+/// Prints the output of a run until it ends.
+///
+/// # Errors
+///
+/// If it is removed, or the cluster does not respond.
+pub(crate) async fn attach(
+    context: &Context,
+    client: &Client,
+    app: &AppName,
+    run: &RunName,
+) -> Result<RunView, CliError> {
+    let mut printed = 0;
+    let mut waited_for = String::new();
+    let mut lines: Option<BoxStream<Result<LogLine, ApiError>>> = None;
+    loop {
+        match next_event(&mut lines).await {
+            Event::Line(line) => {
+                print(context, &line)?;
+                printed += 1;
+                continue;
+            }
+            Event::Broken(error) => {
+                context.printer.detail(&error.to_string());
+                lines = None;
+            }
+            Event::Look => {}
+        }
+        let now = fetch_with_retry(client, app, run).await?;
+        if now.state.is_over() {
+            drop(lines);
+            print_remaining(context, client, app, run, printed).await?;
+            return Ok(now);
+        }
+        report_waiting(context, &now, &mut waited_for);
+        // A run that restarts on another host repeats its output.
+        if lines.is_none() && now.began.is_some() {
+            lines = Some(client.logs(&logs_query(app, run, true)).await?);
+            printed = 0;
+        }
+    }
+}
+
+/// Connects the terminal to a run until it ends. If that is no longer possible, prints its output.
+///
+/// # Errors
+///
+/// If the connection is lost, the run is removed, or the cluster does not respond.
+pub(crate) async fn attach_terminal(
+    context: &Context,
+    client: &Client,
+    (app, run): (&AppName, &RunName),
+    front: LocalIo,
+) -> Result<RunView, CliError> {
+    let mut waited_for = String::new();
+    loop {
+        let now = fetch_with_retry(client, app, run).await?;
+        if now.began.is_some() || now.state.is_over() {
+            break;
+        }
+        report_waiting(context, &now, &mut waited_for);
+        tokio::time::sleep(FAST_POLL_INTERVAL).await;
+    }
+    let (typed, input) = input_channel();
+    let request = AttachRequest { app: app.clone(), name: run.name.clone(), run: run.run };
+    let said = match client.attach(&request, input).await {
+        Ok(said) => said,
+        Err(error) if error.is_not_found() => {
+            context.printer.warn(&format!("{error}; its input is not forwarded"));
+            return attach(context, client, app, run).await;
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let ended = interact(front, typed, said).await;
+    ended.map_err(|error| {
+        let (name, run) = (&run.name, run.run);
+        error.hint(format!("show its output with `muster job logs {name} {run}`"))
+    })?;
+    loop {
+        let now = fetch_with_retry(client, app, run).await?;
+        if now.state.is_over() {
+            return Ok(now);
+        }
+        tokio::time::sleep(FAST_POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the current state of a run. Retries for up to [`RESPONSE_TIMEOUT`] while the agent does not respond.
+async fn fetch_with_retry(
+    client: &Client,
+    app: &AppName,
+    run: &RunName,
+) -> Result<RunView, CliError> {
+    let begun = Instant::now();
+    loop {
+        match client.jobs(app).await {
+            Err(error) if is_transient(&error) && begun.elapsed() < RESPONSE_TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            Err(error) => return Err(error.into()),
+            Ok(_) => return fetch_run(client, app, run).await,
+        }
+    }
+}
+
+async fn next_event(lines: &mut Option<BoxStream<Result<LogLine, ApiError>>>) -> Event {
+    let Some(stream) = lines else {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        return Event::Look;
+    };
+    // Both are cancel-safe: `next` consumes nothing when it is dropped.
+    let line = tokio::select! {
+        line = stream.next() => line,
+        () = tokio::time::sleep(POLL_INTERVAL) => return Event::Look,
+    };
+    match line {
+        Some(Ok(line)) => Event::Line(line),
+        Some(Err(error)) => Event::Broken(error),
+        None => {
+            *lines = None;
+            Event::Look
+        }
+    }
+}
+
+/// Prints the output between the last received line and the end.
+async fn print_remaining(
+    context: &Context,
+    client: &Client,
+    app: &AppName,
+    run: &RunName,
+    printed: usize,
+) -> Result<(), CliError> {
+    let all = client.logs(&logs_query(app, run, false)).await?;
+    let mut left = all.skip(printed);
+    while let Some(line) = left.next().await {
+        print(context, &line.map_err(ClientError::Refused)?)?;
+    }
+    Ok(())
+}
+
+fn print(context: &Context, line: &LogLine) -> Result<(), CliError> {
+    context.printer.raw(&format!("{}\n", line.line))
+}
+
+fn report_waiting(context: &Context, run: &RunView, said: &mut String) {
+    let message = match (&run.reason, run.state) {
+        (Some(reason), _) if run.began.is_none() => reason.clone(),
+        (None, RunState::Queued) => "waiting for another run".to_owned(),
+        (_, _) => return,
+    };
+    if *said != message {
+        context.printer.say(&format!("run {}: {message}", run.run));
+        *said = message;
+    }
+}
+
+/// Returns the result of a command whose run has ended, with the exit code of its program.
+pub(crate) fn outcome(run: &RunView) -> Result<Outcome, CliError> {
+    match (run.state, run.exit_code) {
+        (RunState::Succeeded, _) => Ok(Outcome::Done),
+        // Codes above 255 become 1, so that an error is never reported as 0.
+        (_, Some(code)) => Ok(Outcome::Exited(u8::try_from(code).unwrap_or(1).max(1))),
+        (_, None) => {
+            let why = run.reason.as_deref().unwrap_or("unknown reason");
+            Err(CliError::user(format!("run {} failed: {why}", run.run)))
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Connects standard input and output to a remote program.
+
+use std::io;
+use std::os::fd::AsFd;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use tokio::fs::File;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
+
+use super::terminal::{self, RawMode};
+use crate::errors::{CliError, Kind, Outcome};
+use muster_api::{ApiError, Frame, Frames};
+use muster_docker::{BoxStream, stream_of};
+
+/// Maximum number of frames that wait to be sent.
+const FRAME_QUEUE_CAPACITY: usize = 4;
+/// Size of a read in bytes.
+const READ_BUFFER_SIZE: usize = 32 * 1024;
+
+/// Input for the program.
+pub(crate) struct InputSender {
+    send: mpsc::Sender<Frame>,
+}
+
+/// Creates the input and its stream. It stays empty until [`interact`] runs.
+pub(crate) fn input_channel() -> (InputSender, BoxStream<Frame>) {
+    let (send, inbox) = mpsc::channel(FRAME_QUEUE_CAPACITY);
+    (InputSender { send }, stream_of(inbox))
+}
+
+/// The local side of the connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LocalIo {
+    /// A terminal in raw mode.
+    Terminal,
+    /// Pipes or files.
+    Pipes,
+    /// Only output: the input is closed immediately.
+    Outputs,
+}
+
+impl LocalIo {
+    /// Selects the local side. `is_attended` means that the program needs input.
+    pub(crate) fn select(is_attended: bool, no_tty: bool) -> Self {
+        match (is_attended, no_tty) {
+            (false, _) => Self::Outputs,
+            (true, false) if terminal::is_interactive() => Self::Terminal,
+            (true, _) => Self::Pipes,
+        }
+    }
+}
+
+/// Transfers input and output until the program has exited. Returns its exit code.
+///
+/// # Errors
+///
+/// If the connection is lost, the program cannot continue, or the output cannot be written.
+pub(crate) async fn interact(
+    front: LocalIo,
+    typed: InputSender,
+    said: Frames,
+) -> Result<i64, CliError> {
+    // Before the terminal changes, so that no signal is lost.
+    let signals = Signals::listen()?;
+    let _raw = match front {
+        LocalIo::Terminal => Some(RawMode::enter()?),
+        LocalIo::Pipes | LocalIo::Outputs => None,
+    };
+    let Signals { mut size, mut terminate, mut hang_up, mut quit } = signals;
+    let sizes = async {
+        loop {
+            if front == LocalIo::Terminal
+                && let Some(size) = terminal::size()
+                && typed.send.send(Frame::Resize(size)).await.is_err()
+            {
+                // The remote side reports the error.
+                std::future::pending::<()>().await;
+            }
+            if size.recv().await.is_none() {
+                std::future::pending::<()>().await;
+            }
+        }
+    };
+    // When one future completes, the others are no longer needed.
+    tokio::select! {
+        code = print_output(said) => code,
+        error = send_input(front, &typed.send) => {
+            Err(CliError::cluster(format!("cannot read the input: {error}")))
+        }
+        () = sizes => Err(CliError::cluster("bug: no more sizes")),
+        _ = terminate.recv() => Err(signal_error("SIGTERM")),
+        _ = hang_up.recv() => Err(signal_error("SIGHUP")),
+        _ = quit.recv() => Err(signal_error("SIGQUIT")),
+    }
+}
+
+fn signal_error(signal: &str) -> CliError {
+    CliError::new(Kind::Interrupted, format!("ended by {signal}"))
+        .hint("the remote program was informed, but may continue")
+}
+
+struct Signals {
+    size: Signal,
+    terminate: Signal,
+    hang_up: Signal,
+    quit: Signal,
+}
+
+impl Signals {
+    fn listen() -> Result<Self, CliError> {
+        let failed =
+            |error: io::Error| CliError::cluster(format!("cannot wait for signals: {error}"));
+        Ok(Self {
+            size: signal(SignalKind::window_change()).map_err(failed)?,
+            terminate: signal(SignalKind::terminate()).map_err(failed)?,
+            hang_up: signal(SignalKind::hangup()).map_err(failed)?,
+            quit: signal(SignalKind::quit()).map_err(failed)?,
+        })
+    }
+}
+
+/// Duplicates a standard stream. Reads and writes block in threads of their own, so that a slow
+/// reader does not interrupt the connection's keep-alive.
+pub(crate) fn dup_stdio(file: impl AsFd) -> io::Result<File> {
+    Ok(File::from_std(std::fs::File::from(file.as_fd().try_clone_to_owned()?)))
+}
+
+/// Sends the input until it ends. Returns only after an error.
+async fn send_input(front: LocalIo, to: &mpsc::Sender<Frame>) -> io::Error {
+    let typed = match front {
+        LocalIo::Terminal | LocalIo::Pipes => forward_stdin(to).await,
+        LocalIo::Outputs => Ok(()),
+    };
+    if let Err(error) = typed {
+        return error;
+    }
+    // If the receiver is closed, the remote side reports the error.
+    let _ = to.send(Frame::InputEnd).await;
+    std::future::pending().await
+}
+
+async fn forward_stdin(to: &mpsc::Sender<Frame>) -> io::Result<()> {
+    let mut input = dup_stdio(io::stdin())?;
+    let mut piece = vec![0; READ_BUFFER_SIZE];
+    loop {
+        let length = input.read(&mut piece).await?;
+        let frame = Frame::Input(Bytes::copy_from_slice(&piece[..length]));
+        if length == 0 || to.send(frame).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+async fn print_output(mut said: Frames) -> Result<i64, CliError> {
+    let (mut output, mut errors) = (dup_stdio(io::stdout())?, dup_stdio(io::stderr())?);
+    while let Some(frame) = said.next().await {
+        match frame? {
+            Frame::Output(bytes) => write(&mut output, &bytes).await?,
+            Frame::Errors(bytes) => write(&mut errors, &bytes).await?,
+            Frame::Ended(code) => return Ok(code),
+            Frame::Failed(error) => return Err(error.into()),
+            Frame::Begun | Frame::Alive | Frame::Input(_) | Frame::InputEnd | Frame::Resize(_) => {}
+        }
+    }
+    Err(ApiError::cluster("the connection closed before the program exited").into())
+}
+
+async fn write(to: &mut File, bytes: &[u8]) -> Result<(), CliError> {
+    to.write_all(bytes).await?;
+    Ok(to.flush().await?)
+}
+
+/// Returns the result of a command whose program exited with `code`.
+pub(crate) fn exit_outcome(code: i64) -> Outcome {
+    match code {
+        0 => Outcome::Done,
+        // Codes above 255 become 1, so that an error is never reported as 0.
+        code => Outcome::Exited(u8::try_from(code).unwrap_or(1).max(1)),
+    }
+}

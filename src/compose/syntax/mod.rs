@@ -1,0 +1,10 @@
+//! Parsers for YAML, `.env` files, variables and short forms.
+
+pub(crate) mod dotenv;
+pub(crate) mod interpolate;
+pub(crate) mod mounts;
+pub(crate) mod parse;
+pub(crate) mod pasted;
+pub(crate) mod ports;
+pub(crate) mod scalar;
+pub(crate) mod tree;

@@ -1,0 +1,80 @@
+//! Renames containers, and finds those of a replica whatever their name.
+
+use std::collections::HashMap;
+
+use bollard::query_parameters::{ListContainersOptions, RenameContainerOptions};
+
+use super::inspect;
+use super::observe;
+use crate::api::error::not_found_as_none;
+use crate::api::session::{Daemon, QUERY_TIMEOUT};
+use crate::{CreateContainer, EngineError, label};
+use muster_model::Container;
+
+pub(in crate::api) async fn rename(link: &Daemon, id: &str, name: &str) -> Result<(), EngineError> {
+    let options = RenameContainerOptions { name: name.to_owned() };
+    let answer = link
+        .call(&format!("rename a container to `{name}`"), QUERY_TIMEOUT, |docker| async move {
+            docker.rename_container(id, options).await
+        })
+        .await;
+    not_found_as_none(answer).map(|_| ())
+}
+
+/// Gives a new container its usual name. If another one has that name, it keeps its own.
+pub(in crate::api) async fn claim_default_name(
+    link: &Daemon,
+    container: &CreateContainer,
+    id: &str,
+) -> Result<(), EngineError> {
+    let Some(name) = &container.usual_name else { return Ok(()) };
+    match rename(link, id, name).await {
+        Err(EngineError::Refused { detail, .. }) => {
+            tracing::info!(name = container.name, detail, "the container keeps its unique name");
+            Ok(())
+        }
+        answer => answer,
+    }
+}
+
+/// Returns the existing container of a replica with the same generation. It may have been renamed, so that its name does
+/// not prevent another one.
+pub(in crate::api) async fn find_existing(
+    link: &Daemon,
+    made: &CreateContainer,
+) -> Result<Option<Container>, EngineError> {
+    let own = [
+        (label::APP, made.replica.app.to_string()),
+        (label::SERVICE, made.replica.service.to_string()),
+        (label::REPLICA, made.replica.index.to_string()),
+        (label::GENERATION, made.generation.to_string()),
+    ];
+    let labels = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let options = ListContainersOptions {
+        all: true,
+        filters: Some(HashMap::from([("label".to_owned(), labels)])),
+        ..ListContainersOptions::default()
+    };
+    let found = link
+        .call("list containers", QUERY_TIMEOUT, |docker| async move {
+            docker.list_containers(Some(options)).await
+        })
+        .await?;
+    for id in found.into_iter().filter_map(|one| one.id) {
+        let told = inspect(link, &id).await?;
+        let container = told.and_then(|told| observe::container(told).ok());
+        if let Some(container) = container.filter(|one| one.step == made.step) {
+            return Ok(Some(container));
+        }
+    }
+    Ok(None)
+}
+
+/// Rewrites the error for a leaked container name. If Docker fails to create a container's folder, it keeps the name
+/// reserved and tells the user to remove a container that does not exist.
+pub(in crate::api) fn explain_conflict(error: EngineError) -> EngineError {
+    let EngineError::Refused { action, status: 409, .. } = error else { return error };
+    let detail = "Docker reserves the name for a container that it has not finished creating; \
+                  if this persists, check Docker's disk and restart Docker";
+    EngineError::Refused { action, status: 409, detail: detail.to_owned() }
+}

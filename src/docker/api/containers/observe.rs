@@ -1,0 +1,194 @@
+//! Converts Docker's description of a container into a [`Container`]. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use bollard::models::{
+    ContainerInspectResponse, ContainerState as State, ContainerStateStatusEnum as Status,
+    ContainerSummary, ContainerSummaryStateEnum, EndpointSettings, HealthStatusEnum, HostConfig,
+};
+
+use crate::api::networks::network_names::without_suffix;
+use crate::label;
+use muster_model::{
+    Container, ContainerState, Generation, Health, Limits, PreStopHooks, ReplicaId,
+};
+
+/// State of a running container in a listing. While it is unchanged, the container need not be inspected again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::api) struct ListedState {
+    name: Vec<String>,
+    health: String,
+    addresses: BTreeMap<String, Ipv4Addr>,
+    /// Docker's endpoint ids by network, which change with every start.
+    places: BTreeMap<String, String>,
+}
+
+/// Returns the state of a running container, or `None` for others, as a listing does not contain exit codes.
+pub(in crate::api) fn listed_state(summary: &ContainerSummary) -> Option<ListedState> {
+    if summary.state != Some(ContainerSummaryStateEnum::RUNNING) {
+        return None;
+    }
+    // In `Up 5 minutes (healthy)`, the part in parentheses is the health status, and the rest is only the uptime.
+    let status = summary.status.as_deref().unwrap_or_default();
+    let health = status.split_once('(').map_or("", |(_, health)| health).to_owned();
+    let networks = summary.network_settings.as_ref().and_then(|network| network.networks.as_ref());
+    Some(ListedState {
+        name: summary.names.clone().unwrap_or_default(),
+        health,
+        addresses: networks.map(addresses).unwrap_or_default(),
+        places: networks.map(endpoint_ids).unwrap_or_default(),
+    })
+}
+
+/// Returns the container, or an error if its labels are invalid.
+pub(in crate::api) fn container(told: ContainerInspectResponse) -> Result<Container, String> {
+    let config = told.config.unwrap_or_default();
+    let exposes = lowest_tcp_port(config.exposed_ports.into_iter().flatten());
+    let labels = config.labels.unwrap_or_default();
+    let state = told.state.unwrap_or_default();
+    let limits = told.host_config.as_ref().map(limits).unwrap_or_default();
+    let mode = told.host_config.and_then(|config| config.network_mode).unwrap_or_default();
+    let joins = mode.strip_prefix("container:").map(str::to_owned);
+    let networks = told.network_settings.and_then(|network| network.networks);
+    Ok(Container {
+        id: told.id.unwrap_or_default(),
+        name: told.name.unwrap_or_default().trim_start_matches('/').to_owned(),
+        replica: replica(&labels)?,
+        generation: generation(&labels)?,
+        spec_hash: text(&labels, label::SPEC)?.to_owned(),
+        files: None,
+        health: health(&state),
+        state: container_state(&state),
+        addresses: networks.as_ref().map(addresses).unwrap_or_default(),
+        ipv6: networks.as_ref().map(ipv6_addresses).unwrap_or_default(),
+        image: config.image.unwrap_or_default(),
+        started: parse_nanos(state.started_at.as_deref()),
+        created: parse_nanos(told.created.as_deref()),
+        ended: parse_nanos(state.finished_at.as_deref()),
+        was_stopped: false,
+        joins,
+        devices: devices(&labels),
+        step: step(&labels)?,
+        farewell: labels.get(label::PRE_STOP).and_then(|text| pre_stop_hooks(text)),
+        limits,
+        exposes,
+    })
+}
+
+/// Returns the lowest TCP port of a list such as `443/tcp`, `80/tcp`.
+fn lowest_tcp_port(ports: impl Iterator<Item = String>) -> Option<u16> {
+    ports.filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).min()
+}
+
+/// Docker returns 0 for "no limit".
+fn limits(config: &HostConfig) -> Limits {
+    let some = |amount: Option<i64>| {
+        amount.and_then(|amount| u64::try_from(amount).ok()).filter(|amount| *amount > 0)
+    };
+    Limits {
+        cpu_millis: some(config.nano_cpus).map(|nanos| nanos / 1_000_000),
+        memory: some(config.memory),
+    }
+}
+
+fn text<'a>(labels: &'a HashMap<String, String>, key: &str) -> Result<&'a str, String> {
+    labels.get(key).map(String::as_str).ok_or_else(|| format!("the label `{key}` is missing"))
+}
+
+fn devices(labels: &HashMap<String, String>) -> BTreeSet<String> {
+    let ids = labels.get(label::DEVICES).map(String::as_str).unwrap_or_default();
+    ids.split(',').filter(|id| !id.is_empty()).map(str::to_owned).collect()
+}
+
+/// Parses the replica id from the labels.
+pub(in crate::api) fn replica(labels: &HashMap<String, String>) -> Result<ReplicaId, String> {
+    let index = text(labels, label::REPLICA)?;
+    Ok(ReplicaId {
+        app: text(labels, label::APP)?.into(),
+        service: text(labels, label::SERVICE)?.into(),
+        index: index
+            .parse()
+            .map_err(|_| format!("the label `{}` is not a number", label::REPLICA))?,
+    })
+}
+
+/// Parses the generation from the labels.
+pub(in crate::api) fn generation(labels: &HashMap<String, String>) -> Result<Generation, String> {
+    let number = text(labels, label::GENERATION)?;
+    let number =
+        number.parse().map_err(|_| format!("the label `{}` is not a number", label::GENERATION))?;
+    Ok(Generation(number))
+}
+
+/// Parses the index of an init container from the labels.
+fn step(labels: &HashMap<String, String>) -> Result<Option<u32>, String> {
+    let text = labels.get(label::STEP);
+    text.map(|text| text.parse())
+        .transpose()
+        .map_err(|_| format!("the label `{}` is not a number", label::STEP))
+}
+
+/// Returns the pre-stop hooks. An invalid value is treated like a missing one.
+fn pre_stop_hooks(text: &str) -> Option<PreStopHooks> {
+    match serde_json::from_str::<PreStopHooks>(text) {
+        Ok(farewell) => (!farewell.hooks.is_empty()).then_some(farewell),
+        Err(error) => {
+            tracing::warn!(%error, "cannot parse the label `{}`", label::PRE_STOP);
+            None
+        }
+    }
+}
+
+fn addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, Ipv4Addr> {
+    networks
+        .iter()
+        .filter_map(|(name, endpoint)| {
+            // Empty while the container is not running.
+            Some((without_suffix(name).to_owned(), endpoint.ip_address.as_deref()?.parse().ok()?))
+        })
+        .collect()
+}
+
+fn ipv6_addresses(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<Ipv4Addr, Ipv6Addr> {
+    let both = |endpoint: &EndpointSettings| {
+        let ipv6 = endpoint.global_ipv6_address.as_deref()?.parse().ok()?;
+        Some((endpoint.ip_address.as_deref()?.parse().ok()?, ipv6))
+    };
+    networks.values().filter_map(both).collect()
+}
+
+fn endpoint_ids(networks: &HashMap<String, EndpointSettings>) -> BTreeMap<String, String> {
+    let places = networks.iter();
+    places.filter_map(|(name, place)| Some((name.clone(), place.endpoint_id.clone()?))).collect()
+}
+
+/// Parses a time. Docker returns the year 1 for what has not happened.
+fn parse_nanos(time: Option<&str>) -> i64 {
+    let time = time.unwrap_or_default().parse::<jiff::Timestamp>();
+    let nanos = time.map_or(0, jiff::Timestamp::as_nanosecond);
+    i64::try_from(nanos).unwrap_or_default().max(0)
+}
+
+fn container_state(state: &State) -> ContainerState {
+    match state.status.unwrap_or(Status::EMPTY) {
+        Status::EMPTY | Status::CREATED => ContainerState::Created,
+        Status::RUNNING => ContainerState::Running,
+        Status::PAUSED => ContainerState::Paused,
+        Status::RESTARTING | Status::REMOVING | Status::STOPPING => ContainerState::Changing,
+        Status::EXITED => ContainerState::Exited {
+            code: state.exit_code.unwrap_or_default(),
+            oom_killed: state.oom_killed.unwrap_or_default(),
+        },
+        Status::DEAD => ContainerState::Dead,
+    }
+}
+
+fn health(state: &State) -> Health {
+    match state.health.as_ref().and_then(|health| health.status) {
+        None | Some(HealthStatusEnum::EMPTY | HealthStatusEnum::NONE) => Health::None,
+        Some(HealthStatusEnum::STARTING) => Health::Starting,
+        Some(HealthStatusEnum::HEALTHY) => Health::Healthy,
+        Some(HealthStatusEnum::UNHEALTHY) => Health::Unhealthy,
+    }
+}

@@ -1,0 +1,210 @@
+//! Applies a site's filters before a request is forwarded: allowed networks, redirects, passwords, forward
+//! authentication, and changes to paths and headers.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use hyper::header::{
+    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue,
+    WWW_AUTHENTICATE,
+};
+use hyper::http::request::Parts;
+use hyper::http::uri::PathAndQuery;
+use hyper::{Method, Request, Response, StatusCode, Uri, Version};
+use muster_model::{Filters, ForwardAuth, HttpUrl, Redirect, Upstream};
+use tokio::time::timeout;
+
+use super::headers::strip_hop_by_hop;
+use super::rewrite::rewrite;
+use super::{headers, password};
+use crate::body::ResponseBody;
+use crate::pages::{plain, redirect};
+use crate::pool::{Purpose, Sender};
+use crate::routing::table::Site;
+use crate::routing::target::{TargetError, with_path};
+use crate::upload::RequestBody;
+use crate::worker::Worker;
+
+/// Maximum time for the response of an authentication server.
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The response to a request that is rejected.
+pub(crate) type Rejection = Box<Response<ResponseBody>>;
+
+/// Applies the site's filters to a request. Returns the user if the site requires a password.
+///
+/// # Errors
+///
+/// The response to send if the request is rejected.
+pub(crate) async fn admit(
+    worker: &Rc<Worker>,
+    site: &Arc<Site>,
+    request: &mut Parts,
+    client: IpAddr,
+) -> Result<Option<String>, Rejection> {
+    let filters = &site.route.filters;
+    let mut user = None;
+    if *filters == Filters::default() {
+        return Ok(user);
+    }
+    if !filters.clients.is_empty() && !filters.clients.iter().any(|net| net.contains(&client)) {
+        return Err(plain(StatusCode::FORBIDDEN, "Access denied.").into());
+    }
+    if let Some(to) = &filters.redirect {
+        return Err(redirect_to(to, &request.uri).into());
+    }
+    if !filters.users.is_empty() {
+        user = basic_auth(worker, &filters.users, &request.headers).await;
+        if user.is_none() {
+            let mut response = plain(StatusCode::UNAUTHORIZED, "A password is required.");
+            let realm = HeaderValue::from_static("Basic realm=\"muster\", charset=\"UTF-8\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, realm);
+            return Err(response.into());
+        }
+    }
+    if let Some(of) = &filters.forward_auth {
+        forward_auth(worker, site, of, request).await?;
+    }
+    if let Some(path) = rewrite(&site.route, request.uri.path()) {
+        let invalid = || plain(StatusCode::BAD_REQUEST, &TargetError::Path.to_string());
+        request.uri = with_path(&request.uri, &path).ok_or_else(invalid)?;
+    }
+    headers::apply_changes(&mut request.headers, &site.request_headers);
+    Ok(user)
+}
+
+fn redirect_to(to: &Redirect, uri: &Uri) -> Response<ResponseBody> {
+    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let target = match to.keep_path {
+        true => format!("{}{path}", to.to.trim_end_matches('/')),
+        false => to.to.clone(),
+    };
+    let status = match to.permanent {
+        true => StatusCode::PERMANENT_REDIRECT,
+        false => StatusCode::TEMPORARY_REDIRECT,
+    };
+    redirect(status, &target)
+}
+
+/// Returns the user if the password is right.
+async fn basic_auth(worker: &Rc<Worker>, lines: &[String], headers: &HeaderMap) -> Option<String> {
+    let told = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = told.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let pair = String::from_utf8(BASE64.decode(encoded.trim().as_bytes()).ok()?).ok()?;
+    let (user, given) = pair.split_once(':')?;
+    let line = lines.iter().find(|line| line.split(':').next() == Some(user))?.clone();
+    let (user, given) = (user.to_owned(), given.to_owned());
+    let seen = worker.passwords.hash(&(&line, &given));
+    if worker.passwords.contains(seen) {
+        return Some(user);
+    }
+    // Password hashes are slow by design, so other requests must not wait for the check.
+    let name = user.clone();
+    let check = move || password::verify(&line, &name, &given);
+    let is_right = tokio::task::spawn_blocking(check).await.unwrap_or(false);
+    is_right.then(|| {
+        worker.passwords.insert(seen);
+        user
+    })
+}
+
+/// Asks an authentication server about a request. If it rejects the request, the client gets its response, such as a
+/// redirect to a login page.
+async fn forward_auth(
+    worker: &Rc<Worker>,
+    site: &Site,
+    of: &ForwardAuth,
+    request: &mut Parts,
+) -> Result<(), Rejection> {
+    let failed = |reason: &str| {
+        tracing::warn!(server = of.address, reason, "forward authentication failed");
+        let text = "The authentication server does not respond.";
+        Rejection::from(plain(StatusCode::BAD_GATEWAY, text))
+    };
+    let url = HttpUrl::parse(&of.address).map_err(failed)?;
+    let ask = auth_request(&url, request);
+    let place = format!("{}:{}", url.host, url.port);
+    let address = match site.others.get(&place) {
+        Some(replicas) => *replicas.first().ok_or_else(|| failed("no replica is ready"))?,
+        // The host's resolver knows other things by the name of a service, such as `localhost`.
+        None if !url.host.contains(['.', ':']) => return Err(failed("there is no such service")),
+        None => {
+            let mut found =
+                tokio::net::lookup_host(&place).await.map_err(|_| failed("no address"))?;
+            found.next().ok_or_else(|| failed("no address"))?
+        }
+    };
+    let answer = async {
+        let connected = worker.pool.connect(address, Upstream::Http, Purpose::Once).await;
+        let (sender, busy) = connected.map_err(|error| error.to_string())?;
+        let Sender::One(mut sender) = sender else { return Err("wrong protocol".to_owned()) };
+        let response = sender.send_request(ask).await.map_err(|error| error.to_string())?;
+        worker.pool.release(address, Sender::One(sender));
+        Ok(response.map(|body| ResponseBody::replica(body, busy)))
+    };
+    let response =
+        timeout(AUTH_TIMEOUT, answer).await.map_err(|_| failed("it does not respond"))?;
+    let mut response = response.map_err(|reason| failed(&reason))?;
+    if response.status().is_success() {
+        for name in &of.headers {
+            let Ok(name) = HeaderName::from_bytes(name.as_bytes()) else { continue };
+            request.headers.remove(&name);
+            if let Some(value) = response.headers().get(&name) {
+                request.headers.insert(name, value.clone());
+            }
+        }
+        return Ok(());
+    }
+    strip_hop_by_hop(response.headers_mut());
+    Err(response.into())
+}
+
+/// Returns the request for [`forward_auth`].
+fn auth_request(url: &HttpUrl, request: &Parts) -> Request<RequestBody> {
+    let mut ask = Request::new(RequestBody::Empty);
+    *ask.method_mut() = Method::GET;
+    *ask.version_mut() = Version::HTTP_11;
+    *ask.uri_mut() = url.path.parse().unwrap_or_default();
+    let headers = ask.headers_mut();
+    headers.clone_from(&request.headers);
+    for name in [CONTENT_LENGTH, CONTENT_TYPE] {
+        headers.remove(name);
+    }
+    let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let told = [
+        (HOST, format!("{}:{}", url.host, url.port)),
+        (HeaderName::from_static("x-forwarded-method"), request.method.to_string()),
+        (HeaderName::from_static("x-forwarded-uri"), path.to_owned()),
+    ];
+    for (name, value) in told {
+        if let Ok(value) = HeaderValue::from_str(&value) {
+            headers.insert(name, value);
+        }
+    }
+    ask
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirect_can_keep_the_path() {
+        let to = |keep_path, permanent| {
+            let to = Redirect { to: "https://b.example/".to_owned(), keep_path, permanent };
+            let response = redirect_to(&to, &"/x?y".parse().unwrap());
+            (
+                response.status().as_u16(),
+                response.headers()["location"].to_str().unwrap().to_owned(),
+            )
+        };
+        assert_eq!(to(true, true), (308, "https://b.example/x?y".to_owned()));
+        assert_eq!(to(false, false), (307, "https://b.example/".to_owned()));
+    }
+}

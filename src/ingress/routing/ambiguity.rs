@@ -1,0 +1,47 @@
+//! Detects requests that a backend could read as one for a path with other protection.
+
+use std::borrow::Cow;
+
+use muster_model::Route;
+
+use super::lookup::{Lookup, PathComparison};
+use super::path::{escapes_root, interpretations, is_plain};
+use super::table::{RouteMatch, Table};
+use crate::middleware::rewrite::split;
+
+/// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
+/// other credentials or would not be served at all. `is_divided` is the result of [`Table::is_divided`].
+pub(crate) fn is_ambiguous(
+    table: &Table,
+    lookup: Lookup<'_>,
+    route: &Route,
+    is_divided: bool,
+) -> bool {
+    let path = lookup.path;
+    let (removed, rest) = split(route, path);
+    let is_rewritten = !removed.is_empty() || !route.filters.add_prefix.is_empty();
+    if !is_divided && !is_rewritten {
+        return false;
+    }
+    let differs = |path: &str, spelling| match table.find(Lookup { path, ..lookup }, spelling) {
+        RouteMatch::Site(other) => other.route.is_protected() && !other.route.protects_like(route),
+        RouteMatch::OnlyHttps | RouteMatch::Nothing => true,
+    };
+    // Without the string prefix `/api`, the backend reads `/apiadmin` as it reads `/api/admin`.
+    let is_joined = !removed.is_empty() && !rest.is_empty() && !rest.starts_with('/');
+    let rest = if is_joined { Cow::Owned(format!("/{rest}")) } else { Cow::Borrowed(rest) };
+    if is_plain(path) && !is_joined {
+        return is_divided && differs(path, PathComparison::Lenient);
+    }
+    let is_unsafe =
+        |path: &str| differs(path, PathComparison::Exact) || differs(path, PathComparison::Lenient);
+    if is_divided && interpretations(path).is_none_or(|all| all.iter().any(|path| is_unsafe(path)))
+    {
+        return true;
+    }
+    // The backend only sees the rest, so `..` in it can leave the prefix that the route confines it to.
+    let leaves_prefix = |rest: &String| escapes_root(rest) || is_unsafe(&[removed, rest].concat());
+    is_rewritten
+        && !rest.is_empty()
+        && interpretations(&rest).is_none_or(|all| all.iter().any(leaves_prefix))
+}

@@ -1,0 +1,9 @@
+//! Selects the site for a request.
+
+pub(crate) mod ambiguity;
+pub(crate) mod lookup;
+pub(crate) mod matcher;
+pub(crate) mod path;
+pub(crate) mod pattern;
+pub(crate) mod table;
+pub(crate) mod target;

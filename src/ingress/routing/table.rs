@@ -1,0 +1,409 @@
+//! Finds the site of a request by its host name and path.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashMap};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+
+use hyper::header::{HeaderName, HeaderValue};
+use muster_model::{
+    AppName, Filters, PathMatch, Route, RouteOrigin, RouteTls, ServiceName, SiteRoute, Sites,
+};
+
+use super::lookup::{Lookup, PathComparison};
+use super::matcher::{Condition, UrlRedirect, compile};
+use super::path::for_routing;
+use super::pattern::Pattern;
+use crate::counters::{CounterRegistry, Counters};
+
+/// Everything that is served.
+#[derive(Debug, Default)]
+pub(crate) struct Table {
+    /// The routes of each host name, with those of the highest priority first.
+    exact: HashMap<String, Vec<Rule>>,
+    /// The same for `*.example.org`, by `example.org`. All other names are below an empty one.
+    below: HashMap<String, Vec<Rule>>,
+    /// Whether containers terminate TLS for some names.
+    pub(crate) has_passthrough: bool,
+    /// Whether some routes have a rank.
+    has_ranks: bool,
+}
+
+/// A route for one path.
+#[derive(Debug)]
+struct Rule {
+    path: Option<Pattern>,
+    priority: u32,
+    site: Arc<Site>,
+}
+
+/// A route with all that is needed to serve it.
+#[derive(Debug)]
+pub(crate) struct Site {
+    /// The app.
+    pub(crate) app: AppName,
+    /// The service.
+    pub(crate) service: ServiceName,
+    /// The route.
+    pub(crate) route: Route,
+    /// Ready replicas by number.
+    pub(crate) replicas: Vec<(u32, SocketAddr)>,
+    /// See [`SiteRoute::sleeps`].
+    pub(crate) sleeps: bool,
+    /// See [`SiteRoute::others`].
+    pub(crate) others: HashMap<String, Vec<SocketAddr>>,
+    /// Headers of the request to set, or to remove.
+    pub(crate) request_headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// The same for the response.
+    pub(crate) response_headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// See [`ProxyRule::redirects`](muster_model::ProxyRule::redirects).
+    pub(crate) redirects: Vec<UrlRedirect>,
+    /// The condition that replaces the paths of the route.
+    matcher: Option<Condition>,
+    /// The counters of the service.
+    pub(crate) counters: Arc<Counters>,
+}
+
+/// What happens to a request.
+#[derive(Debug)]
+pub(crate) enum RouteMatch<'t> {
+    /// The site serves it.
+    Site(&'t Arc<Site>),
+    /// The client has to use HTTPS.
+    OnlyHttps,
+    /// No site has this host name, or this path.
+    Nothing,
+}
+
+impl Table {
+    /// Prepares the routes. Also returns what is wrong with them; a part with an error is left out.
+    pub(crate) fn new(sites: Sites, counters: &CounterRegistry) -> (Self, Vec<String>) {
+        let (mut table, mut problems) = (Self::default(), Vec::new());
+        for route in sites.routes {
+            let site = Arc::new(Site::new(route, counters, &mut problems));
+            table.has_passthrough |= site.route.tls == RouteTls::Passthrough;
+            table.has_ranks |= site.route.rule.is_some();
+            for host in &site.route.hosts {
+                let (map, key) = match host.strip_prefix('*') {
+                    Some(parent) => (&mut table.below, parent.trim_start_matches('.')),
+                    None => (&mut table.exact, host.as_str()),
+                };
+                let rules = map.entry(key.to_owned()).or_default();
+                let mut add = |path: Option<&PathMatch>| {
+                    let priority = site.route.priority_of(path);
+                    let path = path.map(|path| Pattern::new(path, &site.route));
+                    rules.push(Rule { path, priority, site: Arc::clone(&site) });
+                };
+                match &site.route.paths[..] {
+                    [] => add(None),
+                    paths if site.matcher.is_some() => {
+                        add(paths.iter().max_by_key(|it| it.text().len()))
+                    }
+                    paths => paths.iter().for_each(|path| add(Some(path))),
+                }
+            }
+        }
+        for rules in table.exact.values_mut().chain(table.below.values_mut()) {
+            rules.sort_by_key(|rule| Reverse((rule.priority, rule.site.route.is_protected())));
+        }
+        (table, problems)
+    }
+
+    /// Returns the site for a request.
+    pub(crate) fn find(&self, lookup: Lookup<'_>, spelling: PathComparison) -> RouteMatch<'_> {
+        let path = for_routing(lookup.path);
+        let matches = |rule: &&Rule| rule.matches(Lookup { path: &path, ..lookup }, spelling);
+        let is_secure = lookup.client.is_secure();
+        let winners =
+            self.has_ranks.then(|| self.best_label_routes(lookup.host, is_secure, matches));
+        let is_outranked = |rule: &Rule| {
+            let mut winners = winners.iter().flatten().flatten();
+            rule.rank().is_some() && !winners.any(|winner| std::ptr::eq(*winner, rule))
+        };
+        // Protected routes that match, but are for the other scheme.
+        let mut bypassed: Vec<(usize, &Rule)> = Vec::new();
+        for (level, rules) in self.rules(lookup.host).enumerate() {
+            let mut only_https = false;
+            for rule in rules {
+                let Some(is_for_https) = rule.is_secure() else { continue };
+                if is_for_https == is_secure && is_outranked(rule) || !matches(&rule) {
+                    continue;
+                }
+                if is_for_https != is_secure {
+                    only_https |= is_for_https && !rule.site.route.is_closed();
+                    bypassed.extend(rule.guards_both_schemes().then_some((level, rule)));
+                    continue;
+                }
+                let guard = bypassed.iter().find(|(at, guard)| {
+                    (*at < level || guard.priority > rule.priority)
+                        && guard.site.is_same_service(&rule.site)
+                });
+                return match guard {
+                    None => RouteMatch::Site(&rule.site),
+                    Some((_, guard)) if is_secure => RouteMatch::Site(&guard.site),
+                    Some(_) => RouteMatch::OnlyHttps,
+                };
+            }
+            if only_https {
+                return RouteMatch::OnlyHttps;
+            }
+        }
+        RouteMatch::Nothing
+    }
+
+    /// Returns the routes that Traefik and Caddy would choose among those from their labels. Only these compete with
+    /// other routes.
+    fn best_label_routes<'t>(
+        &'t self,
+        host: &str,
+        is_secure: bool,
+        matches: impl Fn(&&'t Rule) -> bool + Copy,
+    ) -> [Option<&'t Rule>; 2] {
+        let is_of = |origin| {
+            move |rule: &&Rule| {
+                rule.rank().is_some()
+                    && rule.site.route.origin == origin
+                    && rule.is_secure() == Some(is_secure)
+            }
+        };
+        let precedence = |rule: &&Rule| Reverse((rule.rank(), rule.site.route.is_protected()));
+        // Traefik ranks all routers together, but Caddy first chooses the site with the most specific name.
+        let routers = self.rules(host).flatten().filter(is_of(RouteOrigin::Traefik));
+        let is_of_caddy = is_of(RouteOrigin::Caddy);
+        let site = self.rules(host).find(|rules| rules.iter().any(|rule| is_of_caddy(&rule)));
+        let branches = site.into_iter().flatten().filter(is_of_caddy);
+        [
+            routers.filter(matches).min_by_key(precedence),
+            branches.filter(matches).min_by_key(precedence),
+        ]
+    }
+
+    /// Returns true if the path of a request decides which route of a host it gets.
+    pub(crate) fn routes_by_path(&self, host: &str) -> bool {
+        self.rules(host).flatten().any(|rule| rule.path.is_some() || rule.site.matcher.is_some())
+    }
+
+    /// Returns the site whose container terminates TLS for a name, unless the name has a more specific route for HTTPS.
+    pub(crate) fn passthrough(&self, host: &str) -> Option<Arc<Site>> {
+        if !self.has_passthrough {
+            return None;
+        }
+        let has_tls = |rule: &Rule| rule.site.route.tls != RouteTls::Http;
+        let rules = self.rules(host).find(|rules| rules.iter().any(has_tls))?;
+        let found = rules.iter().find(|rule| rule.site.route.tls == RouteTls::Passthrough);
+        found.map(|rule| Arc::clone(&rule.site))
+    }
+
+    /// Returns the rules for a name, the most specific ones first.
+    fn rules(&self, host: &str) -> impl Iterator<Item = &Vec<Rule>> {
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        let below = parent.into_iter().chain([""]).filter_map(|parent| self.below.get(parent));
+        self.exact.get(host).into_iter().chain(below)
+    }
+
+    /// Returns the present state of a site, which may have other replicas or settings now.
+    pub(crate) fn refresh(&self, site: &Site) -> Option<Arc<Site>> {
+        let mut all = self.sites().filter(|other| other.is_same_service(site));
+        let exact = all.clone().find(|other| other.route == site.route);
+        exact.or_else(|| all.next()).cloned()
+    }
+
+    /// Returns the addresses of all replicas.
+    pub(crate) fn addresses(&self) -> BTreeSet<SocketAddr> {
+        let of = |site: &Arc<Site>| {
+            let replicas = site.replicas.iter().map(|(_, address)| *address);
+            replicas.chain(site.others.values().flatten().copied()).collect::<Vec<_>>()
+        };
+        self.sites().flat_map(of).collect()
+    }
+
+    /// Returns all sites. One with several names appears several times.
+    pub(crate) fn sites(&self) -> impl Iterator<Item = &Arc<Site>> + Clone {
+        self.exact.values().chain(self.below.values()).flatten().map(|rule| &rule.site)
+    }
+}
+
+impl Rule {
+    /// Returns true if a request matches whose path has the form of [`for_routing`].
+    fn matches(&self, lookup: Lookup<'_>, spelling: PathComparison) -> bool {
+        match &self.site.matcher {
+            Some(matcher) => matcher.matches(lookup),
+            None => self.path.as_ref().is_none_or(|path| path.matches(lookup.path, spelling)),
+        }
+    }
+
+    fn rank(&self) -> Option<i64> {
+        self.site.route.rule.as_ref().map(|rule| rule.rank)
+    }
+
+    /// Returns whether it is for HTTPS or for HTTP. `None` if the container terminates TLS.
+    fn is_secure(&self) -> Option<bool> {
+        match self.site.route.tls {
+            RouteTls::Https | RouteTls::Local => Some(true),
+            RouteTls::Http => Some(false),
+            RouteTls::Passthrough => None,
+        }
+    }
+
+    /// Returns true if a less specific route of the same service must not serve its paths over the other scheme.
+    fn guards_both_schemes(&self) -> bool {
+        let route = &self.site.route;
+        route.origin == RouteOrigin::Extension
+            && route.is_protected()
+            && route.filters.redirect.is_none()
+    }
+}
+
+impl Site {
+    /// Returns true if a client is a proxy that may speak for others.
+    pub(crate) fn trusts(&self, client: IpAddr) -> bool {
+        self.route.filters.trusted.iter().any(|net| net.contains(&client))
+    }
+
+    /// Returns true if another site leads to the same service.
+    fn is_same_service(&self, other: &Self) -> bool {
+        (&self.app, &self.service) == (&other.app, &other.service)
+    }
+
+    fn new(from: SiteRoute, counters: &CounterRegistry, problems: &mut Vec<String>) -> Self {
+        let SiteRoute { app, service, mut route, replicas, sleeps, others } = from;
+        let (matcher, redirects) = compile(&route).unwrap_or_else(|reason| {
+            problems.push(format!("`{service}` is closed, because its rule is invalid: {reason}"));
+            route.filters = Filters::deny_all();
+            (None, Vec::new())
+        });
+        let mut headers = |all: &std::collections::BTreeMap<String, String>| {
+            let parsed = all.iter().filter_map(|(name, value)| {
+                let parsed = header(name, value);
+                if parsed.is_none() {
+                    problems.push(format!("`{service}` sets the invalid header `{name}`"));
+                }
+                parsed
+            });
+            parsed.collect()
+        };
+        let addresses =
+            |all: Vec<SocketAddrV4>| all.into_iter().map(SocketAddr::V4).collect::<Vec<_>>();
+        Self {
+            request_headers: headers(&route.filters.request_headers),
+            response_headers: headers(&route.filters.response_headers),
+            counters: counters.for_service(&app, &service),
+            replicas: replicas.into_iter().map(|(n, at)| (n, SocketAddr::V4(at))).collect(),
+            others: others.into_iter().map(|(name, all)| (name, addresses(all))).collect(),
+            redirects,
+            matcher,
+            app,
+            service,
+            route,
+            sleeps,
+        }
+    }
+}
+
+fn header(name: &str, value: &str) -> Option<(HeaderName, Option<HeaderValue>)> {
+    let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
+    let value = (!value.is_empty()).then(|| HeaderValue::from_str(value)).transpose().ok()?;
+    Some((name, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::middleware::headers::Client;
+
+    fn route(host: &str, paths: &[&str], tls: RouteTls) -> Route {
+        let paths = paths.iter().map(|path| PathMatch::Prefix((*path).to_owned())).collect();
+        Route { hosts: [host.to_owned()].into(), paths, tls, ..Route::default() }
+    }
+
+    fn table(routes: Vec<(&str, Route)>) -> Table {
+        let routes = routes.into_iter().map(|(service, route)| SiteRoute {
+            app: "shop".into(),
+            service: service.into(),
+            route,
+            replicas: <_>::default(),
+            sleeps: false,
+            others: <_>::default(),
+        });
+        Table::new(Sites { routes: routes.collect() }, &CounterRegistry::default()).0
+    }
+
+    fn found(table: &Table, url: &str) -> String {
+        let (scheme, rest) = url.split_once("://").unwrap();
+        let (host, path) = rest.split_once('/').unwrap();
+        let request = &hyper::Request::new(()).into_parts().0;
+        let client = &Client::new([127, 0, 0, 1].into(), scheme == "https");
+        let lookup = Lookup { host, path: &format!("/{path}"), request, client };
+        match table.find(lookup, PathComparison::Exact) {
+            RouteMatch::Site(site) => site.service.to_string(),
+            RouteMatch::OnlyHttps => "https".to_owned(),
+            RouteMatch::Nothing => "-".to_owned(),
+        }
+    }
+
+    #[test]
+    fn longest_path_and_most_specific_host_win() {
+        let table = table(vec![
+            ("any", route("*.example", &[], RouteTls::Https)),
+            ("web", route("a.example", &[], RouteTls::Https)),
+            ("api", route("a.example", &["/api"], RouteTls::Https)),
+            ("v2", route("a.example", &["/api/v2"], RouteTls::Local)),
+        ]);
+        for (url, service) in [
+            ("https://a.example/", "web"),
+            ("https://a.example/apis", "web"),
+            ("https://a.example/api/v1", "api"),
+            ("https://a.example/api/v2/x", "v2"),
+            ("https://b.example/api", "any"),
+            ("https://b.b.example/", "-"),
+            ("https://example/", "-"),
+            ("http://a.example/", "https"),
+        ] {
+            assert_eq!(found(&table, url), service, "{url}");
+        }
+    }
+
+    #[test]
+    fn http_is_redirected_unless_the_route_allows_it() {
+        let table = table(vec![
+            ("web", route("a.example", &[], RouteTls::Https)),
+            ("old", route("a.example", &["/old"], RouteTls::Http)),
+            ("all", route("*", &[], RouteTls::Http)),
+        ]);
+        for (url, service) in [
+            ("http://a.example/old/x", "old"),
+            ("https://a.example/old", "web"),
+            ("http://a.example/new", "https"),
+            ("http://b.c.example/", "all"),
+            ("https://b.c.example/", "-"),
+        ] {
+            assert_eq!(found(&table, url), service, "{url}");
+        }
+    }
+
+    #[test]
+    fn priority_overrides_path_length() {
+        let first = Route { priority: Some(100), ..route("a.example", &[], RouteTls::Https) };
+        let api = route("a.example", &["/api"], RouteTls::Https);
+        let table = table(vec![("first", first), ("api", api)]);
+        assert_eq!(found(&table, "https://a.example/api"), "first");
+    }
+
+    #[test]
+    fn passthrough_route_is_found_by_server_name() {
+        let table = table(vec![("db", route("db.example", &[], RouteTls::Passthrough))]);
+        assert!(table.has_passthrough && table.passthrough("db.example").is_some());
+        assert!(table.passthrough("a.example").is_none());
+        assert_eq!(found(&table, "https://db.example/"), "-");
+    }
+
+    #[test]
+    fn wildcard_passthrough_does_not_capture_a_name_with_its_own_route() {
+        let table = table(vec![
+            ("db", route("*.example", &[], RouteTls::Passthrough)),
+            ("admin", route("admin.example", &[], RouteTls::Https)),
+        ]);
+        assert!(table.passthrough("db.example").is_some());
+        assert!(table.passthrough("admin.example").is_none());
+    }
+}

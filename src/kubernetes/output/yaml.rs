@@ -1,0 +1,32 @@
+//! Objects and texts as YAML.
+
+use serde_json::Value;
+
+use crate::object::Object;
+use muster_compose::print;
+
+/// An object as a value.
+pub(crate) fn value(object: &Object) -> Value {
+    serde_json::to_value(object).expect("an object holds only texts, numbers, lists and maps")
+}
+
+/// A part of an object as a value.
+pub(crate) fn value_of(part: &impl serde::Serialize) -> Value {
+    serde_json::to_value(part).expect("an object holds only texts, numbers, lists and maps")
+}
+
+/// A value as YAML.
+pub(crate) fn yaml(value: &Value) -> String {
+    print::value_to_yaml(value).expect("YAML can say what JSON can")
+}
+
+/// A text as YAML within a line.
+pub(crate) fn text(text: &str) -> String {
+    print::text_to_yaml(text).expect("YAML can say every text")
+}
+
+/// Whether a character stands in YAML as it is.
+pub(crate) fn is_printable(c: char) -> bool {
+    matches!(c, '\n' | '\t')
+        || (!c.is_control() && c != '\u{feff}' && c != '\u{2028}' && c != '\u{2029}')
+}

@@ -1,0 +1,353 @@
+//! One container of a pod: image, command, ports, probes, hooks, resources. Volumes are in
+//! `mounts`, variables in `env`, rights in `security`.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::expand::literals;
+use super::pod::Pod;
+use super::task::Task;
+use super::{env, probes, resources, security};
+use crate::draft::Draft;
+use crate::names;
+use crate::network::rename;
+use crate::object::{Container, ContainerPort, Exec, Hook, Lifecycle};
+use crate::service::{exposed, protocol};
+use crate::storage::mounts;
+use crate::unit::Unit;
+use muster_compose::project::Healthcheck;
+use muster_model::{Checks, ProbeAction};
+use muster_translate::extensions::{backup, reload};
+
+/// The container of a unit.
+pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit, pod: &mut Pod) -> Container {
+    let service = &unit.service;
+    let (env_from, env) = env::convert(draft, unit);
+    let (command, args) = command(draft, unit);
+    let volume_mounts = mounts::convert(draft, unit, pod);
+    let mut container = Container {
+        name: unit.name.clone(),
+        image: image(draft, unit),
+        image_pull_policy: pull_policy(draft, unit),
+        command,
+        args,
+        working_dir: service.working_dir.clone().filter(|folder| folder.starts_with('/')),
+        stdin: service.stdin_open,
+        tty: service.tty,
+        ports: ports(draft, unit),
+        env_from,
+        env,
+        resources: resources::convert(draft, unit),
+        lifecycle: lifecycle(draft, unit),
+        security_context: security::container(draft, unit),
+        volume_mounts,
+        ..Container::default()
+    };
+    if let Some(folder) = service.working_dir.as_ref().filter(|folder| !folder.starts_with('/')) {
+        draft.ignored(unit, "working_dir", format!("`{folder}` is not an absolute path"), "");
+    }
+    if let Some(check) = &service.healthcheck
+        && !check.disable
+        && check.test.as_ref().is_none_or(Vec::is_empty)
+        && *check != Healthcheck::default()
+    {
+        let reason = "it has no `test`, and Kubernetes ignores the health check of an image";
+        draft.ignored(unit, "healthcheck", reason, "set `test`");
+    }
+    if let (Some(check), Task::Keep) = (&service.healthcheck, &unit.task) {
+        let probes = probes::convert(check);
+        if probes.is_asked_from_outside {
+            let reason = "the kubelet asks in place of the program, at the pod's own address: what \
+                          listens on 127.0.0.1 alone does not answer it";
+            draft.approximated(unit, "healthcheck.test", reason, "");
+        }
+        container.startup_probe = probes.startup;
+        container.readiness_probe = probes.readiness;
+        container.liveness_probe = probes.liveness;
+    } else if service.healthcheck.as_ref().is_some_and(|check| !check.disable) {
+        let reason = "Kubernetes does not probe containers that run to completion";
+        draft.ignored(unit, "healthcheck", reason, "");
+    }
+    if unit.task == Task::Keep {
+        set_custom_probes(draft, unit, &mut container);
+    }
+    if service.other.contains_key(reload::KEY) {
+        let reason = "Kubernetes sends no signal: a program reads changed secrets and configs \
+                      when its pod is replaced";
+        draft.ignored(
+            unit,
+            reload::KEY,
+            reason,
+            "run `kubectl rollout restart` after you change one",
+        );
+    }
+    if service.other.contains_key(backup::KEY) {
+        let reason = "Kubernetes has no backups of volumes";
+        draft.ignored(unit, backup::KEY, reason, "use a tool such as Velero");
+    }
+    container
+}
+
+/// Sets the probes of `x-health`, which take precedence over `healthcheck`.
+fn set_custom_probes(draft: &mut Draft<'_>, unit: &Unit, container: &mut Container) {
+    const KEY: &str = "x-health";
+    let Some(value) = unit.service.other.get(KEY) else { return };
+    let checks = match muster_translate::read_checks(value) {
+        Ok(checks) => checks,
+        Err((_, reason, remedy)) => return draft.ignored(unit, KEY, reason, &remedy),
+    };
+    let Checks { ready, live } = checks;
+    for check in ready.iter().chain(&live) {
+        if let ProbeAction::Http { status, .. } = &check.ask
+            && *status != probes::SUCCESS_STATUSES
+        {
+            let (from, to) = probes::SUCCESS_STATUSES;
+            draft.approximated(
+                unit,
+                KEY,
+                format!("the kubelet accepts every status from {from} to {to}"),
+                "",
+            );
+        }
+    }
+    if let Some(ready) = &ready {
+        container.readiness_probe = Some(probes::from_check(ready));
+    }
+    if let Some(live) = &live {
+        container.liveness_probe = Some(probes::from_check(live));
+    }
+    // The others start once this one has succeeded.
+    let slow = live.iter().chain(&ready).find(|check| check.start_period_ms > 0);
+    if let Some(check) = slow {
+        container.startup_probe = Some(probes::startup_probe(check));
+    }
+}
+
+/// The image. One that is built has the name that Compose gives it.
+pub(crate) fn image(draft: &mut Draft<'_>, unit: &Unit) -> String {
+    let project = &draft.project.name;
+    let own = unit.service.image.as_deref().map(str::trim).filter(|image| !image.is_empty());
+    let image = own.map_or_else(|| format!("{project}-{}", unit.key).to_lowercase(), str::to_owned);
+    if unit.service.build.is_none() {
+        if image.ends_with([':', '@']) {
+            let reason = format!("`{image}` has no tag: a variable in it is not set");
+            draft.ignored(unit, "image", reason, "set it and export again");
+        }
+        return image;
+    }
+    let image = match (&draft.options.image_prefix, own) {
+        (Some(prefix), _) => {
+            let name = image.rsplit('/').next().unwrap_or(&image);
+            format!("{}/{name}", prefix.trim_end_matches('/'))
+        }
+        (None, _) => image,
+    };
+    let reason = format!("Kubernetes does not build images: it pulls `{image}`");
+    let remedy = "build and push the image; set your registry with `--image-prefix`";
+    draft.approximated(unit, "build", reason, remedy);
+    crate::build::add_step(draft, unit, &image);
+    image
+}
+
+pub(crate) fn pull_policy(draft: &mut Draft<'_>, unit: &Unit) -> Option<String> {
+    let policy = unit.service.pull_policy.as_deref()?;
+    let word = match policy {
+        "always" => "Always",
+        "never" => "Never",
+        "missing" | "if_not_present" => "IfNotPresent",
+        "build" => {
+            draft.approximated(unit, "pull_policy", "Kubernetes does not build images", "");
+            "IfNotPresent"
+        }
+        _ => {
+            let reason =
+                format!("`{policy}` becomes `Always`: the image is checked at every start");
+            draft.approximated(unit, "pull_policy", reason, "");
+            "Always"
+        }
+    };
+    Some(word.to_owned())
+}
+
+/// `command` and `args`, from `entrypoint` and `command` of Compose.
+pub(crate) fn command(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+) -> (Option<Vec<String>>, Option<Vec<String>>) {
+    let changed = |draft: &mut Draft<'_>, key: &str, words: &[String]| {
+        let words: Vec<String> =
+            words.iter().map(|word| rename::in_arg(draft, unit, key, word)).collect();
+        literals(&words)
+    };
+    let service = &unit.service;
+    let entrypoint = service.entrypoint.as_ref().map(|words| changed(draft, "entrypoint", words));
+    let command = service.command.as_ref().map(|words| changed(draft, "command", words));
+    match (entrypoint, command) {
+        (Some(entrypoint), command) if entrypoint.is_empty() => {
+            match command.filter(|words| !words.is_empty()) {
+                // Without an entry point, the first word of the command is the program.
+                Some(words) => (Some(words), None),
+                None => {
+                    let reason = "Kubernetes cannot clear the entry point of an image";
+                    draft.ignored(unit, "entrypoint", reason, "set the program under `entrypoint`");
+                    (None, None)
+                }
+            }
+        }
+        (entrypoint, Some(words)) if words.is_empty() => {
+            if entrypoint.is_none() {
+                let reason = "Kubernetes cannot clear the command of an image";
+                draft.ignored(unit, "command", reason, "set the program under `entrypoint`");
+            }
+            (entrypoint, None)
+        }
+        (entrypoint, command) => (entrypoint, command),
+    }
+}
+
+/// Ports, as information. Those in mode `host` are opened on the node.
+fn ports(draft: &mut Draft<'_>, unit: &Unit) -> Vec<ContainerPort> {
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
+    for port in unit.service.ports.iter().filter(|port| port.target > 0) {
+        let protocol = protocol(port.protocol.as_deref());
+        let is_host = port.mode.as_deref() == Some("host");
+        let published = port.published.as_deref().and_then(|text| text.parse::<u16>().ok());
+        let host_port = published.filter(|port| is_host && *port > 0);
+        if is_host && host_port.is_none() {
+            let reason = format!(
+                "port {} is not opened on the node, as there is no `published` port",
+                port.target
+            );
+            draft.ignored(unit, "ports.mode", reason, "set a single port under `published`");
+        }
+        if seen.insert((port.target, protocol.clone(), host_port)) {
+            found.push(ContainerPort {
+                name: None,
+                container_port: port.target,
+                host_port,
+                host_ip: port.host_ip.clone().filter(|_| host_port.is_some()),
+                protocol,
+            });
+        }
+    }
+    for text in &unit.service.expose {
+        let ports = exposed(text);
+        if ports.is_empty() {
+            draft.ignored(unit, "expose", format!("`{text}` is not a port"), "");
+        }
+        for (target, protocol) in ports {
+            if seen.insert((target, protocol.clone(), None)) {
+                found.push(ContainerPort {
+                    container_port: target,
+                    protocol,
+                    ..ContainerPort::default()
+                });
+            }
+        }
+    }
+    found
+}
+
+/// Hooks, and the stop signal.
+fn lifecycle(draft: &mut Draft<'_>, unit: &Unit) -> Option<Lifecycle> {
+    let post_start = hook(draft, unit, "post_start");
+    let pre_stop = hook(draft, unit, "pre_stop");
+    let stop_signal = stop_signal(draft, unit);
+    let lifecycle = Lifecycle { post_start, pre_stop, stop_signal };
+    (lifecycle != Lifecycle::default()).then_some(lifecycle)
+}
+
+fn hook(draft: &mut Draft<'_>, unit: &Unit, key: &str) -> Option<Hook> {
+    let hooks = unit.service.other.get(key)?.as_array()?.clone();
+    let mut lines = Vec::new();
+    for hook in &hooks {
+        for part in ["user", "privileged", "working_dir", "environment"] {
+            let is_set = |value: &&Value| !matches!(value, Value::Null | Value::Bool(false));
+            if hook.get(part).filter(is_set).is_some() {
+                let reason = format!("`{part}` is ignored: a hook runs like its container");
+                draft.ignored(unit, &format!("{key}.{part}"), reason, "set it within the command");
+            }
+        }
+        let words = hook.get("command").and_then(Value::as_array);
+        let words = words.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
+        let words: Vec<String> = words.collect();
+        lines.extend((!words.is_empty()).then_some(words));
+    }
+    let command = match lines.as_slice() {
+        [] => return None,
+        [one] => one.clone(),
+        several => {
+            let lines = several.iter().map(shell_words::join);
+            let line = lines.collect::<Vec<_>>().join(" && ");
+            vec!["/bin/sh".to_owned(), "-c".to_owned(), line]
+        }
+    };
+    Some(Hook { exec: Some(Exec { command }) })
+}
+
+/// A signal by its name; the API takes no numbers.
+fn stop_signal(draft: &mut Draft<'_>, unit: &Unit) -> Option<String> {
+    const NUMBERS: [(&str, &str); 8] = [
+        ("1", "SIGHUP"),
+        ("2", "SIGINT"),
+        ("3", "SIGQUIT"),
+        ("9", "SIGKILL"),
+        ("10", "SIGUSR1"),
+        ("12", "SIGUSR2"),
+        ("15", "SIGTERM"),
+        ("28", "SIGWINCH"),
+    ];
+    let text = unit.service.stop_signal.as_deref().filter(|text| !text.is_empty())?;
+    let upper = text.to_ascii_uppercase();
+    let named = NUMBERS.iter().find(|(number, _)| *number == upper).map(|(_, name)| *name);
+    let name = named.map_or_else(
+        || if upper.starts_with("SIG") { upper.clone() } else { format!("SIG{upper}") },
+        str::to_owned,
+    );
+    if name == "SIGTERM" {
+        return None;
+    }
+    if !SIGNALS.contains(&name.as_str()) {
+        let reason = format!("Kubernetes cannot send the signal `{text}`");
+        draft.ignored(unit, "stop_signal", reason, "set `STOPSIGNAL` in the image");
+        return None;
+    }
+    Some(name)
+}
+
+/// Signals that the API accepts, without those that do not stop a program.
+const SIGNALS: [&str; 12] = [
+    "SIGABRT", "SIGALRM", "SIGCONT", "SIGHUP", "SIGINT", "SIGKILL", "SIGPWR", "SIGQUIT", "SIGTERM",
+    "SIGUSR1", "SIGUSR2", "SIGWINCH",
+];
+
+/// Sets labels of the pod, or annotations if the value is invalid for a label. Those with an invalid key share one
+/// annotation.
+pub(crate) fn labels(unit: &Unit, pod: &mut Pod) {
+    let service = &unit.service;
+    let mut others = serde_json::Map::new();
+    for (key, value) in &service.labels {
+        let is_ours = key.starts_with("app.kubernetes.io/");
+        if !names::is_label_key(key) || is_ours {
+            others.insert(key.clone(), value.clone().into());
+        } else if names::is_label_value(value) {
+            pod.metadata.labels.entry(key.clone()).or_insert_with(|| value.clone());
+        } else {
+            pod.metadata.annotations.insert(key.clone(), value.clone());
+        }
+    }
+    for (key, value) in &service.annotations {
+        if names::is_label_key(key) {
+            pod.metadata.annotations.insert(key.clone(), value.clone());
+        } else {
+            others.insert(key.clone(), value.clone().into());
+        }
+    }
+    if !others.is_empty() {
+        let key = format!("muster.dev/labels-of-{}", unit.name);
+        let text = Value::Object(others).to_string();
+        pod.metadata.annotations.insert(names::annotation_key(&key), text);
+    }
+}

@@ -1,0 +1,202 @@
+//! Tells services that keep running from those that run to completion. Pure.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::service::namespace_owner;
+use muster_compose::project::{DependsOnCondition, Project, Service};
+
+/// Key with which users choose `job` or `service` themselves.
+pub(crate) const KEY: &str = "x-workload";
+/// Words in the name or command of a service that runs to completion.
+const JOB_KEYWORDS: [&str; 12] = [
+    "bootstrap",
+    "init",
+    "install",
+    "migrate",
+    "migration",
+    "migrations",
+    "migrator",
+    "predeploy",
+    "provision",
+    "seed",
+    "setup",
+    "upgrade",
+];
+/// Programs that always exit.
+const ONE_SHOT_PROGRAMS: [&str; 11] =
+    ["chmod", "chown", "cp", "echo", "false", "ln", "mkdir", "mv", "rm", "touch", "true"];
+
+/// How long a unit runs.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Task {
+    /// It is kept running.
+    Keep,
+    /// To completion, once.
+    Once,
+    /// To completion, manually or on a schedule: the value of `triggers`.
+    Job(Value),
+}
+
+/// Relations between services.
+#[derive(Debug, Default)]
+pub(crate) struct Dependencies<'a> {
+    /// Services that others wait for to complete.
+    ends: BTreeSet<&'a str>,
+    /// Services that others need, or share a network with.
+    serving: BTreeSet<&'a str>,
+}
+
+impl<'a> Dependencies<'a> {
+    pub(crate) fn collect(project: &'a Project) -> Self {
+        let mut wanted = Self::default();
+        for service in project.services.values() {
+            wanted.serving.extend(service.depends_on.keys().map(String::as_str));
+            wanted.serving.extend(namespace_owner(service));
+        }
+        // Disabled services tell as well.
+        for service in project.services.values().chain(project.disabled_services.values()) {
+            let ends = service.depends_on.iter().filter(|(_, wanted)| {
+                wanted.condition == DependsOnCondition::CompletedSuccessfully
+            });
+            wanted.ends.extend(ends.map(|(key, _)| key.as_str()));
+        }
+        wanted
+    }
+
+    /// A service runs to completion if another waits for that, or if the file says so. Otherwise it does if it is not
+    /// restarted, or only after a failure and its command exits, unless others use it.
+    pub(crate) fn task(&self, key: &str, service: &Service) -> Task {
+        let mode = service.deploy.as_ref().and_then(|deploy| deploy.mode.as_deref());
+        if self.ends.contains(key) || matches!(mode, Some("replicated-job" | "global-job")) {
+            return Task::Once;
+        }
+        match service.other.get(KEY).and_then(Value::as_str) {
+            Some("job") => return Task::Once,
+            Some("service") => return Task::Keep,
+            Some(_) | None => {}
+        }
+        let serves = !service.ports.is_empty()
+            || !service.expose.is_empty()
+            || service.healthcheck.as_ref().is_some_and(|check| !check.disable)
+            || self.serving.contains(key)
+            || namespace_owner(service).is_some()
+            || mode == Some("global");
+        let ends = match RestartMode::from_service(service) {
+            RestartMode::Always => false,
+            RestartMode::AfterFailure => has_job_keyword(key) || is_one_shot(service),
+            RestartMode::Never => true,
+        };
+        if ends && !serves { Task::Once } else { Task::Keep }
+    }
+}
+
+/// When a service is restarted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RestartMode {
+    /// Includes services without a policy. The default of Compose is never, but few mean that.
+    Always,
+    AfterFailure,
+    Never,
+}
+
+impl RestartMode {
+    pub(crate) fn from_service(service: &Service) -> Self {
+        let policy = service.deploy.as_ref().and_then(|deploy| deploy.restart_policy.as_ref());
+        let condition = policy.and_then(|policy| policy.condition.as_deref());
+        match condition.or(service.restart.as_deref()) {
+            Some("none" | "no") => Self::Never,
+            Some(word) if word.starts_with("on-failure") => Self::AfterFailure,
+            Some(_) | None => Self::Always,
+        }
+    }
+}
+
+fn has_job_keyword(text: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphanumeric())
+        .any(|word| JOB_KEYWORDS.contains(&word.to_ascii_lowercase().as_str()))
+}
+
+/// Returns true if the last command of a container is known to exit.
+fn is_one_shot(service: &Service) -> bool {
+    let words = service.entrypoint.iter().chain(&service.command).flatten();
+    let words: Vec<&str> = words.map(String::as_str).collect();
+    let name = |word: &str| word.rsplit('/').next().unwrap_or_default().to_owned();
+    let is_shell = |word: &str| matches!(name(word).as_str(), "sh" | "bash" | "ash");
+    let script = words.iter().position(|word| matches!(*word, "-c" | "-ec" | "-lc"));
+    let words: Vec<&str> = match (words.first(), script.and_then(|at| words.get(at + 1))) {
+        (Some(first), Some(script)) if is_shell(first) => {
+            let mut commands = script.split(['\n', ';', '&', '|']).map(str::trim);
+            let last = commands.rfind(|command| !command.is_empty()).unwrap_or_default();
+            last.split_whitespace().collect()
+        }
+        _ => words,
+    };
+    let is_flag = |word: &&str| word.starts_with('-');
+    // A flag may have a value, as in `celery -A setup worker`.
+    let mut before = None;
+    let mut plain = words.into_iter().filter(|word| {
+        let is_value = before.replace(*word).as_ref().is_some_and(is_flag);
+        !is_value && !is_flag(word)
+    });
+    let Some(program) = plain.next().map(name) else { return false };
+    ONE_SHOT_PROGRAMS.contains(&program.as_str())
+        || has_job_keyword(&program)
+        || plain.any(|word| has_job_keyword(&name(word)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[track_caller]
+    fn check(name: &str, service: Value, expected: Task) {
+        let mut value = json!({"name": "app", "services": {name: {"image": "x"}}});
+        let own = value["services"][name].as_object_mut().unwrap();
+        own.extend(service.as_object().unwrap().clone());
+        let project = Project::from_canonical(value).unwrap();
+        let service = &project.services[name];
+        assert_eq!(Dependencies::collect(&project).task(name, service), expected, "{name}");
+    }
+
+    #[test]
+    fn only_services_that_exit_become_jobs() {
+        let on_failure = |command: &[&str]| json!({"restart": "on-failure", "command": command});
+        for command in [
+            &["celery", "-A", "shop", "worker"][..],
+            &["celery", "-A", "setup", "worker"],
+            &["ord", "server", "--http"],
+            &["sh", "-c", "./manage.py migrate && exec gunicorn shop"],
+            &["--config.file=/etc/init/prometheus.yml"],
+            &[],
+        ] {
+            check("worker", on_failure(command), Task::Keep);
+        }
+        for command in [
+            &["./manage.py", "migrate"][..],
+            &["rails", "db:migrate"],
+            &["/bin/sh", "-c", "sleep 5; node ./scripts/self-host-predeploy.js\n"],
+            &["python", "-m", "alembic", "upgrade", "head"],
+            &["/bin/true"],
+        ] {
+            check("worker", on_failure(command), Task::Once);
+        }
+        check("minio-init", json!({"restart": "on-failure:3"}), Task::Once);
+        check("a", json!({"restart": "no"}), Task::Once);
+        check("a", json!({"restart": "no", "expose": ["80"]}), Task::Keep);
+        check("migrate", json!({}), Task::Keep);
+        let policy = json!({"restart_policy": {"condition": "on-failure"}});
+        check("prometheus", json!({"deploy": policy}), Task::Keep);
+    }
+
+    #[test]
+    fn explicit_key_selects_job_or_service() {
+        check("a", json!({"restart": "on-failure", KEY: "job"}), Task::Once);
+        check("a", json!({KEY: "job"}), Task::Once);
+        check("a", json!({"restart": "no", KEY: "service"}), Task::Keep);
+        check("a", json!({"restart": "no", KEY: "pod"}), Task::Once);
+    }
+}

@@ -1,0 +1,329 @@
+//! The workload of a pod, with its disruption budget and autoscalers.
+
+use super::pod::Pod;
+use super::task::{KEY, RestartMode, Task};
+use super::{
+    autoscale, container, cron_job, init_containers, placement, security, settings, vertical,
+};
+use crate::draft::{self, Draft};
+use crate::object::{
+    Amount, Body, DaemonSetSpec, DeploymentSpec, DisruptionSpec, JobSpec, LabelSelector, Map,
+    Ordinals, PodSpec, PodTemplate, RollingUpdate, StatefulSetSpec, Strategy,
+};
+use crate::output::omit;
+use crate::service::replicas;
+use crate::storage::claims;
+use crate::unit::{Unit, Units};
+use muster_compose::project::{Service, UpdateConfig};
+
+/// Maximum seconds of an update, beyond the time that a pod must be ready. The default of the API.
+const DEADLINE_SECONDS: u64 = 600;
+
+const GANG: &str = "x-gang";
+
+/// Adds the workload of a pod, and the objects that depend on it.
+pub(crate) fn add(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
+    let Some(leader) = own.first().copied() else { return };
+    let templates = draft.templates.get(&leader.key).cloned();
+    let is_stateful = templates.is_some();
+    let templates = templates.unwrap_or_default();
+    let mut pod = Pod::new(&templates);
+    let selector = draft::selector(&draft.instance(), &leader.name);
+    let mut spec = PodSpec {
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        ..PodSpec::default()
+    };
+    spec.init_containers = init_containers::convert(draft, units, own, &mut pod);
+    for unit in own {
+        let container = container::convert(draft, unit, &mut pod);
+        pod.parts.entry(container.name.clone()).or_default().push(unit.key.clone());
+        spec.containers.push(container);
+    }
+    settings::set(draft, own, &mut spec, &mut pod);
+    placement::set(draft, leader, &selector, &mut spec);
+    pod.metadata.labels.extend(draft::labels(&draft.instance(), &leader.name));
+    for unit in own {
+        container::labels(unit, &mut pod);
+    }
+    let mut metadata = pod.metadata.clone();
+    let (owned, parts) = (std::mem::take(&mut pod.owned), std::mem::take(&mut pod.parts));
+    spec.volumes = pod.finish(draft);
+    omit::strip(draft, leader, &mut spec);
+    spec.security_context = Some(security::pod(draft, own, &spec, &owned));
+    draft.levels.insert(leader.name.clone(), security::level(&spec));
+    metadata.namespace = None;
+    let template = PodTemplate { metadata, spec };
+    let kind = Kind::select(leader, is_stateful);
+    let bodies = match kind {
+        Kind::CronJob => cron_job::convert(draft, leader, &job(&leader.service, template)),
+        _ => {
+            let body = body(draft, leader, (kind, &templates), (selector.clone(), template));
+            vec![(leader.name.clone(), body)]
+        }
+    };
+    for (name, body) in bodies {
+        draft.add(leader, &name, body);
+        finish(draft, units, own);
+        if let Some(entry) = draft.entries.last_mut() {
+            entry.parts.clone_from(&parts);
+        }
+    }
+    for unit in own {
+        report_restart(draft, unit, kind);
+    }
+    if leader.service.other.get(GANG).is_some_and(|gang| gang != false) {
+        let reason =
+            "pods start independently, and get no rank, world size or address of the first";
+        draft.ignored(
+            leader,
+            GANG,
+            reason,
+            "use an Indexed Job or a JobSet, and set these variables",
+        );
+    }
+    if matches!(kind, Kind::Deployment | Kind::StatefulSet) {
+        add_disruption_budget(draft, leader, selector);
+        autoscale::add(draft, leader);
+    }
+    if leader.task == Task::Keep {
+        vertical::add(draft, leader);
+    }
+}
+
+/// Completes the last workload with annotations and owners.
+fn finish(draft: &mut Draft<'_>, units: &Units, own: &[&Unit]) {
+    let (Some(leader), Some(entry)) = (own.first(), draft.entries.last_mut()) else { return };
+    if let Some(deploy) = &leader.service.deploy {
+        let valid = deploy.labels.iter().filter(|(key, _)| crate::names::is_label_key(key));
+        let pairs = valid.map(|(key, value)| (key.clone(), value.clone()));
+        entry.object.metadata.annotations.extend(pairs);
+    }
+    if units.also_has_workload(&leader.key) {
+        let waiting = units.completion_dependents(&leader.key);
+        entry.unless = waiting.iter().map(|unit| unit.key.clone()).collect();
+    }
+    own.iter().for_each(|unit| draft.add_owner(unit));
+}
+
+/// The kind of a workload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    Job,
+    CronJob,
+}
+
+impl Kind {
+    fn select(unit: &Unit, is_stateful: bool) -> Self {
+        let mode = unit.service.deploy.as_ref().and_then(|deploy| deploy.mode.as_deref());
+        match &unit.task {
+            Task::Once => Self::Job,
+            Task::Job(_) => Self::CronJob,
+            Task::Keep if mode == Some("global") => Self::DaemonSet,
+            Task::Keep if is_stateful => Self::StatefulSet,
+            Task::Keep => Self::Deployment,
+        }
+    }
+}
+
+fn body(
+    draft: &mut Draft<'_>,
+    unit: &Unit,
+    (kind, templates): (Kind, &[String]),
+    (labels, template): (Map, PodTemplate),
+) -> Body {
+    let selector = LabelSelector { match_labels: labels };
+    let update = UpdatePolicy::from_service(&unit.service);
+    let replicas = Some(replicas(&unit.service)).filter(|_| !unit.is_autoscaled());
+    match kind {
+        Kind::Deployment => {
+            let shared = has_single_writer(draft, &template.spec);
+            let strategy = update.strategy(shared);
+            if shared && strategy.as_ref().is_some_and(|it| it.rolling_update.is_none()) {
+                update.report_ignored(draft, unit);
+            }
+            let min_ready_seconds = update.min_ready_seconds();
+            let progress_deadline_seconds =
+                min_ready_seconds.map(|seconds| seconds + DEADLINE_SECONDS);
+            let spec = DeploymentSpec {
+                replicas,
+                min_ready_seconds,
+                progress_deadline_seconds,
+                strategy,
+                selector,
+                template,
+            };
+            Body::Deployment { spec: Box::new(spec) }
+        }
+        Kind::StatefulSet => {
+            update.report_ignored(draft, unit);
+            let is_numbered = draft.numbered.contains(&unit.key);
+            let spec = StatefulSetSpec {
+                service_name: unit.name.clone(),
+                replicas,
+                ordinals: is_numbered.then_some(Ordinals { start: 1 }),
+                // A member of a cluster may only become ready once there are others.
+                pod_management_policy: is_numbered.then(|| "Parallel".to_owned()),
+                min_ready_seconds: update.min_ready_seconds(),
+                update_strategy: None,
+                selector,
+                template,
+                volume_claim_templates: claims::claim_templates(draft, templates, &unit.name),
+            };
+            Body::StatefulSet { spec: Box::new(spec) }
+        }
+        Kind::DaemonSet => {
+            let min_ready_seconds = update.min_ready_seconds();
+            let update_strategy = update.daemon_set_strategy();
+            let spec = DaemonSetSpec { min_ready_seconds, update_strategy, selector, template };
+            Body::DaemonSet { spec: Box::new(spec) }
+        }
+        // `add` makes the CronJobs, as a unit may have several.
+        Kind::Job | Kind::CronJob => Body::Job { spec: Box::new(job(&unit.service, template)) },
+    }
+}
+
+/// A job, with the retries of the file. Compose has none.
+fn job(service: &Service, mut template: PodTemplate) -> JobSpec {
+    let deploy = service.deploy.as_ref();
+    let policy = deploy.and_then(|deploy| deploy.restart_policy.as_ref());
+    let text = service.restart.as_deref().unwrap_or_default();
+    let attempts = match policy {
+        Some(policy) => match policy.condition.as_deref() {
+            Some("none") => Some(0),
+            _ => policy.max_attempts,
+        },
+        None if text.starts_with("on-failure") => {
+            text.split_once(':').and_then(|(_, count)| count.parse().ok())
+        }
+        None if text == "no" || text.is_empty() => Some(0),
+        None => None,
+    };
+    let restart = if attempts == Some(0) { "Never" } else { "OnFailure" };
+    template.spec.restart_policy = Some(restart.to_owned());
+    // With no replicas it waits until somebody raises the number, like a service.
+    let (completions, parallelism) = match replicas(service) {
+        0 => (None, Some(0)),
+        1 => (None, None),
+        count => (Some(count), Some(count)),
+    };
+    JobSpec {
+        backoff_limit: attempts.map(|count| count.min(i32::MAX as u32)),
+        completions,
+        parallelism,
+        template,
+    }
+}
+
+/// Whether a claim of the pod may be written by one node at a time only.
+fn has_single_writer(draft: &Draft<'_>, spec: &PodSpec) -> bool {
+    let claims = spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    let mut names = claims.map(|claim| claim.claim_name.as_str());
+    names.any(|name| draft.is_single_writer(name))
+        || spec.containers.iter().flat_map(|it| &it.ports).any(|port| port.host_port.is_some())
+}
+
+/// How pods are replaced.
+struct UpdatePolicy<'a>(Option<&'a UpdateConfig>);
+
+impl<'a> UpdatePolicy<'a> {
+    fn from_service(service: &'a Service) -> Self {
+        Self(service.deploy.as_ref().and_then(|deploy| deploy.update_config.as_ref()))
+    }
+
+    /// `is_alone`: two pods cannot share the volume or port.
+    fn strategy(&self, is_alone: bool) -> Option<Strategy> {
+        let starts_first = self.0.and_then(|it| it.order.as_deref()) == Some("start-first");
+        if is_alone && !starts_first {
+            return Some(Strategy { kind: "Recreate".to_owned(), rolling_update: None });
+        }
+        let config = self.0.filter(|it| it.parallelism.is_some() || it.order.is_some())?;
+        let amount = amount(config);
+        let none = Some(Amount::Count(0));
+        let (max_surge, max_unavailable) =
+            if starts_first { (Some(amount), none) } else { (none, Some(amount)) };
+        let rolling_update = Some(RollingUpdate { max_surge, max_unavailable });
+        Some(Strategy { kind: "RollingUpdate".to_owned(), rolling_update })
+    }
+
+    /// Notes that `update_config` has no effect if only one pod can use the volume.
+    fn report_ignored(&self, draft: &mut Draft<'_>, unit: &Unit) {
+        if self.0.is_some_and(|it| it.parallelism.is_some() || it.order.is_some()) {
+            let reason = "only one pod can use its volume or port: the old pod stops before \
+                          the new one starts";
+            draft.approximated(unit, "deploy.update_config", reason, "");
+        }
+    }
+
+    fn daemon_set_strategy(&self) -> Option<Strategy> {
+        let config = self.0.filter(|it| it.parallelism.is_some())?;
+        let max_unavailable = Some(amount(config));
+        let rolling_update = Some(RollingUpdate { max_surge: None, max_unavailable });
+        Some(Strategy { kind: "RollingUpdate".to_owned(), rolling_update })
+    }
+
+    /// How long a pod has to be ready before the next is replaced.
+    fn min_ready_seconds(&self) -> Option<u64> {
+        let config = self.0?;
+        let longest = config.delay.max(config.monitor)?;
+        // The API's number has 31 bits.
+        let seconds = longest.as_secs().min(i32::MAX as u64 - DEADLINE_SECONDS);
+        (seconds > 0).then_some(seconds)
+    }
+}
+
+fn amount(config: &UpdateConfig) -> Amount {
+    match config.parallelism {
+        Some(0) => Amount::Percent("100%"),
+        Some(count) => Amount::Count(count.min(i32::MAX as u32)),
+        None => Amount::Count(1),
+    }
+}
+
+/// Adds a disruption budget: draining nodes stops one pod at a time.
+fn add_disruption_budget(draft: &mut Draft<'_>, unit: &Unit, labels: Map) {
+    if replicas(&unit.service) < 2 && !unit.is_autoscaled() {
+        return;
+    }
+    let selector = LabelSelector { match_labels: labels };
+    let spec = DisruptionSpec { max_unavailable: Some(1), selector };
+    draft.add(unit, &unit.name.clone(), Body::PodDisruptionBudget { spec });
+}
+
+fn report_restart(draft: &mut Draft<'_>, unit: &Unit, kind: Kind) {
+    let is_kept = matches!(kind, Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet);
+    let wish = unit.service.other.get(KEY);
+    if let Some(wish) = wish.filter(|it| !matches!(it.as_str(), Some("job" | "service"))) {
+        let reason = format!("invalid value `{wish}`");
+        draft.ignored(unit, KEY, reason, "use `job` or `service`");
+    } else if wish.is_some_and(|it| it == "service") && !is_kept {
+        draft.ignored(
+            unit,
+            KEY,
+            "it is a job: others wait for its completion, or its `mode` says so",
+            "",
+        );
+    }
+    let again = RestartMode::from_service(&unit.service);
+    if is_kept && again != RestartMode::Always && wish.is_none() {
+        let key = if unit.service.restart.is_some() { "restart" } else { "deploy.restart_policy" };
+        let reason = match again {
+            RestartMode::Never => "other services use it, so it is always restarted",
+            _ => "it may not be meant to end, so it is always restarted",
+        };
+        draft.approximated(unit, key, reason, "add `x-workload: job` if it runs to completion");
+    }
+    if !is_kept
+        && unit
+            .service
+            .restart
+            .as_deref()
+            .is_some_and(|it| matches!(it, "always" | "unless-stopped"))
+    {
+        let reason = "it runs to completion, so it is not restarted after success";
+        draft.approximated(unit, "restart", reason, "");
+    }
+}

@@ -1,0 +1,164 @@
+//! Decides which images of this host a second host should have, because apps need them and no other host has them. Does
+//! not ask registries, and copies nothing.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::membership::coordinator::weight;
+use crate::placement::schedule::unfit;
+use crate::view::ClusterView;
+use muster_model::{
+    Availability, ContainerSpec, Deployment, HostId, Intent, Liveness, Moment, PullPolicy,
+    normal_reference, split_tag,
+};
+
+/// Start of the tags that `muster up` gives to the images that it builds.
+const BUILT_TAG_PREFIX: &str = "muster-";
+/// Delay before the registry of an image is asked. Registries limit requests, and a rollout often copies it anyway.
+const REGISTRY_DELAY: Duration = Duration::from_secs(60);
+/// First pause between attempts. It doubles with each one.
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+/// Longest pause between attempts.
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+
+/// An image that only this host has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Single {
+    /// Its reference.
+    pub image: String,
+    /// Whether its registry may have it, in which case it needs no copy.
+    pub may_be_pulled: bool,
+    /// Hosts that can keep a copy, the best first.
+    pub hosts: Vec<HostId>,
+}
+
+/// When to copy each image that only this host has.
+#[derive(Debug, Default)]
+pub struct Schedule {
+    /// The time of the next attempt, and the pause after it.
+    next: BTreeMap<String, (Moment, Duration)>,
+}
+
+impl Schedule {
+    /// Returns the images to copy now. `singles` is the result of [`unreplicated`].
+    pub fn due(&mut self, now: Moment, mut singles: Vec<Single>) -> Vec<Single> {
+        self.next.retain(|image, _| singles.iter().any(|one| one.image == *image));
+        singles.retain(|one| {
+            let first = if one.may_be_pulled { now + REGISTRY_DELAY } else { now };
+            let (at, pause) = self.next.entry(one.image.clone()).or_insert((first, BACKOFF_MIN));
+            let is_due = *at <= now;
+            if is_due {
+                (*at, *pause) = (now + *pause, (*pause * 2).min(BACKOFF_MAX));
+            }
+            is_due
+        });
+        singles
+    }
+}
+
+/// Returns true if the image of a container was built, or is never pulled.
+pub(crate) fn is_local(container: &ContainerSpec) -> bool {
+    split_tag(&normal_reference(&container.image)).1.starts_with(BUILT_TAG_PREFIX)
+        || container.pull_policy == PullPolicy::Never
+}
+
+/// Returns the images of running apps that only this host has, and that another one can keep.
+pub fn unreplicated(view: &ClusterView<'_>) -> Vec<Single> {
+    let Some(here) = view.hosts.get(view.me) else { return Vec::new() };
+    // A host that has just failed may only be restarting.
+    let is_elsewhere = |image: &String| {
+        let mut others = view.hosts.iter().filter(|(host, _)| **host != view.me);
+        others.any(|(host, found)| found.facts.images.contains(image) && !view.is_gone(host))
+    };
+    let winners = view.state.apps().filter_map(|app| view.state.winner(app));
+    let running = winners.filter(|revision| revision.intent == Intent::Run);
+    let mut found = BTreeMap::new();
+    for (_, deployment) in running.flat_map(|revision| revision.all_deployments()) {
+        for container in deployment.containers() {
+            let image = normal_reference(&container.image);
+            if !here.facts.images.contains(&image) || is_elsewhere(&image) {
+                continue;
+            }
+            found.entry(image).or_insert_with_key(|image| Single {
+                image: container.image.clone(),
+                may_be_pulled: !is_local(container),
+                hosts: candidate_hosts(view, image, deployment, &here.facts.platform),
+            });
+        }
+    }
+    found.into_values().filter(|one| !one.hosts.is_empty()).collect()
+}
+
+/// Returns the other hosts that can keep an image, first those on which its service can run.
+fn candidate_hosts(
+    view: &ClusterView<'_>,
+    image: &str,
+    deployment: &Deployment,
+    platform: &str,
+) -> Vec<HostId> {
+    let able = view.hosts.iter().filter(|(host, found)| {
+        **host != view.me
+            && found.liveness == Liveness::Alive
+            && found.facts.platform == platform
+            && !found.facts.disk_full
+    });
+    let mut able: Vec<_> = able.collect();
+    able.sort_by_cached_key(|(host, found)| {
+        let is_drained = found.availability() == Availability::Drain;
+        (is_drained, unfit(deployment, host, found).is_some(), Reverse(weight(image, host)))
+    });
+    able.into_iter().map(|(host, _)| HostId::clone(host)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, deployment, host, revision};
+
+    const SITE: &str = "shop-site:muster-0123456789ab";
+
+    /// Returns a cluster in which only the first host has the image of an app.
+    fn cluster(n_hosts: usize, image: &str) -> Cluster {
+        let mut cluster = Cluster::new(n_hosts);
+        cluster.submit(revision(1, &[("site", deployment(image, 1))]));
+        let images = [normal_reference(image), "unused:1".to_owned()];
+        cluster.change(1, |facts| facts.images = images.into());
+        cluster
+    }
+
+    #[test]
+    fn image_needs_a_copy_while_no_other_host_has_it() {
+        assert_eq!(cluster(1, SITE).look(unreplicated), []);
+        let mut cluster = cluster(3, SITE);
+        cluster.change(2, |facts| facts.images = [SITE.to_owned()].into());
+        assert_eq!(cluster.look(unreplicated), []);
+        cluster.liveness.insert(host(2), Liveness::Dead);
+        assert_eq!(cluster.look(unreplicated), [], "it may only be restarting");
+        cluster.kill(2);
+        let single = Single { image: SITE.to_owned(), may_be_pulled: false, hosts: vec![host(3)] };
+        assert_eq!(cluster.look(unreplicated), [single]);
+    }
+
+    #[test]
+    fn copies_go_to_hosts_with_the_same_platform_and_free_space() {
+        let mut cluster = cluster(5, "redis");
+        cluster.change(2, |facts| facts.availability = Availability::Drain);
+        cluster.change(3, |facts| facts.platform = "linux/arm64".to_owned());
+        cluster.change(4, |facts| facts.disk_full = true);
+        let hosts = vec![host(5), host(2)];
+        let single = Single { image: "redis".to_owned(), may_be_pulled: true, hosts };
+        assert_eq!(cluster.look(unreplicated), [single]);
+    }
+
+    #[test]
+    fn attempts_back_off_and_registry_lookups_are_delayed() {
+        let attempts = |image: &str| {
+            let (found, mut schedule) = (cluster(2, image).look(unreplicated), Schedule::default());
+            let is_due = |at: &u64| !schedule.due(Moment(at * 1000), found.clone()).is_empty();
+            (0..100).filter(is_due).collect::<Vec<u64>>()
+        };
+        assert_eq!(attempts(SITE), [0, 10, 30, 70]);
+        assert_eq!(attempts("redis"), [60, 70, 90]);
+    }
+}

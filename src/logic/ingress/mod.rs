@@ -1,0 +1,5 @@
+//! The sites that the ingress serves, and their certificates.
+
+pub mod certificates;
+pub mod proxies;
+pub mod sites;

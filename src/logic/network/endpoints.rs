@@ -1,0 +1,338 @@
+//! Determines the network configuration of this host from plans and the reported status of replicas. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use ipnet::Ipv4Net;
+
+use crate::ingress::proxies::withheld;
+use crate::ingress::sites::sites;
+use crate::membership::zones::prefer_nearby;
+use crate::placement::shutdown;
+use crate::plan::targets::{deployment_of, deployments_of, spec_of};
+use crate::view::ClusterView;
+use muster_model::{
+    Affinity, AppName, Assignment, Deployment, NetworkBlock, NetworkIntent, NetworkName, NextHop,
+    Plan, PortMode, Published, PublishedPort, Run, ServiceName, ipv6_address,
+};
+
+/// Returns the desired network configuration of this host.
+pub fn network_intent(view: &ClusterView<'_>, subnet: Ipv4Net) -> NetworkIntent {
+    let others = view.hosts.iter().filter(|(host, _)| **host != view.me);
+    let routes = others.map(|(id, host)| {
+        let hop = NextHop {
+            host: (*id).clone(),
+            address: host.facts.address,
+            own_addresses: host.facts.own_addresses.clone(),
+            contact: host.facts.location.contact.clone(),
+        };
+        (host.facts.subnet, hop)
+    });
+    let planned = view.plans.iter();
+    let apps: Vec<App<'_>> =
+        planned.map(|(app, plan)| (*app, *plan, deployments_of(view.state, plan))).collect();
+    let networks = Networks::of(view);
+    let containers = containers(view);
+    let by_client = sticky_addresses(&apps);
+    NetworkIntent {
+        pool: view.pool,
+        subnet,
+        routes: routes.collect(),
+        services: services(view, &by_client),
+        fixed: static_addresses(&apps, &networks, subnet, &containers),
+        by_client,
+        published: published(view, &apps),
+        networks: networks.blocks.into_values().collect(),
+        ways_out: egress_addresses(view, &containers),
+        containers,
+        former_resolvers: BTreeSet::new(),
+        ipv6: ipv6_addresses(view),
+        sites: sites(view, &apps),
+        withheld: withheld(view),
+    }
+}
+
+/// See [`NetworkIntent::ipv6`].
+pub(crate) fn ipv6_addresses(view: &ClusterView<'_>) -> BTreeMap<Ipv4Addr, Ipv6Addr> {
+    let mut all = BTreeMap::new();
+    let Some(me) = view.hosts.get(view.me).filter(|me| me.facts.ipv6) else { return all };
+    for plan in view.plans.values() {
+        let Some(revision) = view.state.revision(&plan.app, &plan.revision) else { continue };
+        let has_ipv6 = |network| revision.networks.get(network).is_some_and(|spec| spec.ipv6);
+        let services = plan.addresses.iter().filter(|item| has_ipv6(&item.network));
+        all.extend(services.map(|item| (item.address, ipv6_address(item.address))));
+        // The rules must exist before the first container starts, even on a network without service addresses.
+        let blocks = me.facts.blocks.iter().filter(|b| b.app == plan.app && has_ipv6(&b.network));
+        let starts = blocks.map(|block| block.subnet.network());
+        all.extend(starts.map(|start| (start, ipv6_address(start))));
+    }
+    // Replicas on a dead host may still be endpoints.
+    let statuses = view.state.facts().filter_map(|(_, _, fact)| fact.as_replicas());
+    all.extend(statuses.flatten().flat_map(|status| &status.ipv6));
+    all
+}
+
+/// Returns the addresses of each container of this host.
+fn containers(view: &ClusterView<'_>) -> BTreeSet<BTreeSet<Ipv4Addr>> {
+    let here = view.statuses_of(view.me);
+    let addresses = here.map(|status| status.addresses.values().copied().collect());
+    addresses.filter(|addresses: &BTreeSet<_>| !addresses.is_empty()).collect()
+}
+
+/// See [`NetworkIntent::egress_addresses`].
+fn egress_addresses(
+    view: &ClusterView<'_>,
+    containers: &BTreeSet<BTreeSet<Ipv4Addr>>,
+) -> BTreeSet<Ipv4Net> {
+    let blocks = view.hosts.get(view.me).into_iter().flat_map(|host| &host.facts.blocks);
+    let open = blocks.filter(|block| !is_internal(view, block)).map(|block| block.subnet);
+    let mut all: BTreeSet<Ipv4Net> = open.collect();
+    // Docker may use an internal network for a container's default route.
+    let is_open = |address: &Ipv4Addr| all.iter().any(|block| block.contains(address));
+    let beside = containers.iter().filter(|addresses| addresses.iter().any(is_open)).flatten();
+    let beside: Vec<Ipv4Net> =
+        beside.filter(|address| !is_open(address)).map(|address| Ipv4Net::from(*address)).collect();
+    all.extend(beside);
+    all
+}
+
+/// Returns true if the network of a block is internal, according to the latest revision that contains it, as replicas
+/// of an older one may still be running. A network that no revision contains counts as internal.
+fn is_internal(view: &ClusterView<'_>, block: &NetworkBlock) -> bool {
+    let revisions = view.state.revisions(&block.app);
+    let known = revisions.filter_map(|(_, revision)| {
+        Some((revision.sequence(), revision.is_internal(&block.network)?))
+    });
+    known.max().is_none_or(|(_, internal)| internal)
+}
+
+/// A running app: its plan and revision.
+pub(crate) type App<'v> = (&'v AppName, &'v Plan, BTreeMap<&'v ServiceName, &'v Deployment>);
+
+/// The networks of all apps.
+struct Networks<'v> {
+    /// The cluster-wide name of each network that several apps share.
+    common: BTreeMap<AppNetwork<'v>, &'v str>,
+    /// The address blocks of each network on all hosts.
+    blocks: BTreeMap<NetworkId<'v>, BTreeSet<Ipv4Net>>,
+}
+
+/// Identifies a network by its cluster-wide name, or else by app and key.
+type NetworkId<'v> = (Option<&'v str>, Option<AppNetwork<'v>>);
+
+impl<'v> Networks<'v> {
+    fn of(view: &ClusterView<'v>) -> Self {
+        let common = common_networks(view).into_iter();
+        let common = common
+            .flat_map(|(name, places)| places.into_iter().map(move |place| (place, name)))
+            .collect();
+        let mut networks = Self { common, blocks: BTreeMap::new() };
+        for block in view.hosts.values().flat_map(|host| &host.facts.blocks) {
+            let part = networks.network_id((&block.app, &block.network));
+            networks.blocks.entry(part).or_default().insert(block.subnet);
+        }
+        networks
+    }
+
+    fn network_id<'p>(&self, place: AppNetwork<'p>) -> NetworkId<'p>
+    where
+        'v: 'p,
+    {
+        self.common.get(&place).map_or((None, Some(place)), |name| (Some(*name), None))
+    }
+}
+
+/// Returns the static addresses that containers of this host may use. A container on several networks may send from its
+/// address on any of them.
+fn static_addresses(
+    apps: &[App<'_>],
+    networks: &Networks<'_>,
+    subnet: Ipv4Net,
+    containers: &BTreeSet<BTreeSet<Ipv4Addr>>,
+) -> BTreeMap<(Ipv4Net, Ipv4Addr), Ipv4Addr> {
+    let mut all = BTreeMap::new();
+    for (app, plan, deployments) in apps {
+        for item in &plan.addresses {
+            let attached =
+                deployments.get(&item.service).and_then(|d| d.networks.get(&item.network));
+            let Some(fixed) = attached.and_then(|attachment| attachment.fixed) else { continue };
+            let of_it = networks.blocks.get(&networks.network_id((app, &item.network)));
+            for block in of_it.into_iter().flatten().filter(|block| subnet.contains(*block)) {
+                // Submits reject a static address that another app already uses. If there are two anyway, the first one
+                // keeps it.
+                all.entry((*block, fixed)).or_insert(item.address);
+                let joined = |all: &&BTreeSet<_>| all.iter().any(|address| block.contains(address));
+                let addresses = containers.iter().filter(joined).flatten();
+                for other in addresses.filter(|address| !block.contains(*address)) {
+                    all.entry((Ipv4Net::from(*other), fixed)).or_insert(item.address);
+                }
+            }
+        }
+    }
+    all
+}
+
+/// A network of an app.
+pub(crate) type AppNetwork<'v> = (&'v AppName, &'v NetworkName);
+
+/// Returns the networks that several apps may join, by name. They are declared as external by at least one of them.
+pub(crate) fn common_networks<'v>(
+    view: &ClusterView<'v>,
+) -> BTreeMap<&'v str, BTreeSet<AppNetwork<'v>>> {
+    let revisions = view.plans.iter().filter_map(|(app, plan)| {
+        view.state.revision(app, &plan.revision).map(|revision| (*app, revision))
+    });
+    let all: Vec<_> = revisions
+        .flat_map(|(app, revision)| revision.networks.iter().map(move |one| (app, one)))
+        .collect();
+    let asked = all.iter().filter_map(|(_, (_, spec))| spec.shared.as_deref());
+    let mut common: BTreeMap<&str, BTreeSet<AppNetwork<'_>>> =
+        asked.map(|name| (name, BTreeSet::new())).collect();
+    for (app, (network, spec)) in all {
+        if let Some(places) = common.get_mut(spec.common_name()) {
+            places.insert((app, network));
+        }
+    }
+    common
+}
+
+/// Returns the ready replicas of a service on a network, ordered by index. Skips superseded replicas.
+pub fn ready<'v>(
+    view: &'v ClusterView<'_>,
+    app: &'v AppName,
+    service: &'v ServiceName,
+    network: &'v NetworkName,
+) -> impl Iterator<Item = (&'v Assignment, Ipv4Addr)> {
+    let mine = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
+    let mine = mine.filter(move |a| view.accepts_connections(a));
+    mine.filter_map(move |a| Some((a, *view.status(a)?.addresses.get(network)?)))
+}
+
+/// Returns the endpoints for connections to a service: its ready replicas on hosts that this one can reach. If there
+/// are none, returns those that were ready last. Their packets may be lost, but clients repeat them until the host is
+/// back or another replica is ready, while many would give up after a refusal.
+///
+/// Nearby replicas are preferred, except with affinity: a client must find its replica through any host.
+pub(crate) fn endpoints<'v>(
+    view: &'v ClusterView<'_>,
+    app: &'v AppName,
+    service: &'v ServiceName,
+    network: &'v NetworkName,
+    affinity: Affinity,
+) -> Vec<(&'v Assignment, Ipv4Addr)> {
+    let ready = ready(view, app, service, network).filter(|(a, _)| view.reaches(&a.host));
+    let ready = shutdown::filter_endpoints(view, ready.collect());
+    if !ready.is_empty() {
+        return match affinity {
+            Affinity::None => prefer_nearby(view, ready, |(assignment, _)| &assignment.host),
+            Affinity::Client => ready,
+        };
+    }
+    let copies = view.plans.get(app).into_iter().flat_map(|plan| plan.copies_of(service));
+    let silent = copies.filter(|a| view.served(a));
+    silent.filter_map(|a| Some((a, *view.last_status(a)?.addresses.get(network)?))).collect()
+}
+
+fn services(
+    view: &ClusterView<'_>,
+    by_client: &BTreeSet<Ipv4Addr>,
+) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
+    let mut services = BTreeMap::new();
+    for (app, plan) in &view.plans {
+        for item in &plan.addresses {
+            let stays = by_client.contains(&item.address);
+            let affinity = if stays { Affinity::Client } else { Affinity::None };
+            let endpoints =
+                endpoints(view, app, &item.service, &item.network, affinity).into_iter();
+            services.insert(item.address, endpoints.map(|(_, address)| address).collect());
+        }
+    }
+    services
+}
+
+fn sticky_addresses(apps: &[App<'_>]) -> BTreeSet<Ipv4Addr> {
+    let mut addresses = BTreeSet::new();
+    for (_, plan, deployments) in apps {
+        let stays = plan.addresses.iter().filter(|item| {
+            let deployment = deployments.get(&item.service);
+            deployment.is_some_and(|deployment| deployment.affinity == Affinity::Client)
+        });
+        addresses.extend(stays.map(|item| item.address));
+    }
+    addresses
+}
+
+/// Returns where a replica listens for a published port. During an update, replicas may have different specs.
+fn target(view: &ClusterView<'_>, plan: &Plan, of: &Assignment, port: &PublishedPort) -> u16 {
+    let own = deployment_of(view.state, plan, of).map(|own| own.ports.as_slice());
+    let same = |own: &&PublishedPort| {
+        (own.published, own.protocol, own.host_ip) == (port.published, port.protocol, port.host_ip)
+    };
+    own.unwrap_or_default().iter().find(same).map_or(port.target, |own| own.target)
+}
+
+fn published(view: &ClusterView<'_>, apps: &[App<'_>]) -> BTreeSet<Published> {
+    let mut published = BTreeSet::new();
+    for (app, plan, deployments) in apps {
+        for (service, deployment) in deployments {
+            // Any network works, because the container listens on all of them. Use the first one by name, which Docker
+            // also uses for the default route.
+            let Some(network) = deployment.networks.keys().next() else { continue };
+            for port in &deployment.ports {
+                let endpoints =
+                    endpoints(view, app, service, network, deployment.affinity).into_iter();
+                let endpoints: BTreeSet<(Ipv4Addr, u16)> = endpoints
+                    .filter(|(a, _)| port.mode == PortMode::Ingress || a.host == *view.me)
+                    .map(|(a, address)| (address, target(view, plan, a, port)))
+                    .collect();
+                let listens = port.mode == PortMode::Ingress
+                    || plan.copies_of(service).any(|a| a.host == *view.me);
+                if listens {
+                    published.insert(Published {
+                        host_ip: port.host_ip,
+                        port: port.published,
+                        protocol: port.protocol,
+                        endpoints,
+                        affinity: deployment.affinity,
+                    });
+                }
+            }
+        }
+        publish_runs(view, plan, &mut published);
+    }
+    published
+}
+
+/// Adds the ports of one-off containers, which replace those of a service without endpoints.
+fn publish_runs(view: &ClusterView<'_>, plan: &Plan, published: &mut BTreeSet<Published>) {
+    let publishes = |run: &Run| {
+        let extras = &run.variant.extras;
+        extras.service_ports || !extras.ports.is_empty()
+    };
+    for (assignment, _) in plan.open_runs().filter(|(_, run)| publishes(run)) {
+        let Some(deployment) = spec_of(view.state, plan, assignment) else { continue };
+        let Some(network) = deployment.networks.keys().next() else { continue };
+        let serves = view.serves(assignment) && view.reaches(&assignment.host);
+        let status = view.status(assignment).filter(|_| serves);
+        let address = status.and_then(|status| status.addresses.get(network));
+        let is_here =
+            |port: &&PublishedPort| port.mode == PortMode::Ingress || assignment.host == *view.me;
+        for port in deployment.ports.iter().filter(is_here) {
+            let item = Published {
+                host_ip: port.host_ip,
+                port: port.published,
+                protocol: port.protocol,
+                endpoints: address.map(|address| (*address, port.target)).into_iter().collect(),
+                affinity: deployment.affinity,
+            };
+            let is_idle = |other: &Published| {
+                Published { endpoints: BTreeSet::new(), ..item.clone() } == *other
+            };
+            published.retain(|other| !is_idle(other));
+            published.insert(item);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,4 @@
+//! The desired network configuration and DNS names of a host.
+
+pub mod endpoints;
+pub mod names;

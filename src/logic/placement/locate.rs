@@ -1,0 +1,370 @@
+//! Decides on which host services have to run because their data is there: volumes and host paths. Runs before a
+//! revision is accepted, based on what all hosts report. Does not access disks, and never moves data.
+//!
+//! Services that share data are placed together. For each volume and path, the first matching rule applies:
+//!
+//! 1. A volume that moves to another host is used there.
+//! 2. Files of the operating system exist on every host.
+//! 3. A path that is only read, or is in the project folder and was not written to since the last `up`, is used from
+//!    the host where `up` is run, if it has content there.
+//! 4. Data that was last used on an unreachable host stays there.
+//! 5. If the host where `up` is run is unreachable, its files are used.
+//! 6. If only one copy has content, that copy is used. Copies with the same content are equivalent.
+//! 7. If copies differ, the last used one is kept, unless `up` is run next to another one.
+//! 8. Otherwise, the user has to decide with a placement constraint.
+//!
+//! If several hosts mount a path from the same file server, services can use it on any of them. It stays a path on a
+//! file server while it is not mounted.
+//!
+//! The same rules apply to volumes and paths of single replicas.
+
+mod finder;
+mod left;
+mod reasons;
+mod replicas;
+mod shares;
+mod sharing;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::finder::Finder;
+pub use self::reasons::{LocateError, Note};
+pub use self::replicas::{OwnData, own_data_of};
+pub use self::sharing::{Sharing, sharing};
+use super::groups::groups;
+pub use crate::deprecated::locate::*;
+use crate::view::ClusterView;
+use crate::volumes::handover::{has_or_awaits, moved_to};
+use crate::volumes::{mounted, moves, used_by_other_apps};
+use muster_model::{
+    AppName, DataCopies, DataOrigin, Deployment, HostId, Intent, LocalData, MountSource,
+    ReplicaData, Replicas, Revision, RevisionId, SealedRevision, ServiceName, clean_path,
+};
+
+/// The input for locating the data of a revision.
+#[derive(Debug, Clone, Copy)]
+pub struct LocateInput<'a> {
+    /// The state of the cluster.
+    pub view: &'a ClusterView<'a>,
+    /// The revision.
+    pub revision: &'a SealedRevision,
+    /// The host on which `up` is run; `None` if it is not a cluster host, or the command does not involve files.
+    pub here: Option<&'a HostId>,
+    /// The project folder on that host. Its files belong to the project.
+    pub folder: Option<&'a str>,
+    /// The data found on each host that responded, by [`names`]. Other hosts may have anything.
+    pub found: &'a BTreeMap<HostId, DataCopies>,
+}
+
+/// Locations of an app's data.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Located {
+    /// The host of each volume and path. Omits data that can be created on any host.
+    pub data: BTreeMap<LocalData, HostId>,
+    /// The same for the data of single replicas, by the name of the volume or path.
+    pub replica_data: BTreeMap<String, ReplicaData>,
+    /// Paths on file servers, with the hosts that mount them.
+    pub shared: BTreeMap<String, BTreeSet<HostId>>,
+    /// Services that can only run on one host, with the volume or path that is there.
+    pub bound: BTreeMap<ServiceName, String>,
+    /// Services whose volumes are not on their new host yet, with the previous host.
+    pub arriving: BTreeMap<ServiceName, HostId>,
+    /// Notes for users.
+    pub notes: Vec<Note>,
+    /// Decisions that users have to make first.
+    pub unplaced: Vec<LocateError>,
+}
+
+/// Returns the volumes and paths to look for on all hosts.
+pub fn names(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeSet<String> {
+    if revision.intent != Intent::Run {
+        return BTreeSet::new();
+    }
+    let own = units(revision).into_iter().chain(replicas::units(revision));
+    let own = own.flat_map(|unit| unit.data);
+    let own = own.map(|data| key(&data).to_owned());
+    let arriving = view.state.winner(&revision.app).into_iter().flat_map(moves::ordered);
+    let arriving = arriving.map(|one| moves::incoming(&one.spec.name));
+    own.chain(left::names(view, revision)).chain(arriving).collect()
+}
+
+/// Locates everything that services mount.
+pub fn locate(question: LocateInput<'_>) -> Located {
+    let mut units = units(question.revision);
+    let arriving = pending_moves(&question, &units);
+    let n_services = units.len();
+    units.extend(replicas::units(question.revision));
+    let from = |(service, (from, _)): (&&ServiceName, &(HostId, HostId))| {
+        ((*service).clone(), from.clone())
+    };
+    let mut located =
+        Located { arriving: arriving.iter().map(from).collect(), ..Located::default() };
+    let mut finder = Finder {
+        question,
+        arriving: arriving.into_iter().map(|(service, (_, to))| (service.clone(), to)).collect(),
+        units,
+        last: last_locations(question.view, question.revision),
+    };
+    located.shared = finder.shared().collect();
+    // A share of only one host draws the other data of its services there, like a local path.
+    let is_shared = |data: &LocalData| located.shared.get(key(data)).is_some_and(|on| on.len() > 1);
+    finder.units.iter_mut().for_each(|unit| unit.data.retain(|data| !is_shared(data)));
+    let mut fresh = BTreeSet::new();
+    let (services, single) = finder.units.split_at(n_services);
+    let data = services.iter().map(|unit| (unit.name, unit.data.clone())).collect();
+    for group in groups(&data) {
+        match finder.place(&group.services, &group.data) {
+            Ok(Some((host, reason))) => {
+                located.notes.extend(reason.iter().filter(|_| finder.is_down(&host)).map(|name| {
+                    let services = group.services.iter().map(|service| (*service).clone());
+                    let (services, name) = (services.collect(), name.clone());
+                    Note::Waits { services, name, host: finder.name_of(&host) }
+                }));
+                let moves = group.services.iter().any(|one| located.arriving.contains_key(*one));
+                let left = group.data.iter().filter(|_| !moves);
+                located.notes.extend(left.filter_map(|data| finder.stale_copy_note(data, &host)));
+                let data = group.data.iter().map(|data| (data.clone(), host.clone()));
+                located.data.extend(data);
+                let users = group.services.iter().flat_map(|service| {
+                    question.revision.companions(service).iter().chain([*service])
+                });
+                located.bound.extend(
+                    reason.iter().flat_map(|name| {
+                        users.clone().map(|service| (service.clone(), name.clone()))
+                    }),
+                );
+                if !question.found.contains_key(&host) {
+                    // It may have any data.
+                    continue;
+                }
+            }
+            Ok(None) => {}
+            Err(unplaced) => {
+                located.unplaced.push(unplaced);
+                continue;
+            }
+        }
+        let new = group.data.iter().filter(|data| finder.is_new(data));
+        fresh.extend(new.map(|data| key(data).to_owned()));
+    }
+    fresh.extend(replicas::locate(&finder, single, &mut located));
+    let silent = finder.unreachable_hosts();
+    if !question.found.is_empty() && !fresh.is_empty() && !silent.is_empty() {
+        located.notes.push(Note::MayBeElsewhere { names: fresh, hosts: silent });
+    }
+    located.notes.extend(left::notes(&finder));
+    located
+}
+
+impl Located {
+    /// Returns the revision with the locations of its data. Omits locations that follow from the plan or from where
+    /// most files are, so that older versions can plan it.
+    pub fn settle(&self, question: LocateInput<'_>, mut revision: Revision) -> Revision {
+        let LocateInput { view, here, found, .. } = question;
+        let winner = view.state.winner(&revision.app);
+        let pins = view.plans.get(&revision.app).map(|plan| &plan.pins);
+        let files = self.data.iter().filter(|(data, _)| data.begins == DataOrigin::Before);
+        let hosts: Vec<&HostId> = files.map(|(_, host)| host).collect();
+        let count = |host: &HostId| hosts.iter().filter(|one| **one == host).count();
+        let is_shared = hosts.is_empty() && !self.shared.is_empty();
+        let before = winner.map(|winner| &winner.origin.host);
+        let before = before.filter(|host| is_shared || hosts.contains(host));
+        let most = hosts.iter().copied().max_by_key(|host| (count(host), *host));
+        if let Some(host) = before.or(most).or(here) {
+            revision.origin.host = host.clone();
+        }
+        let origin = revision.origin.host.clone();
+        let has = |host: &HostId, data: &LocalData| {
+            found.get(host).is_some_and(|all| all.contains_key(key(data)))
+        };
+        let is_implied = |data: &LocalData, host: &HostId| {
+            let pinned = pins.and_then(|pins| pins.get(&data.name));
+            match data.begins {
+                DataOrigin::Before => pinned.unwrap_or(&origin) == host,
+                DataOrigin::Anywhere => match pinned.or(view.volume_host(&data.name)) {
+                    Some(known) => known == host,
+                    None => !has(host, data),
+                },
+                DataOrigin::InMemory => true,
+            }
+        };
+        for unit in units(question.revision) {
+            let hosts = unit.data.iter().filter_map(|data| Some((data, self.data.get(data)?)));
+            let hosts: Vec<(&LocalData, &HostId)> = hosts.collect();
+            let follows = hosts.iter().all(|(data, host)| is_implied(data, host));
+            let host = hosts.first().map(|(_, host)| *host);
+            let shared = unit.data.iter().filter_map(|data| self.shared.get_key_value(key(data)));
+            let shared = shared.map(|(path, hosts)| (path.clone(), hosts.clone()));
+            for member in question.revision.companions(unit.name).iter().chain([unit.name]) {
+                let before = winner.and_then(|winner| winner.deployment(member));
+                let before = before.and_then(|before| before.placement.data_host.as_ref());
+                // The plan may not have arrived yet for the revision that named a host.
+                let said = host.filter(|_| !follows || before.is_some()).cloned();
+                let service = revision.deployments.get_mut(member);
+                let job = revision.jobs.get_mut(member).map(|job| &mut job.deployment);
+                if let Some(deployment) = service.or(job) {
+                    deployment.placement.data_host = said;
+                    deployment.placement.data_from = self.arriving.get(unit.name).cloned();
+                    deployment.placement.shared.extend(shared.clone());
+                }
+            }
+        }
+        replicas::apply_locations(self, question, &mut revision);
+        revision
+    }
+}
+
+/// Returns the name to look for on hosts: the path, if there is one.
+fn key(data: &LocalData) -> &str {
+    data.path.as_deref().unwrap_or(&data.name)
+}
+
+/// A job, or a service with those that share its network, and the data that ties it to a host.
+#[derive(Debug, Clone)]
+struct PlacementUnit<'a> {
+    name: &'a ServiceName,
+    deployment: Cow<'a, Deployment>,
+    /// The number of a replica with data of its own; `None` for the data of all replicas.
+    index: Option<u32>,
+    data: BTreeSet<LocalData>,
+}
+
+impl PlacementUnit<'_> {
+    /// Returns true if it may write to a path.
+    fn writes(&self, path: &str) -> bool {
+        self.deployment.mounts().any(|mount| match &mount.source {
+            MountSource::Bind { path: bound, .. } => !mount.read_only && clean_path(bound) == path,
+            MountSource::Volume { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {
+                false
+            }
+        })
+    }
+}
+
+/// Returns everything in a revision that data ties to a host. Global services have separate data on each host.
+fn units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
+    let mut units = all_units(revision);
+    units.retain(|unit| unit.deployment.replicas != Replicas::Global);
+    units
+}
+
+/// Returns the services that own their network, with the requirements of those that share it.
+fn pods(revision: &SealedRevision) -> impl Iterator<Item = (&ServiceName, Cow<'_, Deployment>)> {
+    let leaders = revision.deployments.keys().filter(|name| revision.leader(name) == *name);
+    leaders.filter_map(|name| Some((name, revision.pod(name)?)))
+}
+
+/// Returns everything in a revision that has data on a host.
+fn all_units(revision: &SealedRevision) -> Vec<PlacementUnit<'_>> {
+    let services = pods(revision);
+    let jobs = revision.jobs.iter().map(|(name, job)| (name, Cow::Borrowed(&job.deployment)));
+    let units = services.chain(jobs).map(|(name, deployment)| {
+        let mut data = revision.local_data(&deployment);
+        data.retain(|one| one.begins != DataOrigin::InMemory);
+        PlacementUnit { name, deployment, index: None, data }
+    });
+    units.filter(|unit| !unit.data.is_empty()).collect()
+}
+
+/// Returns the services whose volumes move to another host, with both hosts: as requested by this revision, or by an
+/// earlier one whose move is not complete.
+fn pending_moves<'a>(
+    question: &LocateInput<'_>,
+    units: &[PlacementUnit<'a>],
+) -> BTreeMap<&'a ServiceName, (HostId, HostId)> {
+    let LocateInput { view, revision, .. } = question;
+    let winner = view.state.winner(&revision.app);
+    let hosts = |deployment: &Deployment| {
+        let placement = &deployment.placement;
+        placement.data_from.clone().zip(placement.data_host.clone())
+    };
+    let moving = units.iter().filter_map(|unit| {
+        if let Some(hosts) = hosts(&unit.deployment) {
+            return Some((unit.name, hosts));
+        }
+        let winner = winner.filter(|winner| !has_failed_over(view, winner, &unit.data));
+        let before = winner.and_then(|winner| winner.deployment(unit.name));
+        // If the revision names a host itself, the move is over.
+        let before = before.filter(|_| unit.deployment.placement.data_host.is_none())?;
+        let (from, to) = hosts(before)?;
+        // A volume that this revision adds was never part of the move.
+        let moved = &winner?.local_data(before) & &unit.data;
+        is_in_flight(question, &moved, &to).then_some((unit.name, (from, to)))
+    });
+    moving.collect()
+}
+
+/// Returns true if data that was sent to a host may not be complete there.
+fn is_in_flight(question: &LocateInput<'_>, data: &BTreeSet<LocalData>, to: &HostId) -> bool {
+    let facts = question.view.hosts.get(to).map(|host| host.facts);
+    let has = |name: &str| match question.found.get(to) {
+        Some(all) => all.contains_key(name),
+        None => facts.is_some_and(|facts| facts.volumes.contains(name)),
+    };
+    let has_all = data.iter().all(|one| has(key(one)) && !has(&moves::incoming(&one.name)));
+    !has_all && !question.view.state.is_removed(to)
+}
+
+/// Returns true if data has continued from a standby copy since a revision was accepted.
+fn has_failed_over(view: &ClusterView<'_>, winner: &Revision, data: &BTreeSet<LocalData>) -> bool {
+    let takeovers = view.plans.get(&winner.app).map(|plan| &plan.takeovers);
+    let mut found = data.iter().filter_map(|one| takeovers?.get(&one.name));
+    found.any(|takeover| winner.sequence <= takeover.sequence)
+}
+
+/// Returns the host on which each volume and path was last used, by the name of the data. For a volume that is new to the
+/// app, another app may know.
+fn last_locations(view: &ClusterView<'_>, revision: &SealedRevision) -> BTreeMap<String, HostId> {
+    let mut last = locations_of(view, &revision.app);
+    let mut new = mounted(view, revision);
+    new.retain(|name| !last.contains_key(name));
+    let others = if new.is_empty() { Vec::new() } else { used_by_other_apps(view, &revision.app) };
+    for (other, theirs) in others.iter().filter(|(_, theirs)| !theirs.is_disjoint(&new)) {
+        let places = locations_of(view, &other.app).into_iter();
+        for (name, host) in places.filter(|(name, _)| new.contains(name) && theirs.contains(name)) {
+            last.entry(name).or_insert(host);
+        }
+    }
+    last
+}
+
+/// Returns the host on which an app last used each volume and path.
+fn locations_of(view: &ClusterView<'_>, app: &AppName) -> BTreeMap<String, HostId> {
+    let (state, plan) = (view.state, view.plans.get(app).copied());
+    let mut before: Vec<&SealedRevision> = state.revisions(app).map(|(_, one)| one).collect();
+    before.sort_by_key(|one| (one.sequence, one.id()));
+    let mut last = BTreeMap::new();
+    for one in before.iter().filter(|one| one.intent == Intent::Run) {
+        for unit in units(one) {
+            let host = unit.deployment.placement.data_host.as_ref().unwrap_or(&one.origin.host);
+            let files = unit.data.iter().filter(|data| data.begins == DataOrigin::Before);
+            last.extend(files.map(|data| (data.name.clone(), host.clone())));
+        }
+    }
+    last.extend(plan.into_iter().flat_map(|plan| plan.pins.clone()));
+    // Use the actual location: an older version may have left the data there when `up` was run on another host.
+    let assignments = plan.into_iter().flat_map(|plan| &plan.assignments).filter(|a| !a.outgoing);
+    let running: BTreeMap<(&RevisionId, &ServiceName), &HostId> =
+        assignments.map(|a| ((&a.revision, &a.replica.service), &a.host)).collect();
+    for one in before {
+        for unit in units(one) {
+            if let Some(host) = running.get(&(one.id(), unit.name)) {
+                last.extend(unit.data.into_iter().map(|data| (data.name, (*host).clone())));
+            }
+        }
+    }
+    last.retain(|_, host| !state.is_removed(host));
+    for (name, host) in &mut last {
+        // A move to that host may have been cancelled by `down`.
+        if let Some(holder) = view.volume_host(name).filter(|_| !has_or_awaits(view, name, host)) {
+            host.clone_from(holder);
+        }
+        if let Some(to) = moved_to(view, name, host) {
+            host.clone_from(to);
+        }
+    }
+    last
+}

@@ -1,0 +1,8 @@
+//! Where replicas may run: the scheduler, data locality, drains and project quotas.
+
+pub mod drain;
+pub(crate) mod groups;
+pub mod locate;
+pub mod quota;
+pub mod schedule;
+pub mod shutdown;

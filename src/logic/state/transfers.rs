@@ -1,0 +1,228 @@
+//! Tracks which state this host lacks, which hosts have it, and what was requested from them. Requests each item from
+//! one host at a time, and from another one after a timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::PAGE_BYTES;
+use super::chunks::{ChunkId, ChunkedRevision, Outline, Partial};
+use crate::{Delta, Fetch, Message, Want};
+use muster_model::{AppName, HostId, Moment, RecordKey, RevisionId, SealedRevision};
+
+/// Timeout for a page, after which another host is asked.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of records and revisions in a request; more would not fit into a page.
+const NAMES_MAX: usize = 4000;
+/// Maximum number of pending requests per host. With more than one, new state does not wait for a page on a slow link.
+const REQUESTS_MAX: usize = 4;
+/// Maximum number of hosts whose offers are remembered. After a restart, all members offer the same.
+const SOURCES_MAX: usize = 8;
+
+type RecordName = (HostId, RecordKey);
+type RevisionName = (AppName, RevisionId);
+
+/// A pending request.
+#[derive(Debug, Clone)]
+struct PendingRequest {
+    host: HostId,
+    names: Want,
+    until: Moment,
+}
+
+/// See the module documentation.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Transfers {
+    /// Whether hosts support pages, as far as known. Older agents do not.
+    take_pages: BTreeMap<HostId, bool>,
+    /// State that other hosts have and this one lacks.
+    lacking: BTreeMap<HostId, Want>,
+    /// Pending requests by number.
+    asked: BTreeMap<u64, PendingRequest>,
+    /// Number of the last request.
+    last: u64,
+    partial: BTreeMap<RevisionName, Partial>,
+}
+
+impl Transfers {
+    /// Records whether a host supports pages.
+    pub(crate) fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
+        self.take_pages.insert(host.clone(), takes_pages);
+    }
+
+    /// Returns whether a host supports pages, if known.
+    pub(crate) fn supports_paging(&self, host: &HostId) -> Option<bool> {
+        self.take_pages.get(host).copied()
+    }
+
+    /// Records everything that a host has and this one lacks.
+    pub(crate) fn offer(&mut self, host: &HostId, want: Want) {
+        if self.lacking.len() < SOURCES_MAX || self.lacking.contains_key(host) {
+            self.lacking.insert(host.clone(), want);
+        }
+    }
+
+    /// Records that a host has nothing that this one lacks.
+    pub(crate) fn mark_synced(&mut self, host: &HostId) {
+        self.lacking.remove(host);
+    }
+
+    /// Records more state that a host has and this one lacks.
+    pub(crate) fn add(&mut self, host: &HostId, want: Want) {
+        if !want.is_empty() {
+            self.lacking.entry(host.clone()).or_default().extend(want);
+        }
+    }
+
+    /// Drops hosts that are dead or removed.
+    pub(crate) fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
+        self.take_pages.retain(|host, _| alive.contains(host));
+        self.lacking.retain(|host, _| alive.contains(host));
+        self.asked.retain(|_, asked| alive.contains(&asked.host));
+    }
+
+    /// Returns when the next request times out.
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.asked.values().map(|asked| asked.until).min()
+    }
+
+    /// Starts to receive a large revision. Chunks that are also in `similar` are reused.
+    pub(crate) fn begin(
+        &mut self,
+        host: &HostId,
+        outline: Outline,
+        similar: Option<&ChunkedRevision>,
+    ) {
+        let name = (outline.app.clone(), outline.id.clone());
+        self.lacking.entry(host.clone()).or_default().revisions.insert(name.clone());
+        self.partial.entry(name).or_insert_with(|| Partial::new(outline, similar));
+    }
+
+    /// Adds a chunk. Returns false if it is not missing.
+    pub(crate) fn add_chunk(&mut self, id: ChunkId, text: String) -> bool {
+        let partial = self.partial.get_mut(&(id.app, id.revision));
+        partial.is_some_and(|partial| partial.take(id.index, text))
+    }
+
+    /// Returns the large revisions that are now complete.
+    pub(crate) fn complete(&mut self) -> Vec<SealedRevision> {
+        let texts = self.partial.iter().filter_map(|(name, partial)| Some((name, partial.text()?)));
+        let complete: Vec<_> = texts.map(|(name, text)| (name.clone(), text)).collect();
+        let read = complete.into_iter().filter_map(|(name, text)| {
+            self.partial.remove(&name);
+            // If only a newer version can read it, do not request it again.
+            self.lacking.values_mut().for_each(|lacking| _ = lacking.revisions.remove(&name));
+            SealedRevision::read(&text).filter(|revision| *revision.id() == name.1)
+        });
+        read.collect()
+    }
+
+    /// Completes a [`Fetch`], given the useful items of the answer. Returns the revisions that the host does not have.
+    pub(crate) fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
+        let Some(PendingRequest { host, names: mut gone, .. }) = self.asked.remove(&number) else {
+            return BTreeSet::new();
+        };
+        gone.remove(&used);
+        if let Some(lacking) = self.lacking.get_mut(&host) {
+            lacking.remove(&gone);
+        }
+        gone.revisions
+    }
+
+    /// Records state that arrived from a host. Returns the hosts that have nothing more that this one lacks.
+    pub(crate) fn received(&mut self, from: &HostId, delta: &Delta) -> Vec<HostId> {
+        let names = delta.names();
+        for revision in &names.revisions {
+            self.partial.remove(revision);
+        }
+        // Another host may have a later plan.
+        let mut elsewhere = names.clone();
+        elsewhere.records.retain(|(_, key)| !key.is_plan());
+        let came = |host: &HostId| if host == from { &names } else { &elsewhere };
+        self.lacking.iter_mut().for_each(|(host, lacking)| lacking.remove(came(host)));
+        self.asked.values_mut().for_each(|asked| asked.names.remove(came(&asked.host)));
+        self.asked.retain(|_, asked| !asked.names.is_empty());
+        let done = self.lacking.iter().filter(|(_, lacking)| lacking.is_empty());
+        let done: Vec<HostId> = done.map(|(host, _)| host.clone()).collect();
+        self.lacking.retain(|_, lacking| !lacking.is_empty());
+        done
+    }
+
+    /// Returns the requests to send now.
+    pub(crate) fn next(&mut self, now: Moment) -> Vec<(HostId, Message)> {
+        self.asked.retain(|_, asked| asked.until > now);
+        if self.lacking.is_empty() {
+            self.partial.clear();
+            return Vec::new();
+        }
+        let n_asked =
+            |host: &HostId| self.asked.values().filter(|asked| asked.host == *host).count();
+        let free = self.lacking.keys().filter(|host| n_asked(host) < REQUESTS_MAX);
+        let free: Vec<HostId> = free.cloned().collect();
+        free.into_iter()
+            .filter_map(|host| Some((host.clone(), self.request(now, &host)?)))
+            .collect()
+    }
+
+    fn request(&mut self, now: Moment, host: &HostId) -> Option<Message> {
+        let lacking = self.lacking.get(host)?;
+        let is_asked = |is: &dyn Fn(&Want) -> bool| self.asked.values().any(|one| is(&one.names));
+        let is_asked_here = |record: &RecordName| {
+            self.asked.values().any(|one| one.host == *host && one.names.records.contains(record))
+        };
+        let records = lacking.records.iter().filter(|record| match record.1.is_plan() {
+            true => !is_asked_here(record),
+            false => !is_asked(&|names| names.records.contains(*record)),
+        });
+        let revisions = lacking.revisions.iter();
+        let revisions = revisions.filter(|one| !is_asked(&|names| names.revisions.contains(*one)));
+        let number = self.last + 1;
+        let (names, message) = if self.supports_paging(host) == Some(true) {
+            // A plan is rejected without its revisions. Small ones arrive with it.
+            let awaits_revisions =
+                lacking.revisions.iter().any(|one| self.partial.contains_key(one));
+            let records = records.filter(|(_, key)| !(awaits_revisions && key.is_plan()));
+            let records: BTreeSet<RecordName> = records.take(NAMES_MAX).cloned().collect();
+            let revisions: BTreeSet<RevisionName> =
+                revisions.take(NAMES_MAX - records.len()).cloned().collect();
+            let chunks = self.chunks(&revisions);
+            let is_new = |revision: &RevisionName| !self.partial.contains_key(revision);
+            let mut names =
+                Want { records, revisions: revisions.into_iter().filter(is_new).collect() };
+            let want = names.clone();
+            let begun = chunks.iter().map(|chunk| (chunk.app.clone(), chunk.revision.clone()));
+            names.revisions.extend(begun);
+            (names, Message::Fetch(Fetch { want, chunks, number }))
+        } else {
+            let names = Want {
+                records: records.cloned().collect(),
+                revisions: revisions.cloned().collect(),
+            };
+            (names.clone(), Message::Want(names))
+        };
+        if names.is_empty() {
+            return None;
+        }
+        self.last = number;
+        self.asked.insert(
+            number,
+            PendingRequest { host: host.clone(), names, until: now + PAGE_TIMEOUT },
+        );
+        Some(message)
+    }
+
+    /// Returns the next missing chunks of partially received revisions, up to a page.
+    fn chunks(&self, revisions: &BTreeSet<RevisionName>) -> Vec<ChunkId> {
+        let mut room = PAGE_BYTES;
+        let partial = revisions.iter().filter_map(|name| Some((name, self.partial.get(name)?)));
+        let missing = partial.flat_map(|((app, revision), partial)| {
+            let id = |index| ChunkId { app: app.clone(), revision: revision.clone(), index };
+            partial.missing().map(move |(index, size)| (id(index), size))
+        });
+        let fitting = missing.take_while(|(_, size)| {
+            let fits = room > 0;
+            room = room.saturating_sub(*size);
+            fits
+        });
+        fitting.map(|(id, _)| id).collect()
+    }
+}

@@ -1,0 +1,319 @@
+//! Decides which volumes of this host are backed up, which of them together, and whether services stop for it.
+//! [`rounds`] follows the schedule, [`restore`] chooses snapshots, [`together`] coordinates hosts, and [`images`] selects
+//! the built images to include. Copies nothing.
+
+pub mod images;
+mod own;
+pub mod restore;
+pub mod rounds;
+pub mod together;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::own::replica_volumes;
+use super::handover::is_in_transit;
+use crate::plan::targets::spec_of;
+use crate::view::ClusterView;
+use muster_model::{
+    AppName, Assignment, Deployment, Generation, Hook, Intent, MountSource, NotBackedUp, Phase,
+    Plan, Reach, ReplicaId, Replicas, SealedRevision, ServiceName, VolumeRules, VolumeSpec,
+    is_system_path, placeholders,
+};
+
+/// The volumes to back up, and data of the same apps that is left out.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Work {
+    /// Volumes, grouped by the services that write to them.
+    pub groups: Vec<Group>,
+    /// What is not backed up, with the reason.
+    pub left_out: BTreeSet<NotBackedUp>,
+}
+
+/// Volumes that are backed up together, because a service that is stopped or runs commands uses all of them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Group {
+    /// The volumes.
+    pub volumes: Vec<Source>,
+    /// Replicas that run commands before and after the backup.
+    pub callers: Vec<Caller>,
+    /// A program that writes to one of the volumes and runs to its end. The backup waits for it.
+    pub busy: Option<ReplicaId>,
+    /// Replicas with volumes of their own that stop for the backup, at the same time as those on other hosts.
+    pub members: BTreeSet<ReplicaId>,
+}
+
+/// A volume to back up.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Source {
+    /// Name in Docker.
+    pub name: String,
+    /// Apps that use it.
+    pub apps: BTreeSet<AppName>,
+    /// Patterns of files to leave out.
+    pub exclude: BTreeSet<String>,
+    /// Whether the services that write to it are stopped while it is copied.
+    pub stops: bool,
+    /// Names of containers that only read it, and continue to run.
+    pub readers: BTreeSet<String>,
+    /// Whether its current data is on the way to or from this host, so that its backup has to fail.
+    pub in_transit: bool,
+}
+
+/// A replica that runs commands for the backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Caller {
+    /// The replica.
+    pub replica: ReplicaId,
+    /// Its generation.
+    pub generation: Generation,
+    /// Commands before the backup.
+    pub before: Vec<Hook>,
+    /// Commands after the backup.
+    pub after: Vec<Hook>,
+}
+
+/// Returns what this host has to back up for some apps, or for all if `apps` is empty.
+pub fn work(view: &ClusterView<'_>, apps: &BTreeSet<AppName>) -> Work {
+    let mut finder = Finder::default();
+    for (app, plan) in &view.plans {
+        let revision = view.state.winner(app).filter(|revision| revision.intent == Intent::Run);
+        if let Some(revision) = revision {
+            finder.visit_app(view, plan, revision);
+        }
+    }
+    let mut work = finder.finish(apps);
+    for source in work.groups.iter_mut().flat_map(|group| &mut group.volumes) {
+        source.in_transit = is_in_transit(view, &source.name);
+    }
+    work
+}
+
+/// Returns why a volume cannot be backed up.
+pub(crate) fn skip_reason(spec: &VolumeSpec) -> Option<&'static str> {
+    let is_plain = spec.driver.as_deref().is_none_or(|driver| driver == "local")
+        && spec.driver_opts.is_empty();
+    match spec.reach() {
+        Reach::Everywhere => Some("it is on a file server"),
+        Reach::Memory => Some("it is in memory"),
+        Reach::Host if !is_plain => Some("it has a driver or driver options"),
+        Reach::Host => None,
+    }
+}
+
+/// A volume with everything that is known about its use on this host.
+#[derive(Default)]
+struct VolumeUse {
+    apps: BTreeSet<AppName>,
+    rules: VolumeRules,
+    /// Whether a service writes to it that can be stopped.
+    is_written: bool,
+    /// Whether one of these is to be stopped, unless the rules of the volume say otherwise.
+    stops: bool,
+    readers: BTreeSet<String>,
+    busy: Option<ReplicaId>,
+    members: BTreeSet<ReplicaId>,
+}
+
+#[derive(Default)]
+struct Finder {
+    volumes: BTreeMap<String, VolumeUse>,
+    /// Volumes that belong together.
+    ties: Vec<BTreeSet<String>>,
+    /// Volumes of single replicas by service. They belong together, too.
+    own: BTreeMap<(AppName, ServiceName), BTreeSet<String>>,
+    /// With the volumes that each uses.
+    callers: Vec<(Caller, BTreeSet<String>)>,
+    left_out: BTreeSet<NotBackedUp>,
+}
+
+impl Finder {
+    fn visit_app(&mut self, view: &ClusterView<'_>, plan: &Plan, revision: &SealedRevision) {
+        // Volumes of jobs and of services without replicas.
+        let here = |spec: &&VolumeSpec| plan.pins.get(&spec.name) == Some(view.me);
+        for spec in revision.volumes.values().filter(here) {
+            self.volume(&plan.app, spec);
+        }
+        // Volumes of replicas that are not needed at the moment.
+        let own =
+            revision.volumes.keys().flat_map(|key| replica_volumes(view, (revision, plan), key));
+        for (spec, _) in own.filter(|(_, host)| host == view.me) {
+            self.volume(&plan.app, &spec);
+        }
+        for assignment in plan.assignments.iter().filter(|one| one.host == *view.me) {
+            let revision = view.state.revision(&plan.app, &assignment.revision);
+            let deployment = spec_of(view.state, plan, assignment);
+            if let (Some(revision), Some(deployment)) = (revision, deployment) {
+                self.visit_replica(view, plan, (revision, &*deployment), assignment);
+            }
+        }
+    }
+
+    fn visit_replica(
+        &mut self,
+        view: &ClusterView<'_>,
+        plan: &Plan,
+        (revision, deployment): (&SealedRevision, &Deployment),
+        assignment: &Assignment,
+    ) {
+        let replica = &assignment.replica;
+        let status = view.status(assignment);
+        let ends = plan.run(replica).is_some() || deployment.is_one_shot();
+        let runs = status.is_some_and(|status| {
+            matches!(status.phase, Phase::Starting | Phase::Running | Phase::Stopping)
+        });
+        // A user may have stopped or paused it.
+        let is_active = !ends && !assignment.is_over() && !plan.held.contains_key(&replica.service);
+        if status.is_some_and(|status| status.own_data) {
+            let data = format!("volumes without a name of service `{}`", replica.service);
+            self.exclude(&replica.app, data, "give them a name in the Compose file");
+        }
+        let rules = &deployment.backup;
+        let here = view.hosts.get(view.me).map(|host| (view.me, host.facts));
+        let values = revision.volume_values(replica, deployment, here);
+        let (mut used, mut written) = (BTreeSet::new(), BTreeSet::new());
+        let mut own = BTreeSet::new();
+        for (spec, writes) in self.mounted(&replica.app, revision, deployment) {
+            let is_own =
+                deployment.replicas != Replicas::Global && !placeholders(&spec.name).is_empty();
+            let spec = match &values {
+                Some(values) => Cow::Owned(values.fill_volume(spec)),
+                None => Cow::Borrowed(spec),
+            };
+            let Some(found) = self.volume(&replica.app, &spec) else { continue };
+            found.rules.skip |= rules.volumes.skip;
+            found.rules.exclude.extend(rules.volumes.exclude.iter().cloned());
+            used.insert(spec.name.clone());
+            if !writes {
+                found.readers.extend(status.and_then(|status| status.container.clone()));
+            } else if is_active {
+                written.insert(spec.name.clone());
+                found.is_written = true;
+                found.stops |= rules.volumes.stop.unwrap_or(rules.before.is_empty());
+                if is_own {
+                    found.members.insert(replica.clone());
+                    own.insert(spec.name.clone());
+                }
+            } else if ends && runs {
+                found.busy = Some(replica.clone());
+            }
+        }
+        self.ties.push(written);
+        let service = (replica.app.clone(), replica.service.clone());
+        self.own.entry(service).or_default().extend(own);
+        let has_commands = !rules.before.is_empty() || !rules.after.is_empty();
+        // One of the replicas that share the same volumes is enough.
+        let is_same = |(one, volumes): &(Caller, BTreeSet<String>)| {
+            let ReplicaId { app, service, .. } = &one.replica;
+            *app == replica.app && *service == replica.service && *volumes == used
+        };
+        if has_commands && is_active && runs && !self.callers.iter().any(is_same) {
+            let caller = Caller {
+                replica: replica.clone(),
+                generation: assignment.generation,
+                before: rules.before.clone(),
+                after: rules.after.clone(),
+            };
+            self.ties.push(used.clone());
+            self.callers.push((caller, used));
+        }
+    }
+
+    /// Returns the volumes that a deployment mounts, and whether it can write to them.
+    fn mounted<'r>(
+        &mut self,
+        app: &AppName,
+        revision: &'r SealedRevision,
+        deployment: &Deployment,
+    ) -> Vec<(&'r VolumeSpec, bool)> {
+        let mut volumes: BTreeMap<&String, bool> = BTreeMap::new();
+        for mount in deployment.mounts() {
+            match &mount.source {
+                MountSource::Volume { name, .. } => {
+                    *volumes.entry(name).or_default() |= !mount.read_only;
+                }
+                MountSource::Bind { path, .. } if !mount.read_only && !is_system_path(path) => {
+                    self.exclude(app, format!("`{path}`"), "it is not a volume");
+                }
+                MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => {}
+            }
+        }
+        let volumes = volumes.into_iter();
+        volumes.filter_map(|(key, writes)| Some((revision.volumes.get(key)?, writes))).collect()
+    }
+
+    /// Returns the entry of a volume, or `None` if it cannot be backed up.
+    fn volume(&mut self, app: &AppName, spec: &VolumeSpec) -> Option<&mut VolumeUse> {
+        if let Some(reason) = skip_reason(spec) {
+            self.exclude(app, format!("volume `{}`", spec.name), reason);
+            return None;
+        }
+        let found = self.volumes.entry(spec.name.clone()).or_default();
+        found.apps.insert(app.clone());
+        found.rules.skip |= spec.backup.skip;
+        found.rules.exclude.extend(spec.backup.exclude.iter().cloned());
+        found.rules.stop = spec.backup.stop.or(found.rules.stop);
+        Some(found)
+    }
+
+    fn exclude(&mut self, app: &AppName, data: String, reason: &str) {
+        let reason = reason.to_owned();
+        self.left_out.insert(NotBackedUp { app: app.clone(), data, reason });
+    }
+
+    fn finish(mut self, apps: &BTreeSet<AppName>) -> Work {
+        let is_asked = |app: &AppName| apps.is_empty() || apps.contains(app);
+        self.left_out.retain(|one| is_asked(&one.app));
+        self.volumes.retain(|_, found| !found.rules.skip && found.apps.iter().any(is_asked));
+        self.ties.extend(std::mem::take(&mut self.own).into_values());
+        let groups = connected_groups(self.volumes.keys(), &self.ties).into_iter();
+        let groups = groups.map(|names| {
+            let callers = self.callers.iter().filter(|(_, used)| !used.is_disjoint(&names));
+            let callers = callers.map(|(caller, _)| caller.clone()).collect();
+            let mut group = Group { callers, ..Group::default() };
+            for name in names {
+                let Some(found) = self.volumes.get(&name) else { continue };
+                let may_stop = found.rules.stop != Some(false);
+                group.busy = group.busy.or_else(|| found.busy.clone().filter(|_| may_stop));
+                let stops = found.is_written && found.rules.stop.unwrap_or(found.stops);
+                group.members.extend(found.members.iter().filter(|_| stops).cloned());
+                group.volumes.push(Source {
+                    apps: found.apps.clone(),
+                    exclude: found.rules.exclude.iter().cloned().collect(),
+                    stops,
+                    readers: found.readers.clone(),
+                    in_transit: false,
+                    name,
+                });
+            }
+            group
+        });
+        let mut groups: Vec<Group> = groups.collect();
+        // Hosts wait for each other, so these come first, in the same order everywhere.
+        groups.sort_by_key(|group| {
+            let first = group.members.first().map(|one| (one.app.clone(), one.service.clone()));
+            (first.is_none(), first)
+        });
+        Work { groups, left_out: self.left_out }
+    }
+}
+
+/// Groups names that are tied to each other, directly or through others.
+fn connected_groups<'n>(
+    names: impl Iterator<Item = &'n String>,
+    ties: &[BTreeSet<String>],
+) -> Vec<BTreeSet<String>> {
+    let mut groups: Vec<BTreeSet<String>> = names.map(|name| [name.clone()].into()).collect();
+    for tie in ties {
+        let (tied, others): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|group| !group.is_disjoint(tie));
+        groups = others;
+        let tied: BTreeSet<String> = tied.into_iter().flatten().collect();
+        groups.extend((!tied.is_empty()).then_some(tied));
+    }
+    groups.sort();
+    groups
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,275 @@
+//! Chooses the snapshots from which the volumes of an app are restored, and the hosts that need them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::images;
+use super::own::replica_volumes;
+pub use crate::deprecated::volume_backup_restore::*;
+use crate::plan::targets::spec_of;
+use crate::view::ClusterView;
+use crate::volumes::handover::is_in_transit;
+use muster_model::{
+    AppName, HostId, Liveness, Plan, Replicas, SealedRevision, Snapshot, VolumeSpec, WallSeconds,
+};
+
+/// Minimum number of digits to identify a snapshot.
+const ID_DIGITS_MIN: usize = 4;
+
+/// Which snapshots a user wants.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SnapshotSelector {
+    /// Only this volume, by its name in Docker or its key in the Compose file.
+    pub volume: Option<String>,
+    /// Only snapshots from this host. If each host has its own volume, only the one of this host is restored.
+    pub host: Option<String>,
+    /// A snapshot by the start of its id, or else a time as the user wrote it.
+    pub at: Option<String>,
+    /// The same as a time: the last snapshot until then.
+    pub until: Option<WallSeconds>,
+    /// Id of this cluster. Snapshots of others are only used for volumes without one of its own.
+    pub cluster: String,
+}
+
+/// What to restore.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Chosen {
+    /// The volumes with their snapshots.
+    pub volumes: Vec<Restore>,
+    /// Volumes without a matching snapshot, by Docker name. They stay as they are.
+    pub without: BTreeSet<String>,
+    /// Images that no host has any more, and the snapshot from which this host loads them.
+    pub images: Option<(BTreeSet<String>, Snapshot)>,
+}
+
+/// A volume to restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Restore {
+    /// Key in the Compose file.
+    pub key: String,
+    /// Name in Docker.
+    pub volume: String,
+    /// The host that has or needs the volume.
+    pub host: HostId,
+    /// The snapshot.
+    pub snapshot: Snapshot,
+}
+
+/// Why nothing can be restored.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// The app has no such volume.
+    #[error("app `{app}` has no volume `{volume}`")]
+    NoVolume {
+        /// The app.
+        app: AppName,
+        /// The requested volume.
+        volume: String,
+        /// The volumes of the app.
+        known: Vec<String>,
+    },
+    /// The repository has no matching snapshot.
+    #[error("there is no matching backup of the volumes of app `{app}`")]
+    NoSnapshot {
+        /// The app.
+        app: AppName,
+    },
+    /// The volume has no host.
+    #[error("volume `{volume}` has no host yet")]
+    NoHost {
+        /// The volume.
+        volume: String,
+    },
+    /// The host does not respond.
+    #[error("volume `{volume}` is on host `{host}`, which does not respond")]
+    DeadHost {
+        /// The volume.
+        volume: String,
+        /// The host.
+        host: String,
+    },
+}
+
+impl RestoreError {
+    /// Returns a hint for users.
+    pub fn hint(&self) -> String {
+        match self {
+            Self::NoVolume { known, .. } if known.is_empty() => {
+                "run `muster volumes` to see the volumes of an app".to_owned()
+            }
+            Self::NoVolume { known, .. } => format!("known volumes: `{}`", known.join("`, `")),
+            Self::NoSnapshot { .. } => "run `muster backup ls` to see all backups".to_owned(),
+            Self::NoHost { .. } => "start the app with `muster up` first".to_owned(),
+            Self::DeadHost { host, .. } => format!(
+                "if the host is permanently lost, run `muster node rm --force {host}`, then try \
+                 again"
+            ),
+        }
+    }
+}
+
+/// Chooses the newest matching snapshot of each volume of an app.
+///
+/// # Errors
+///
+/// If there is none, or a host is missing.
+pub fn choose(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    wish: &SnapshotSelector,
+    snapshots: &[Snapshot],
+) -> Result<Chosen, RestoreError> {
+    let app = || revision.app.clone();
+    let all = revision
+        .volumes
+        .iter()
+        .flat_map(|(key, spec)| locations(view, (revision, plan), key, spec));
+    let mut all: Vec<VolumeLocation<'_>> = all.collect();
+    let (lost, archive) = (images::lost(view, revision), images::snapshot_name(view, &app()));
+    let wants_images = !lost.is_empty() && wish.volume.as_ref().is_none_or(|one| *one == archive);
+    if let Some(volume) = &wish.volume {
+        let is_wanted =
+            |one: &VolumeLocation<'_>| [one.key, &one.spec.name, &one.name].contains(&volume);
+        if !wants_images && !all.iter().any(is_wanted) {
+            let known: BTreeSet<String> = all.into_iter().map(|one| one.name).collect();
+            let known = known.into_iter().collect();
+            return Err(RestoreError::NoVolume { app: app(), volume: volume.clone(), known });
+        }
+        all.retain(is_wanted);
+    }
+    let named = |one: &&Snapshot| {
+        wish.at
+            .as_ref()
+            .is_some_and(|at| at.len() >= ID_DIGITS_MIN && one.id.starts_with(at.as_str()))
+    };
+    let named = snapshots.iter().find(named);
+    if named.is_none() && wish.at.is_some() && wish.until.is_none() {
+        return Err(RestoreError::NoSnapshot { app: app() });
+    }
+    let newest = |volume: &str, host: Option<&String>| {
+        let matching = snapshots.iter().filter(|one| {
+            let is_in_time = match named {
+                Some(named) => one.id == named.id,
+                None => wish.until.is_none_or(|until| one.at <= until),
+            };
+            one.volume == volume && is_in_time && host.is_none_or(|host| one.host == *host)
+        });
+        matching.max_by_key(|one| (one.cluster == wish.cluster, one.at)).cloned()
+    };
+    let images = newest(&archive, wish.host.as_ref()).filter(|_| wants_images);
+    let mut chosen = Chosen { images: images.map(|one| (lost, one)), ..Chosen::default() };
+    for VolumeLocation { key, name: volume, host, is_on_each, .. } in all {
+        let host_name = host.as_ref().map(|host| view.host_name(host));
+        if is_on_each && wish.host.is_some() && wish.host != host_name {
+            continue;
+        }
+        let from = if is_on_each { host_name.as_ref() } else { wish.host.as_ref() };
+        let Some(snapshot) = newest(&volume, from) else {
+            chosen.without.insert(volume);
+            continue;
+        };
+        // Without a host, report it only if there is something to restore.
+        let Some(host) = host else { return Err(RestoreError::NoHost { volume }) };
+        if view.liveness(&host) == Liveness::Dead {
+            return Err(RestoreError::DeadHost { volume, host: view.host_name(&host) });
+        }
+        chosen.volumes.push(Restore { key: key.clone(), volume, host, snapshot });
+    }
+    match chosen.volumes.is_empty() && chosen.images.is_none() {
+        true => Err(RestoreError::NoSnapshot { app: app() }),
+        false => Ok(chosen),
+    }
+}
+
+/// Returns a volume of an app as this host creates it: that with this name in Docker.
+pub fn spec_here(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    (key, name): (&str, &str),
+) -> Option<VolumeSpec> {
+    let own = replica_volumes(view, (revision, plan), key).into_iter().map(|(spec, _)| spec);
+    own.chain(revision.volumes.get(key).cloned()).find(|spec| spec.name == name)
+}
+
+/// Returns true while a volume moves to or from this host, or its standby copy is about to take over here. That would
+/// replace restored data, or leave it behind.
+pub fn is_moving(
+    view: &ClusterView<'_>,
+    (revision, plan): (&SealedRevision, &Plan),
+    (key, name): (&str, &str),
+) -> bool {
+    if is_in_transit(view, name) {
+        return true;
+    }
+    if is_per_host(revision, key) {
+        return false;
+    }
+    let is_leaving = plan.pins.get(name).is_some_and(|host| host != view.me);
+    let holders = view
+        .hosts
+        .iter()
+        .filter(|(_, host)| host.liveness != Liveness::Dead && host.facts.volumes.contains(name));
+    let holders: Vec<&HostId> = holders.map(|(host, _)| *host).collect();
+    let is_arriving = !holders.is_empty() && !holders.contains(&view.me);
+    is_leaving || is_arriving
+}
+
+/// Returns true if each host has its own volume under a key.
+fn is_per_host(revision: &SealedRevision, key: &str) -> bool {
+    let mut all = revision.all_deployments();
+    all.any(|(_, one)| one.replicas == Replicas::Global && one.volumes().contains(key))
+}
+
+/// Returns the snapshot for a test: the last one of a volume, on each day of another.
+pub fn sample(snapshots: &[Snapshot], now: WallSeconds) -> Option<&Snapshot> {
+    let mut last: BTreeMap<(&str, &str), &Snapshot> = BTreeMap::new();
+    for snapshot in snapshots {
+        let of = last.entry((&snapshot.volume, &snapshot.host)).or_insert(snapshot);
+        *of = if snapshot.at > of.at { snapshot } else { of };
+    }
+    let day = usize::try_from(now.0 / 86_400).unwrap_or_default();
+    last.values().nth(day.checked_rem(last.len())?).copied()
+}
+
+/// A volume on a host.
+struct VolumeLocation<'r> {
+    key: &'r String,
+    spec: &'r VolumeSpec,
+    /// Name in Docker.
+    name: String,
+    host: Option<HostId>,
+    /// Whether each host has its own volume with this name.
+    is_on_each: bool,
+}
+
+/// Returns the volumes under a key of the Compose file: one, or that of each replica or host.
+fn locations<'r>(
+    view: &ClusterView<'_>,
+    (revision, plan): (&'r SealedRevision, &Plan),
+    key: &'r String,
+    spec: &'r VolumeSpec,
+) -> Vec<VolumeLocation<'r>> {
+    let is_on_each = is_per_host(revision, key);
+    let place = |name: &str, host: Option<HostId>| VolumeLocation {
+        key,
+        spec,
+        name: name.to_owned(),
+        host,
+        is_on_each,
+    };
+    let own = replica_volumes(view, (revision, plan), key);
+    if !own.is_empty() {
+        return own.into_iter().map(|(own, host)| place(&own.name, Some(host))).collect();
+    }
+    let planned = plan.assignments.iter().filter(|one| {
+        let deployment = spec_of(view.state, plan, one);
+        !one.outgoing && deployment.is_some_and(|one| one.volumes().contains(key.as_str()))
+    });
+    let mut hosts: BTreeSet<HostId> = planned.map(|one| one.host.clone()).collect();
+    if hosts.is_empty() {
+        hosts.extend(plan.pins.get(&spec.name).cloned());
+    }
+    match is_on_each {
+        true => hosts.into_iter().map(|host| place(&spec.name, Some(host))).collect(),
+        false => vec![place(&spec.name, hosts.pop_first())],
+    }
+}

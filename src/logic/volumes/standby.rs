@@ -1,0 +1,240 @@
+//! Standby copies of volumes (`x-standby`): which volumes are copied together, which hosts keep copies, and which copy
+//! can take over. The planner decides when, and [`work`] says what this host has to do.
+
+pub mod work;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::backups::skip_reason;
+pub use crate::deprecated::standby::*;
+use crate::membership::coordinator::weight;
+use crate::placement::locate::{Sharing, sharing};
+use crate::placement::schedule::unfit;
+use crate::view::ClusterView;
+use muster_model::{
+    AppName, Deployment, HostId, Liveness, MountSource, Replicas, Revision, SealedRevision,
+    ServiceName, StandbyCopy, StandbyRules, Takeover, VolumeSpec, WallSeconds,
+};
+
+/// How long a host has to be silent before a copy takes over by itself. Its services stop writing earlier.
+pub const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
+/// Suffix for the name of the Docker volume that holds a copy.
+pub const SUFFIX: &str = ".standby";
+/// Fewest members of a cluster in which a copy takes over by itself. In a smaller one, no majority is left after a
+/// failure.
+pub const MEMBERS_MIN: usize = 3;
+/// Most members of such a cluster. In a larger one, a host probes each of the others too rarely.
+pub const MEMBERS_MAX: usize = 100;
+/// Seconds for which the copy of a dead host still counts, because the host may only restart.
+const RESTART_GRACE_SECS: u64 = 900;
+
+/// Volumes that are copied together, because services use all of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Group {
+    /// The app.
+    pub app: AppName,
+    /// The volumes: Docker name and key in the Compose file.
+    pub volumes: BTreeMap<String, String>,
+    /// The services and jobs that use them.
+    pub services: BTreeSet<ServiceName>,
+    /// How they are copied.
+    pub rules: StandbyRules,
+}
+
+/// Why other hosts cannot keep a copy of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("volume `{volume}` has `x-standby`, but {reason}")]
+pub struct NoCopies {
+    /// The volume's key in the Compose file.
+    pub volume: String,
+    /// The reason.
+    pub reason: String,
+    /// What to do about it.
+    pub hint: String,
+}
+
+impl Group {
+    /// Returns the name of the copy: that of the first volume.
+    pub fn name(&self) -> &str {
+        self.volumes.keys().next().map_or("", String::as_str)
+    }
+
+    /// Returns the host with the volumes in a plan, if one has all of them.
+    pub fn host<'p>(&self, pins: &'p BTreeMap<String, HostId>) -> Option<&'p HostId> {
+        let hosts: Option<BTreeSet<&HostId>> =
+            self.volumes.keys().map(|volume| pins.get(volume)).collect();
+        let hosts = hosts?;
+        hosts.first().copied().filter(|_| hosts.len() == 1)
+    }
+
+    /// Returns how often a copy of the volumes has taken over.
+    pub fn number(&self, takeovers: &BTreeMap<String, Takeover>) -> u64 {
+        let all = self.volumes.keys().filter_map(|volume| takeovers.get(volume));
+        all.map(|takeover| takeover.number).max().unwrap_or_default()
+    }
+
+    /// Returns the complete copy of a host.
+    pub fn copy_on<'a>(&self, view: &ClusterView<'a>, host: &HostId) -> Option<&'a StandbyCopy> {
+        let copy = view.state.standbys_of(host)?.copies.get(self.name())?;
+        copy.volumes.iter().eq(self.volumes.keys()).then_some(copy)
+    }
+
+    /// Returns true if the cluster has the hosts for an automatic takeover from this one.
+    pub(crate) fn can_fail_over(
+        &self,
+        view: &ClusterView<'_>,
+        revision: &Revision,
+        from: &HostId,
+    ) -> bool {
+        (MEMBERS_MIN..=MEMBERS_MAX).contains(&view.hosts.len())
+            && view.hosts.keys().any(|host| *host != from && self.fits(view, revision, host))
+    }
+
+    /// Returns true if all services can run on a host.
+    fn fits(&self, view: &ClusterView<'_>, revision: &Revision, host: &HostId) -> bool {
+        let Some(found) = view.hosts.get(host).filter(|found| found.facts.standbys) else {
+            return false;
+        };
+        let mut services = self.services.iter().filter_map(|one| revision.deployment(one));
+        services.all(|one| {
+            let has_shares = one.placement.shared.values().all(|hosts| hosts.contains(host));
+            has_shares && unfit(one, host, found).is_none()
+        })
+    }
+}
+
+/// Returns the volumes of a revision that other hosts copy.
+pub fn groups(revision: &SealedRevision) -> Vec<Group> {
+    all_groups(revision).into_iter().filter_map(Result::ok).collect()
+}
+
+/// Returns why volumes of a revision cannot have copies, although the file asks for them.
+pub fn refusals(revision: &SealedRevision) -> Vec<NoCopies> {
+    all_groups(revision).into_iter().filter_map(Result::err).collect()
+}
+
+fn all_groups(revision: &SealedRevision) -> Vec<Result<Group, NoCopies>> {
+    let mut found: Vec<Result<Group, NoCopies>> = Vec::new();
+    for (key, spec) in revision.volumes.iter().filter(|(_, spec)| spec.standby.is_some()) {
+        let is_in = |group: &Group| group.volumes.contains_key(&spec.name);
+        if !found.iter().flatten().any(is_in) {
+            found.push(group(revision, key, spec));
+        }
+    }
+    found
+}
+
+fn group(revision: &SealedRevision, key: &str, spec: &VolumeSpec) -> Result<Group, NoCopies> {
+    let no = |reason: String, hint: String| NoCopies { volume: key.to_owned(), reason, hint };
+    let remove = || "remove `x-standby`".to_owned();
+    if spec.external {
+        let hint = "remove `external: true`, or `x-standby`".to_owned();
+        return Err(no("muster does not manage external volumes".to_owned(), hint));
+    }
+    if let Some(reason) = skip_reason(spec) {
+        return Err(no(reason.to_owned(), remove()));
+    }
+    let Some(Sharing { services, data }) = sharing(revision, &spec.name) else {
+        return Err(no("each replica has a volume of its own".to_owned(), remove()));
+    };
+    let is_global = |service: &&ServiceName| {
+        revision.deployment(service).is_some_and(|one| one.replicas == Replicas::Global)
+    };
+    if let Some(service) = services.iter().find(is_global) {
+        return Err(no(format!("service `{service}` has a volume on each host"), remove()));
+    }
+    let mut group = Group {
+        app: revision.app.clone(),
+        volumes: BTreeMap::new(),
+        services,
+        rules: spec.standby.unwrap_or_default(),
+    };
+    for one in data {
+        let mut found = revision.volumes.iter();
+        let found = found.find(|(_, spec)| spec.name == one.name && one.path.is_none());
+        let Some((key, rules)) = found.and_then(|(key, spec)| Some((key, spec.standby?))) else {
+            let reason = format!("its services also use `{}`, which has no copy", one.name);
+            let hint = match found {
+                Some((key, _)) => format!("also set `x-standby` for volume `{key}`"),
+                None => "use a volume with `x-standby` instead of the path".to_owned(),
+            };
+            return Err(no(reason, hint));
+        };
+        group.volumes.insert(one.name, key.clone());
+        group.rules = StandbyRules {
+            copies: rules.copies.max(group.rules.copies),
+            every: rules.every.min(group.rules.every),
+            auto: rules.auto && group.rules.auto,
+        };
+    }
+    Ok(group)
+}
+
+/// Returns true if a deployment can write to the volumes of a group.
+pub(crate) fn writes(revision: &Revision, deployment: &Deployment, group: &Group) -> bool {
+    deployment.mounts().filter(|mount| !mount.read_only).any(|mount| match &mount.source {
+        MountSource::Volume { name, .. } => {
+            revision.volumes.get(name).is_some_and(|spec| group.volumes.contains_key(&spec.name))
+        }
+        MountSource::Bind { .. } | MountSource::Tmpfs { .. } | MountSource::Anonymous => false,
+    })
+}
+
+/// Returns the hosts that keep copies of the volumes on `from`: those that have one, then the first in rendezvous order.
+pub fn keepers<'a>(
+    view: &ClusterView<'a>,
+    (revision, group): (&Revision, &Group),
+    from: &HostId,
+    now: WallSeconds,
+) -> Vec<&'a HostId> {
+    let hosts = view.hosts.iter().filter(|(host, _)| **host != from);
+    let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
+    let ranked = hosts.filter_map(|(host, found)| {
+        let copy = group.copy_on(view, host);
+        let may_return =
+            copy.is_some_and(|copy| now.0 < copy.at.0.saturating_add(RESTART_GRACE_SECS));
+        let is_there = found.liveness != Liveness::Dead || may_return;
+        let has_room = copy.is_some() || !found.facts.disk_full;
+        let weight = Reverse(weight(group.name(), host));
+        is_there.then_some((copy.is_none(), !has_room, weight, *host))
+    });
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_unstable();
+    let count = usize::try_from(group.rules.copies).unwrap_or(usize::MAX);
+    ranked.into_iter().take(count).map(|(_, _, _, host)| host).collect()
+}
+
+/// Returns the newest copy from which the volumes can continue, optionally only on one host. `from` had the volumes, and
+/// `number` counts earlier takeovers.
+pub fn successor<'a>(
+    view: &ClusterView<'a>,
+    (revision, group): (&Revision, &Group),
+    (from, number): (&HostId, u64),
+    on: Option<&HostId>,
+) -> Option<(&'a HostId, &'a StandbyCopy)> {
+    let hosts = view.hosts.iter().filter(|(host, found)| {
+        found.liveness == Liveness::Alive && on.is_none_or(|on| on == **host)
+    });
+    let hosts = hosts.filter(|(host, _)| group.fits(view, revision, host));
+    let copies = hosts.filter_map(|(host, _)| Some((*host, group.copy_on(view, host)?)));
+    let copies = copies.filter(|(_, copy)| copy.from == *from && copy.number == number);
+    copies.max_by_key(|(host, copy)| (copy.at, *host))
+}
+
+/// Returns the host with a volume that has continued from a copy, by the latest plan that knows of this.
+pub(crate) fn takeover_host<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volume: &str,
+) -> Option<&'a HostId> {
+    let plans = view.plans_of(app).map(|(_, plan)| plan);
+    let knowing = plans.filter_map(|plan| Some((plan.takeovers.get(volume)?.number, plan)));
+    let (_, latest) =
+        knowing.max_by_key(|(number, plan)| (*number, plan.number, plan.coordinator.clone()))?;
+    latest.pins.get(volume)
+}
+
+#[cfg(test)]
+mod tests;

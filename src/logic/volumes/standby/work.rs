@@ -1,0 +1,206 @@
+//! What this host has to do for standby copies: copy volumes of other hosts, remove copies that are no longer needed,
+//! turn copies into volumes, and put aside volumes from which a copy has taken over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{Group, groups, keepers};
+use crate::host::operation::{Failure, StandbyPromotion};
+use crate::view::ClusterView;
+use crate::volumes::handover::{handover, is_taken_over};
+use crate::volumes::has_container;
+use muster_model::{
+    AppName, HostId, Intent, Liveness, SealedRevision, StandbyCopy, Takeover, VolumeSpec,
+    WallSeconds,
+};
+
+/// Volumes of another host to copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Order {
+    /// The app.
+    pub app: AppName,
+    /// Name of the copy.
+    pub name: String,
+    /// The volumes, by Docker name.
+    pub volumes: BTreeSet<String>,
+    /// Images of the services that use these volumes. Only includes images available on a live host.
+    pub images: BTreeSet<String>,
+    /// The host that has them.
+    pub from: HostId,
+    /// Address of its agent.
+    pub address: SocketAddr,
+    /// Time between updates.
+    pub every: Duration,
+    /// Number of takeovers before.
+    pub number: u64,
+}
+
+/// A volume of this host that continues elsewhere.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Former {
+    /// The volume.
+    pub spec: VolumeSpec,
+    /// Number of the takeover.
+    pub number: u64,
+    /// Its time.
+    pub at: WallSeconds,
+}
+
+/// What this host has to do.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Work {
+    /// Copies to update regularly.
+    pub orders: Vec<Order>,
+    /// Names of copies to remove.
+    pub unneeded: BTreeSet<String>,
+    /// Names of copies to set aside instead of updating or removing them, because the original is lost.
+    pub orphaned: BTreeSet<String>,
+    /// Volumes to put aside.
+    pub former: Vec<Former>,
+    /// Copies to turn into the volumes of an app. Omits those that the start of a container takes care of.
+    pub takeovers: Vec<(AppName, StandbyPromotion)>,
+}
+
+/// Returns what this host has to do.
+pub fn work(view: &ClusterView<'_>, now: WallSeconds) -> Work {
+    let mut work = Work::default();
+    let own = view.state.standbys_of(view.me).cloned().unwrap_or_default();
+    let mut kept = BTreeSet::new();
+    let mut running: BTreeMap<&String, &SealedRevision> = BTreeMap::new();
+    for (app, plan) in &view.plans {
+        // Most apps have no volumes, and their revisions are packed.
+        let winner = view.state.winner(app).filter(|_| !plan.pins.is_empty());
+        let winner = winner.filter(|revision| revision.intent == Intent::Run);
+        let Some(revision) = winner else { continue };
+        running.extend(revision.volumes.values().map(|spec| (&spec.name, revision)));
+        for group in groups(revision) {
+            if group.host(&plan.pins) == Some(view.me) && !has_container(revision, &group.services)
+            {
+                let due = continues(view, revision, group.volumes.keys()).unwrap_or_default();
+                work.takeovers.extend(due.into_iter().map(|one| (revision.app.clone(), one)));
+            }
+            let Some(from) = group.host(&plan.pins).filter(|from| *from != view.me) else {
+                continue;
+            };
+            let hosts = keepers(view, (revision, &group), from, now);
+            let is_copied = |host: &&&HostId| group.copy_on(view, host).is_some();
+            let is_mine = hosts.contains(&view.me);
+            // Until the others have a copy, an older one may be the only one.
+            if is_mine || hosts.iter().filter(is_copied).count() < hosts.len().max(1) {
+                kept.insert(group.name().to_owned());
+            }
+            let found = view.hosts.get(from).filter(|found| found.liveness == Liveness::Alive);
+            if let Some(found) = found.filter(|found| is_mine && found.facts.standbys) {
+                let number = group.number(&plan.takeovers);
+                work.orders.push(order(
+                    view,
+                    (revision, &group),
+                    (from, found.facts.address),
+                    number,
+                ));
+            }
+        }
+        let is_new = |(volume, takeover): &(&String, &Takeover)| {
+            own.done.get(*volume).is_none_or(|done| *done < takeover.number)
+        };
+        for (volume, takeover) in plan.takeovers.iter().filter(is_new) {
+            if takeover.host == *view.me {
+                // The service starts with it in a moment.
+                let copies = own.copies.iter().filter(|(_, copy)| copy.volumes.contains(volume));
+                kept.extend(copies.map(|(name, _)| name.clone()));
+            }
+            // If the new copy has been removed, this one counts again.
+            let is_former = takeover.supersedes(view.me)
+                && plan.pins.get(volume) != Some(view.me)
+                && handover(view, volume, view.me).is_some();
+            let spec = revision.volumes.values().find(|spec| spec.name == *volume);
+            if let Some(spec) = spec.filter(|_| is_former) {
+                let (number, at) = (takeover.number, takeover.at);
+                work.former.push(Former { spec: spec.clone(), number, at });
+            }
+        }
+    }
+    // The volumes of an app that does not run are kept, and so are their copies.
+    let is_unneeded = |name: &&String| running.contains_key(name) && !kept.contains(*name);
+    work.unneeded = own.copies.keys().filter(is_unneeded).cloned().collect();
+    for (name, copy) in &own.copies {
+        let is_at_risk =
+            work.unneeded.contains(name) || work.orders.iter().any(|order| order.name == *name);
+        if is_at_risk && is_orphaned(view, copy) {
+            work.unneeded.remove(name);
+            work.orders.retain(|order| order.name != *name);
+            work.orphaned.insert(name.clone());
+        }
+    }
+    work
+}
+
+/// Returns the last takeover of a volume, if it brought the volume to this host.
+pub fn incoming_takeover<'a>(
+    view: &ClusterView<'a>,
+    app: &AppName,
+    volume: &str,
+) -> Option<&'a Takeover> {
+    let takeover = view.plans.get(app)?.takeovers.get(volume)?;
+    (takeover.host == *view.me && !takeover.moved).then_some(takeover)
+}
+
+/// Returns the standby copies that have yet to become these volumes.
+///
+/// # Errors
+///
+/// If this host no longer has one of them.
+pub fn continues<'n>(
+    view: &ClusterView<'_>,
+    revision: &SealedRevision,
+    volumes: impl Iterator<Item = &'n String>,
+) -> Result<Vec<StandbyPromotion>, Failure> {
+    let own = view.state.standbys_of(view.me);
+    let mut found: Vec<StandbyPromotion> = Vec::new();
+    for name in volumes {
+        let Some(takeover) = incoming_takeover(view, &revision.app, name) else { continue };
+        let is_found = found.iter().any(|one| one.volumes.values().any(|it| it.name == *name));
+        if is_found || is_taken_over(view, name, takeover) {
+            continue;
+        }
+        let number = takeover.number;
+        let copies = own.into_iter().flat_map(|own| &own.copies);
+        let mut copies = copies.filter(|(_, copy)| copy.volumes.contains(name));
+        let (copy, of) = copies
+            .find(|(_, copy)| copy.from == takeover.from && copy.number + 1 == number)
+            .ok_or_else(|| format!("this host has lost its copy of volume `{name}`"))?;
+        let all = revision.volumes.iter().filter(|(_, spec)| of.volumes.contains(&spec.name));
+        let volumes = all.map(|(key, spec)| (key.clone(), spec.clone())).collect();
+        found.push(StandbyPromotion { copy: copy.clone(), volumes, number, at: takeover.at });
+    }
+    Ok(found)
+}
+
+/// Returns true if the host with the original of a copy is lost, and no other copy has taken over from it.
+fn is_orphaned(view: &ClusterView<'_>, copy: &StandbyCopy) -> bool {
+    let takeovers = view.plans.values().flat_map(|plan| &plan.takeovers);
+    let mut takeovers = takeovers.filter(|(volume, _)| copy.volumes.contains(*volume));
+    let is_lost = view.state.is_removed(&copy.from) || view.liveness(&copy.from) != Liveness::Alive;
+    is_lost && !takeovers.any(|(_, takeover)| takeover.number > copy.number)
+}
+
+fn order(
+    view: &ClusterView<'_>,
+    (revision, group): (&SealedRevision, &Group),
+    (from, address): (&HostId, SocketAddr),
+    number: u64,
+) -> Order {
+    let users = revision.all_deployments().filter(|(name, _)| group.services.contains(*name));
+    let images = users.map(|(_, deployment)| deployment.container.image.clone());
+    Order {
+        app: group.app.clone(),
+        name: group.name().to_owned(),
+        volumes: group.volumes.keys().cloned().collect(),
+        images: images.filter(|image| !view.image_sources(image).is_empty()).collect(),
+        from: from.clone(),
+        address,
+        every: Duration::from_secs(group.rules.every),
+        number,
+    }
+}

@@ -1,0 +1,101 @@
+//! A revision: an immutable desired state of an app.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AppName, Deployment, FileSpec, Hold, HostId, Job, NetworkName, NetworkSpec, RevisionId,
+    ServiceName, VolumeSpec, WallSeconds,
+};
+
+/// An immutable desired state of an app. Stored and sent as a [`SealedRevision`](crate::SealedRevision), which contains
+/// its id.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Revision {
+    /// The app.
+    pub app: AppName,
+    /// One more than the highest sequence number of the parents. Of concurrent revisions, the one with the highest
+    /// (sequence, id) applies.
+    pub sequence: u64,
+    /// The revisions that this one replaces; empty for the first.
+    #[serde(default)]
+    pub parents: Vec<RevisionId>,
+    /// Whether the app should run or be removed.
+    pub intent: Intent,
+    /// The deployments by service name; empty if the app is removed.
+    #[serde(default)]
+    pub deployments: BTreeMap<ServiceName, Deployment>,
+    /// The jobs. Their names differ from those of deployments.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub jobs: BTreeMap<ServiceName, Job>,
+    /// The networks of the deployments.
+    #[serde(default)]
+    pub networks: BTreeMap<NetworkName, NetworkSpec>,
+    /// The named volumes of the deployments, by their key in the Compose file.
+    #[serde(default)]
+    pub volumes: BTreeMap<String, VolumeSpec>,
+    /// Its origin, shown by `muster history`.
+    pub origin: Origin,
+}
+
+impl Revision {
+    /// Returns the deployment or job with this name.
+    pub fn deployment(&self, name: &ServiceName) -> Option<&Deployment> {
+        self.deployments.get(name).or_else(|| self.jobs.get(name).map(|job| &job.deployment))
+    }
+
+    /// Returns the hold of a service, if a user has stopped or paused it.
+    pub fn hold(&self, service: &ServiceName) -> Option<Hold> {
+        self.deployments.get(service)?.held
+    }
+
+    /// Returns every deployment, including those of jobs.
+    pub fn all_deployments(&self) -> impl Iterator<Item = (&ServiceName, &Deployment)> {
+        let jobs = self.jobs.iter().map(|(name, job)| (name, &job.deployment));
+        self.deployments.iter().chain(jobs)
+    }
+
+    /// Returns the files of all containers, including those of jobs.
+    pub fn files(&self) -> impl Iterator<Item = &FileSpec> {
+        let containers = self.all_deployments().flat_map(|(_, deployment)| deployment.containers());
+        containers.flat_map(|container| &container.files)
+    }
+
+    /// Like [`Revision::files`], but mutable.
+    pub fn files_mut(&mut self) -> impl Iterator<Item = &mut FileSpec> {
+        let jobs = self.jobs.values_mut().map(|job| &mut job.deployment);
+        let deployments = self.deployments.values_mut().chain(jobs);
+        deployments.flat_map(Deployment::files_mut).map(|(_, file)| file)
+    }
+}
+
+/// Desired state of an app as a whole.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Intent {
+    /// Run the app.
+    #[default]
+    Run,
+    /// Remove its containers and networks, but keep its volumes.
+    Remove,
+    /// Also remove its volumes.
+    RemoveWithVolumes,
+}
+
+/// Who created a revision, and how.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The host with its bind mounts and local files, which is usually where `up` was run.
+    pub host: HostId,
+    /// The command: `up`, `scale`, `down` or `rollback`.
+    pub command: String,
+    /// Time by that host's clock.
+    pub at: WallSeconds,
+    /// The remote operator; `None` for a local user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// The host that received the request, if it differs from `host`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub asked: Option<HostId>,
+}

@@ -1,0 +1,126 @@
+//! The status of replicas, as their hosts report it.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Generation, Health, Held, NetworkName, ReplicaId, WallSeconds};
+
+/// Status of a replica as reported by its host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaStatus {
+    /// Id of the replica.
+    pub replica: ReplicaId,
+    /// Its generation.
+    pub generation: Generation,
+    /// Hash of its spec.
+    pub spec_hash: String,
+    /// Its phase.
+    pub phase: Phase,
+    /// Result of its health check.
+    pub health: Health,
+    /// Whether it may receive traffic.
+    pub ready: bool,
+    /// Its addresses by network.
+    #[serde(default)]
+    pub addresses: BTreeMap<NetworkName, Ipv4Addr>,
+    /// Its IPv6 addresses, by its IPv4 address on the same network.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
+    /// Number of restarts.
+    #[serde(default)]
+    pub restarts: u32,
+    /// Number of consecutive attempts that did not result in a stable run.
+    #[serde(default)]
+    pub failures: u32,
+    /// Why it is not ready, for users.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// Docker name of its container, if it exists.
+    #[serde(default)]
+    pub container: Option<String>,
+    /// Start of this phase, for display.
+    #[serde(default)]
+    pub since: WallSeconds,
+    /// Time of the next attempt, for display; `None` if there is none pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub again: Option<WallSeconds>,
+    /// Why its limits differ from the plan, for users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_resized: Option<String>,
+    /// Exit code of its process, if it has exited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i64>,
+    /// Start time of its process, by the engine's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began: Option<WallSeconds>,
+    /// The requested state, such as stopped or paused, once the replica has reached it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<Held>,
+    /// Number of the last completed [`ContainerRequest`](crate::ContainerRequest).
+    #[serde(default, skip_serializing_if = "super::hold::is_zero")]
+    pub request: u64,
+    /// Whether it has anonymous volumes. Only its successor on the same host gets their data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_data: bool,
+    /// What happened to its container before.
+    #[serde(default, skip_serializing_if = "Past::is_empty")]
+    pub past: Past,
+}
+
+/// Phase of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// Assigned to its host, but not started yet.
+    Pending,
+    /// Its image is being fetched.
+    Pulling,
+    /// Its container is being created or started.
+    Starting,
+    /// Its process is running.
+    Running,
+    /// It is being stopped.
+    Stopping,
+    /// It exited with code 0 and will not run again.
+    Completed,
+    /// It exited and will not run again, or it cannot be created.
+    Failed,
+    /// It exited and will be restarted after a delay.
+    Backoff,
+}
+
+/// What Docker knows of the container of a replica, and what happened to it before its current phase.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Past {
+    /// Full id of the container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// When the container was created, by the engine's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created: Option<WallSeconds>,
+    /// When its process exited, by the engine's clock; `None` while it is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<WallSeconds>,
+    /// Exit code of its previous process, if it was restarted since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_exit: Option<i64>,
+    /// Whether a person has stopped it with Docker, so that it stays stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped_by_hand: bool,
+    /// Whether its health is only `starting` because its ports do not accept connections yet. Docker does not check its
+    /// health.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_ports: bool,
+    /// The first TCP port that the container exposes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exposes: Option<u16>,
+}
+
+impl Past {
+    /// Returns true if there is nothing to report.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}

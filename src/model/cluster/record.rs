@@ -1,0 +1,413 @@
+//! Records: facts that one host owns and only it writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AppName, Fleet, HostBackups, HostId, HostStandbys, Inventory, Location, Measured, NetworkBlock,
+    Operator, Piece, PieceKey, Plan, Provider, RecordBody, ReplicaStatus, RunRequest, Version,
+};
+
+/// Identifies a record of a host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordKey {
+    /// Properties of the host: [`HostFacts`].
+    Host,
+    /// The host's replicas of an app: [`Vec<ReplicaStatus>`].
+    Replicas(AppName),
+    /// The plan that the host made for an app as its coordinator.
+    Plan(AppName),
+    /// Another host was permanently removed from the cluster. The body is `true`.
+    Removed(HostId),
+    /// The desired state of a host, as set by a user: [`HostWanted`]. Stays valid if the owner is removed.
+    Wanted(HostId),
+    /// A remote operator admitted through this host, by the id of the key: [`Operator`].
+    Operator(HostId),
+    /// The host's measurements for an app's autoscaling rules: [`Measured`].
+    Measured(AppName),
+    /// Requested runs of an app that have not started yet: [`Vec<RunRequest>`].
+    Asked(AppName),
+    /// Settings of the provider, as set by a user: [`Provider`].
+    Provider,
+    /// Progress of adding and removing hosts: [`Fleet`].
+    Fleet,
+    /// One part of a config or secret that was stored or removed through this host: [`Piece`].
+    Stored(PieceKey),
+    /// The last backups of the host's volumes: [`HostBackups`].
+    Backups,
+    /// Standby copies of volumes on the host: [`HostStandbys`].
+    Standbys,
+    /// A key of a newer version, which this one keeps and forwards.
+    #[serde(untagged)]
+    Other(OtherKey),
+}
+
+impl RecordKey {
+    /// Returns the app that the record concerns, if any.
+    pub fn app(&self) -> Option<&AppName> {
+        match self {
+            Self::Replicas(app) | Self::Plan(app) | Self::Measured(app) | Self::Asked(app) => {
+                Some(app)
+            }
+            Self::Host
+            | Self::Removed(_)
+            | Self::Wanted(_)
+            | Self::Operator(_)
+            | Self::Provider
+            | Self::Fleet
+            | Self::Stored(_)
+            | Self::Backups
+            | Self::Standbys
+            | Self::Other(_) => None,
+        }
+    }
+
+    /// Returns true for the key of a plan.
+    pub fn is_plan(&self) -> bool {
+        matches!(self, Self::Plan(_))
+    }
+}
+
+/// A [`RecordKey`] that this version does not know, in its JSON form.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum OtherKey {
+    /// `"kind"`.
+    Kind(String),
+    /// `{"kind": "of what"}`.
+    Of(BTreeMap<String, String>),
+}
+
+/// A record as it is stored and sent. The body is preserved unchanged, so that fields of newer versions survive older
+/// agents.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Record {
+    /// The only host that may write it.
+    pub owner: HostId,
+    /// Identifies the record.
+    pub key: RecordKey,
+    /// Version of the record.
+    pub version: Version,
+    /// The data. JSON null means that the owner withdrew the record.
+    pub body: RecordBody,
+}
+
+impl Record {
+    /// Returns the parsed body, or `None` if the owner withdrew it or this version cannot read it. A body written by a
+    /// newer version must not stop this one.
+    pub fn fact(&self) -> Option<&Fact> {
+        self.body.fact(|body| parse(&self.key, body))
+    }
+
+    /// Returns a copy that is parsed again, or that [`Record::fact`] ignores. Its JSON stays unchanged.
+    #[must_use]
+    pub fn reset(&self, is_ignored: bool) -> Self {
+        Self { body: self.body.reset(is_ignored), ..self.clone() }
+    }
+}
+
+fn parse(key: &RecordKey, body: &RecordBody) -> Option<Fact> {
+    if body.is_null() {
+        return None;
+    }
+    match key {
+        RecordKey::Host => body.read().map(Box::new).map(Fact::Host),
+        RecordKey::Replicas(_) => body.read().map(Fact::Replicas),
+        RecordKey::Plan(_) => body.read().map(Box::new).map(Fact::Plan),
+        RecordKey::Removed(_) => Some(Fact::Removed),
+        RecordKey::Wanted(_) => body.read().map(Fact::Wanted),
+        RecordKey::Operator(_) => body.read().map(Fact::Operator),
+        RecordKey::Measured(_) => body.read().map(Fact::Measured),
+        RecordKey::Asked(_) => body.read().map(Fact::Asked),
+        RecordKey::Provider => body.read().map(Fact::Provider),
+        RecordKey::Fleet => body.read().map(Box::new).map(Fact::Fleet),
+        RecordKey::Stored(_) => body.read().map(Fact::Stored),
+        RecordKey::Backups => body.read().map(Box::new).map(Fact::Backups),
+        RecordKey::Standbys => body.read().map(Box::new).map(Fact::Standbys),
+        RecordKey::Other(_) => None,
+    }
+}
+
+/// The parsed body of a record.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Fact {
+    /// Body of [`RecordKey::Host`].
+    Host(Box<HostFacts>),
+    /// Body of [`RecordKey::Replicas`].
+    Replicas(Vec<ReplicaStatus>),
+    /// Body of [`RecordKey::Plan`].
+    Plan(Box<Plan>),
+    /// Body of [`RecordKey::Removed`].
+    Removed,
+    /// Body of [`RecordKey::Wanted`].
+    Wanted(HostWanted),
+    /// Body of [`RecordKey::Operator`].
+    Operator(Operator),
+    /// Body of [`RecordKey::Measured`].
+    Measured(Measured),
+    /// Body of [`RecordKey::Asked`].
+    Asked(Vec<RunRequest>),
+    /// Body of [`RecordKey::Provider`].
+    Provider(Provider),
+    /// Body of [`RecordKey::Fleet`].
+    Fleet(Box<Fleet>),
+    /// Body of [`RecordKey::Stored`].
+    Stored(Piece),
+    /// Body of [`RecordKey::Backups`].
+    Backups(Box<HostBackups>),
+    /// Body of [`RecordKey::Standbys`].
+    Standbys(Box<HostStandbys>),
+}
+
+impl Fact {
+    /// Returns the host properties, if it contains them.
+    pub fn as_host(&self) -> Option<&HostFacts> {
+        if let Self::Host(facts) = self { Some(facts) } else { None }
+    }
+
+    /// Returns the replica statuses, if it contains them.
+    pub fn as_replicas(&self) -> Option<&[ReplicaStatus]> {
+        if let Self::Replicas(statuses) = self { Some(statuses) } else { None }
+    }
+
+    /// Returns the plan, if it contains one.
+    pub fn as_plan(&self) -> Option<&Plan> {
+        if let Self::Plan(plan) = self { Some(plan) } else { None }
+    }
+}
+
+/// Desired state of a host, as set by users. A register that any member may write in a record of its own, so that it
+/// can be changed while the host is offline. The highest number applies, then the highest writer.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HostWanted {
+    /// One more than the number of the previous value.
+    pub number: u64,
+    /// Whether it accepts replicas.
+    #[serde(default)]
+    pub availability: Availability,
+    /// All of its labels; `None` means those from `init` or `join`.
+    #[serde(default)]
+    pub labels: Option<BTreeMap<String, String>>,
+}
+
+/// Properties of a host.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct HostFacts {
+    /// Name of the host. Normally unique.
+    pub name: String,
+    /// Current UDP address of its agent.
+    pub address: SocketAddr,
+    /// Its subnet of the pool, which contains the addresses of its containers and resolver.
+    #[serde(rename = "slice")]
+    pub subnet: Ipv4Net,
+    /// Labels for `node.labels.X`, unless [`HostWanted`] overrides them.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Whether it accepts new replicas, unless [`HostWanted`] overrides it.
+    #[serde(default)]
+    pub availability: Availability,
+    /// Its CPU and memory.
+    pub capacity: Capacity,
+    /// Platform such as `linux/amd64`.
+    pub platform: String,
+    /// Docker's version; empty if Docker does not respond.
+    #[serde(default)]
+    pub engine_version: String,
+    /// Version of its agent.
+    #[serde(default)]
+    pub agent_version: String,
+    /// Git commit that its agent was built from. Empty if the agent is older, or was built without Git.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub agent_commit: String,
+    /// Whether Docker's disk has no space for another image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_full: bool,
+    /// Whether its agent cannot write to its disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub store_failing: bool,
+    /// Whether it coordinates no apps as long as another host can, because its disk rejects its decisions. Older agents
+    /// never set this, and coordinate apps anyway.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub steps_aside: bool,
+    /// Parts of the state that its agent cannot read or process. Each completes a sentence that starts with the agent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state_problems: Vec<String>,
+    /// Whether it moves to another subnet if a host with a higher id has the same one. Older agents never do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "yields_slice")]
+    pub yields_subnet: bool,
+    /// Whether it can update the files of running containers (`x-reload`). Older agents replace the containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reloads: bool,
+    /// Whether it can stop, pause and restart containers for users. Older agents ignore such requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds: bool,
+    /// Whether it supports all settings of [`Extras`](crate::Extras). Older agents ignore some of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_extras: bool,
+    /// Whether it fills in templates such as `{{.Task.Slot}}`. Older agents use the text as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub templates: bool,
+    /// Whether it can keep standby copies of volumes (`x-standby`), and continue from them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standbys: bool,
+    /// Whether it completes the move of a volume that no container mounts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub completes_moves: bool,
+    /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_aside: bool,
+    /// Whether it serves web addresses (`x-ingress`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ingress: bool,
+    /// Why its ingress does not serve web addresses completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ingress_problems: Vec<String>,
+    /// Whether it can send alerts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub alerts: bool,
+    /// Whether its kernel supports SCTP.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sctp: bool,
+    /// Its IPv4 addresses outside the pool, if it accepts packets from clients outside the cluster with their own
+    /// source address. `None` if other hosts have to translate the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_addresses: Option<BTreeSet<Ipv4Addr>>,
+    /// Its place in the network.
+    #[serde(default, skip_serializing_if = "Location::is_empty")]
+    pub location: Location,
+    /// Whether its containers get IPv6 addresses on networks with `enable_ipv6`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// Its devices and generic resources.
+    #[serde(default, skip_serializing_if = "Inventory::is_empty")]
+    pub inventory: Inventory,
+    /// The authority that it uses; `None` for older agents that only know the first one.
+    #[serde(default)]
+    pub authority: Option<AuthorityId>,
+    /// muster's volumes on this host, by Docker name.
+    #[serde(default)]
+    pub volumes: BTreeSet<String>,
+    /// All references of the images on this host. Other hosts can fetch them from here.
+    #[serde(default)]
+    pub images: BTreeSet<String>,
+    /// The address block of each network, by app and network.
+    #[serde(default)]
+    pub blocks: Vec<NetworkBlock>,
+    /// Networks of removed apps that Docker refuses to delete, by Docker name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stuck_networks: BTreeMap<String, AppName>,
+    /// Its boot state.
+    #[serde(default, skip_serializing_if = "BootState::is_unknown")]
+    pub boot: BootState,
+}
+
+impl HostFacts {
+    /// Creates the facts of a host with this version of muster, before its engine was inspected.
+    pub fn new(name: String, address: SocketAddr, subnet: Ipv4Net) -> Self {
+        Self {
+            name,
+            address,
+            subnet,
+            labels: BTreeMap::new(),
+            availability: Availability::Active,
+            capacity: Capacity::default(),
+            platform: String::new(),
+            engine_version: String::new(),
+            agent_version: String::new(),
+            agent_commit: String::new(),
+            disk_full: false,
+            store_failing: false,
+            steps_aside: false,
+            state_problems: Vec::new(),
+            yields_subnet: true,
+            reloads: true,
+            holds: true,
+            runs_extras: true,
+            templates: true,
+            standbys: true,
+            completes_moves: true,
+            sets_aside: true,
+            ingress: true,
+            ingress_problems: Vec::new(),
+            alerts: true,
+            sctp: false,
+            own_addresses: None,
+            location: Location::default(),
+            ipv6: false,
+            inventory: Inventory::default(),
+            authority: None,
+            volumes: BTreeSet::new(),
+            images: BTreeSet::new(),
+            blocks: Vec::new(),
+            stuck_networks: BTreeMap::new(),
+            boot: BootState::default(),
+        }
+    }
+}
+
+/// A machine's boot state.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct BootState {
+    /// The kernel's boot id. `None` if the agent cannot reboot its machine: it is older, or systemd does not run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Whether installed updates need a reboot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reboot_required: bool,
+    /// Whether the machine is shutting down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shutting_down: bool,
+}
+
+impl BootState {
+    /// Returns true if the agent has reported nothing.
+    pub fn is_unknown(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Identifies an authority of the cluster. The higher number takes precedence, then the higher fingerprint.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AuthorityId {
+    /// Its number: 1 for the first one.
+    pub number: u64,
+    /// SHA-256 of its certificate, in hexadecimal.
+    pub fingerprint: String,
+}
+
+/// Whether a host accepts new replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Availability {
+    /// It accepts replicas.
+    #[default]
+    Active,
+    /// It does not, and its replicas move to other hosts.
+    Drain,
+}
+
+/// Liveness of a host as seen by another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Liveness {
+    /// It responds.
+    Alive,
+    /// It has not responded recently, and its replicas receive no new traffic.
+    Suspect,
+    /// It is considered dead, and its replicas move to other hosts.
+    Dead,
+}
+
+/// Resources of a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Capacity {
+    /// Thousandths of a CPU.
+    pub cpu_millis: u64,
+    /// Bytes of memory.
+    pub memory: u64,
+}

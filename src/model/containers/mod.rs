@@ -1,0 +1,11 @@
+//! Container specs, and what the engine reports about containers.
+
+pub(crate) mod console;
+pub(crate) mod container;
+pub(crate) mod device;
+pub(crate) mod health_check;
+pub(crate) mod hooks;
+pub(crate) mod observed;
+pub(crate) mod reload;
+pub(crate) mod tuning;
+pub(crate) mod usage;

@@ -1,0 +1,6 @@
+//! Images and registries.
+
+pub(crate) mod local_image;
+pub(crate) mod login;
+pub(crate) mod platform;
+pub(crate) mod reference;

@@ -1,0 +1,104 @@
+//! What the ingress of a host serves: routes with the replicas that answer, and certificates.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddrV4;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppName, HostId, Route, ServiceName};
+
+/// The TCP ports of the ingress, for HTTP and HTTPS.
+pub const WEB_PORTS: [u16; 2] = [80, 443];
+
+/// The [command](crate::Origin::command) of a revision that resets [`BehindProxy`].
+pub const HANDOVER_COMMAND: &str = "ingress serve";
+
+/// The hosts whose ingress must not serve the labels of an app, because it has run behind a reverse proxy of the user.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BehindProxy {
+    /// All hosts, including future ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub everywhere: bool,
+    /// Otherwise, these hosts.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub hosts: BTreeSet<HostId>,
+}
+
+impl BehindProxy {
+    /// Returns true if it includes no host.
+    pub fn is_empty(&self) -> bool {
+        !self.everywhere && self.hosts.is_empty()
+    }
+
+    /// Returns true if it includes this host.
+    pub fn includes(&self, host: &HostId) -> bool {
+        self.everywhere || self.hosts.contains(host)
+    }
+}
+
+/// Everything that the ingress of a host serves.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Sites {
+    /// The routes of all apps.
+    pub routes: Vec<SiteRoute>,
+}
+
+impl Sites {
+    /// Removes the closed routes that share no host name with an open one. They need neither ports nor certificates.
+    pub fn without_idle_guards(mut self) -> Self {
+        let routes = || self.routes.iter().map(|site| &site.route);
+        let open: Vec<&Route> = routes().filter(|route| !route.is_closed()).collect();
+        let is_needed =
+            |route: &Route| !route.is_closed() || open.iter().any(|it| it.shares_host_with(route));
+        let mut needed = routes().map(is_needed).collect::<Vec<_>>().into_iter();
+        self.routes.retain(|_| needed.next() == Some(true));
+        self
+    }
+}
+
+/// A route with the replicas that answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteRoute {
+    /// The app.
+    pub app: AppName,
+    /// The service.
+    pub service: ServiceName,
+    /// What it gets.
+    pub route: Route,
+    /// Ready replicas by number, with the address in the cluster. An empty list means that none is ready.
+    pub replicas: BTreeMap<u32, SocketAddrV4>,
+    /// Whether the service has no replicas while nobody needs it, and starts with the next request.
+    #[serde(default)]
+    pub sleeps: bool,
+    /// Addresses of other services that its filters name, by host and port.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub others: BTreeMap<String, Vec<SocketAddrV4>>,
+}
+
+/// A certificate with its key, both in PEM.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyPair {
+    /// The certificate, followed by those of the authorities up to the root.
+    pub chain: String,
+    /// The private key.
+    pub key: String,
+}
+
+impl std::fmt::Debug for KeyPair {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // Keep keys out of logs.
+        f.debug_struct("KeyPair").finish_non_exhaustive()
+    }
+}
+
+/// The proof that this cluster controls a name, which a certificate authority asks for (RFC 8555, RFC 8737).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Challenge {
+    /// The name.
+    pub host: String,
+    /// Last part of the path `/.well-known/acme-challenge/…`.
+    pub token: String,
+    /// The expected answer.
+    pub answer: String,
+}

@@ -1,0 +1,127 @@
+//! Alerts, and the channels that they are sent to.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{WallSeconds, sha256_hex};
+
+/// Number of hexadecimal digits in the id of an alert.
+const ID_LENGTH: usize = 24;
+
+/// A problem that needs attention.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alert {
+    /// Its type.
+    pub kind: AlertKind,
+    /// What it concerns, such as a host name or `app/service`.
+    pub subject: String,
+    /// Description for users.
+    pub message: String,
+}
+
+impl Alert {
+    /// Returns its id, which does not depend on the message.
+    pub fn id(&self) -> String {
+        let mut id = sha256_hex(format!("{}/{}", self.kind.as_str(), self.subject).as_bytes());
+        id.truncate(ID_LENGTH);
+        id
+    }
+}
+
+/// Type of an alert.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertKind {
+    /// A host is considered dead.
+    HostDown,
+    /// A disk of a host is nearly full, or rejects writes.
+    DiskFull,
+    /// A service has too few ready replicas.
+    ServiceUnhealthy,
+    /// An update was paused or rolled back.
+    UpdateFailed,
+    /// The last scheduled run of a job failed.
+    JobFailed,
+    /// A certificate cannot be obtained, or is about to expire.
+    CertificateFailing,
+    /// The last backup failed.
+    BackupFailing,
+    /// A user is testing a channel.
+    Test,
+}
+
+impl AlertKind {
+    /// Returns its name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::HostDown => "host_down",
+            Self::DiskFull => "disk_full",
+            Self::ServiceUnhealthy => "service_unhealthy",
+            Self::UpdateFailed => "update_failed",
+            Self::JobFailed => "job_failed",
+            Self::CertificateFailing => "certificate_failing",
+            Self::BackupFailing => "backup_failing",
+            Self::Test => "test",
+        }
+    }
+}
+
+/// An alert that is still firing in at least one channel. Stored in the cluster by id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenAlert {
+    /// The alert as it was first sent.
+    #[serde(flatten)]
+    pub alert: Alert,
+    /// When the problem was first seen.
+    pub since: WallSeconds,
+    /// Channels that have been notified, by name.
+    pub channels: BTreeSet<String>,
+}
+
+/// Where alerts are sent, and when.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Channel {
+    /// Who receives them.
+    pub receiver: Receiver,
+    /// Delay before a problem is reported, in seconds.
+    pub after_seconds: u64,
+}
+
+/// Who receives the alerts of a channel. URLs may contain credentials.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", tag = "type")]
+pub enum Receiver {
+    /// A server that accepts JSON.
+    Webhook {
+        /// Its URL.
+        url: String,
+    },
+    /// A topic of an ntfy server.
+    Ntfy {
+        /// Its URL.
+        url: String,
+    },
+    /// Email.
+    Email {
+        /// URL of the mail server.
+        smtp: String,
+        /// Address of the sender.
+        from: String,
+        /// Addresses of the recipients.
+        to: Vec<String>,
+    },
+    /// A program that gets JSON on its standard input.
+    Command {
+        /// Its path on every host.
+        program: String,
+    },
+}
+
+impl fmt::Debug for Receiver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Keep credentials out of logs.
+        f.debug_struct("Receiver").finish_non_exhaustive()
+    }
+}

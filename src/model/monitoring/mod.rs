@@ -1,0 +1,4 @@
+//! Alerts and log sinks.
+
+pub(crate) mod alert;
+pub(crate) mod log_sink;

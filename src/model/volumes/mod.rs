@@ -1,0 +1,8 @@
+//! Volumes and bind mounts, with their standby copies and backups.
+
+pub(crate) mod backup_rules;
+pub(crate) mod backups;
+pub(crate) mod data;
+pub(crate) mod local_data;
+pub(crate) mod local_volume;
+pub(crate) mod standby;

@@ -1,0 +1,108 @@
+//! Standby copies of volumes on other hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{HostId, ReplicaId, Version, WallSeconds};
+
+/// How other hosts keep copies of a volume (`x-standby`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyRules {
+    /// Number of copies, each on another host.
+    pub copies: u32,
+    /// Seconds between updates of a copy.
+    pub every: u64,
+    /// Whether a copy takes over by itself when the volume's host has failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto: bool,
+}
+
+impl Default for StandbyRules {
+    fn default() -> Self {
+        Self { copies: 1, every: 300, auto: false }
+    }
+}
+
+/// What a host reports about standby copies, single writers on file servers, and volumes that it no longer uses.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HostStandbys {
+    /// Its complete copies, by the first volume of each.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub copies: BTreeMap<String, StandbyCopy>,
+    /// The last [`Takeover`] of each volume that this host has carried out, by its number: the copy is the actual volume,
+    /// or the former volume was put aside.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub done: BTreeMap<String, u64>,
+    /// All members of the cluster as this host knows them, if a copy of its volumes may take over by itself. This host
+    /// stops writing to them without contact to more than half of these members, so as many others may decide.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub voters: BTreeSet<HostId>,
+    /// Its replicas that are the only writers of data on a file server and could run elsewhere. It stops them in the
+    /// same way.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub writers: BTreeSet<ReplicaId>,
+    /// Hosts that have been silent for so long that their `writers` have stopped, with the version of their last record.
+    /// A later record shows that the host has returned since.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost: BTreeMap<HostId, Version>,
+    /// Volumes that `down -v` did not delete, each with the sequence of that revision. It never deletes them later.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub spared: BTreeMap<String, u64>,
+    /// Volumes that have moved away, each with the host that got its last changes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub handed_over: BTreeMap<String, HostId>,
+}
+
+/// A copy of volumes that belong together, from one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyCopy {
+    /// The volumes, by Docker name.
+    pub volumes: BTreeSet<String>,
+    /// The host from which they were copied.
+    pub from: HostId,
+    /// The time of the data, by that host's clock.
+    pub at: WallSeconds,
+    /// Number of takeovers of the volumes before.
+    #[serde(default)]
+    pub number: u64,
+    /// Size in bytes.
+    #[serde(default)]
+    pub size: u64,
+    /// Number of bytes that the last update has transferred.
+    #[serde(default)]
+    pub sent: u64,
+    /// For how many milliseconds services were paused for it.
+    #[serde(default)]
+    pub paused_ms: u64,
+}
+
+/// A volume that continues from a standby copy on another host. Part of the plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    /// Counts the takeovers of the volume. Of several plans, the highest number applies.
+    pub number: u64,
+    /// The host with the copy.
+    pub host: HostId,
+    /// The host that had the volume.
+    pub from: HostId,
+    /// The time of the copy, by the clock of the former host.
+    pub copied: WallSeconds,
+    /// The time of the takeover, by the coordinator's clock.
+    pub at: WallSeconds,
+    /// Sequence number of the app's revision. A later one can move the volume.
+    pub sequence: u64,
+    /// Whether the volume has been moved since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moved: bool,
+    /// Hosts that lost the volume in earlier takeovers, and had not set their copies aside by this one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub earlier: BTreeSet<HostId>,
+}
+
+impl Takeover {
+    /// Returns true if this takeover or an earlier one has made the copy of a host stale.
+    pub fn supersedes(&self, host: &HostId) -> bool {
+        self.from == *host || self.earlier.contains(host)
+    }
+}

@@ -1,0 +1,209 @@
+//! Files of the project folder that services only read. They become part of the revision, so that the services can run
+//! on any host. Everything else that is mounted from a folder is data, and stays on its host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use data_encoding::BASE64;
+
+use super::contents::read;
+use crate::service::{as_service, steps_of};
+use muster_compose::project::{MountType, Project, Service, VolumeMount};
+use muster_model::{FileSpec, clean_path, is_within};
+
+/// Maximum size of all project files of an app in bytes. Every copy of the revision contains them.
+const TOTAL_BYTES_MAX: usize = 4 << 20;
+/// Maximum number of files in a mounted folder.
+const FILES_MAX: usize = 1000;
+/// Folder from which the images of databases run scripts when they are created.
+const INIT_SCRIPTS_DIR: &str = "/docker-entrypoint-initdb.d";
+
+/// The project files of an app, read when a service first mounts them.
+#[derive(Debug)]
+pub(crate) struct ProjectFiles {
+    /// Whether the command runs on a machine outside the cluster. No host has its files.
+    remote: bool,
+    /// Mounted paths that cannot be part of the revision, because they are outside the project folder or a service may
+    /// write to them.
+    written: BTreeSet<String>,
+    /// Cache of the files at each local path; `None` if they cannot be part of the revision.
+    known: BTreeMap<String, Option<Vec<Entry>>>,
+    /// Number of bytes left for more files.
+    room: usize,
+}
+
+/// A file in a mounted folder, or the mounted file itself.
+#[derive(Debug, Clone)]
+struct Entry {
+    /// Path in the folder; empty for the mounted file itself.
+    name: String,
+    /// The content in base64.
+    content: String,
+    uid: u32,
+    gid: u32,
+    mode: u32,
+}
+
+impl ProjectFiles {
+    /// In a `checkout` of a repository, all files count as project files.
+    pub(crate) fn new(project: &Project, remote: bool, checkout: Option<&str>) -> Self {
+        let folder = clean_path(&project.working_dir.to_string_lossy());
+        let jobs = project.jobs.values().filter_map(as_service);
+        let containers = project.services.values().cloned().chain(jobs).flat_map(|service| {
+            let steps: Vec<Service> = steps_of(&service).collect();
+            std::iter::once(service).chain(steps)
+        });
+        let mounts = containers.flat_map(|container| project.mounts_of(&container));
+        // Thousands of services may mount the same file.
+        let mut seen = BTreeSet::new();
+        let mounts = mounts.filter(|one| seen.insert((source(one), is_declared_read_only(one))));
+        let written = mounts.filter_map(|mount| {
+            let source = source(&mount)?;
+            let is_inside = match checkout {
+                Some(root) => is_within(&source, root),
+                None => source != folder && is_within(&source, &folder),
+            };
+            (project.is_sealed || !is_inside || !is_read_only(&mount, &source, remote))
+                .then_some(source)
+        });
+        Self { remote, written: written.collect(), known: BTreeMap::new(), room: TOTAL_BYTES_MAX }
+    }
+
+    /// Returns the files of a bind mount, or `None` if it has to stay a bind mount.
+    pub(crate) fn for_mount(&mut self, mount: &VolumeMount) -> Option<Vec<FileSpec>> {
+        let target = clean_path(&mount.target);
+        let file = |entry: &Entry| FileSpec {
+            target: match entry.name.as_str() {
+                "" => target.clone(),
+                name => format!("{target}/{name}"),
+            },
+            content: entry.content.clone(),
+            uid: entry.uid,
+            gid: entry.gid,
+            mode: entry.mode,
+            // They may contain passwords.
+            secret: true,
+            external: None,
+            mount: Some(target.clone()),
+        };
+        Some(self.entries(mount)?.iter().map(file).collect())
+    }
+
+    /// Returns the number and the size of the files that [`Self::for_mount`] would return.
+    pub(crate) fn size_of(&mut self, mount: &VolumeMount) -> Option<(u64, u64)> {
+        let entries = self.entries(mount)?;
+        let size = |entry: &Entry| entry.content.len() + entry.name.len() + 2 * mount.target.len();
+        Some((entries.len() as u64, entries.iter().map(size).sum::<usize>() as u64))
+    }
+
+    fn entries(&mut self, mount: &VolumeMount) -> Option<&[Entry]> {
+        let source = source(mount)?;
+        if self.is_writable(&source) {
+            return None;
+        }
+        if !self.known.contains_key(&source) {
+            let entries = self.read(Path::new(&source));
+            self.known.insert(source.clone(), entries);
+        }
+        self.known.get(&source)?.as_deref()
+    }
+
+    /// Returns true if a service may write to a path.
+    pub(crate) fn is_writable(&self, source: &str) -> bool {
+        // Each `up` from another machine sends such a file, but a folder that is written to only once.
+        let is_apart = |other: &str| self.remote && source != other && Path::new(source).is_file();
+        let overlaps = |other: &str| is_within(source, other) || is_within(other, source);
+        self.written.iter().any(|other| overlaps(other) && !is_apart(other))
+    }
+
+    /// Reads a file or folder. Returns `None` if it is missing, empty or too large, or contains more than files.
+    fn read(&mut self, source: &Path) -> Option<Vec<Entry>> {
+        let about = fs::metadata(source).ok()?;
+        let entries = match about.is_dir() {
+            true => self.read_folder(&fs::canonicalize(source).ok()?)?,
+            false => vec![entry(source, String::new(), &about, self.remote)?],
+        };
+        let size = entries.iter().map(|entry| entry.content.len()).sum();
+        self.room = self.room.checked_sub(size)?;
+        (!entries.is_empty()).then_some(entries)
+    }
+
+    fn read_folder(&self, top: &Path) -> Option<Vec<Entry>> {
+        let (mut entries, mut size) = (Vec::new(), 0);
+        let mut folders = vec![(top.to_owned(), String::new())];
+        while let Some((folder, name)) = folders.pop() {
+            for item in fs::read_dir(folder).ok()? {
+                let item = item.ok()?;
+                let name = format!("{name}{}", item.file_name().to_str()?);
+                // A link to a path outside the folder has no target in the container.
+                let path = fs::canonicalize(item.path()).ok()?;
+                let is_link = item.file_type().ok()?.is_symlink();
+                let about = fs::metadata(&path).ok()?;
+                if is_link && (about.is_dir() || !path.starts_with(top)) {
+                    return None;
+                }
+                if about.is_dir() {
+                    folders.push((path, format!("{name}/")));
+                    continue;
+                }
+                let entry = entry(&path, name, &about, self.remote)?;
+                size += entry.content.len();
+                entries.push(entry);
+                if entries.len() > FILES_MAX || size > self.room {
+                    return None;
+                }
+            }
+        }
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        Some(entries)
+    }
+}
+
+/// Returns the path of a bind mount on this machine.
+pub(crate) fn source(mount: &VolumeMount) -> Option<String> {
+    let source = mount.source.as_deref().filter(|source| source.starts_with('/'));
+    (mount.kind == MountType::Bind).then(|| source.map(clean_path))?
+}
+
+/// Returns true if the mount itself says that the service only reads it.
+fn is_declared_read_only(mount: &VolumeMount) -> bool {
+    mount.read_only || is_within(&clean_path(&mount.target), INIT_SCRIPTS_DIR)
+}
+
+/// Returns true if a service only reads a path that it mounts.
+fn is_read_only(mount: &VolumeMount, source: &str, remote: bool) -> bool {
+    if is_declared_read_only(mount) {
+        return true;
+    }
+    let Some(about) = fs::metadata(source).ok().filter(Metadata::is_file) else { return false };
+    let Ok(content) = read(Path::new(source)) else { return false };
+    // A service may also write to its configuration, but no host has a file of another machine.
+    content.starts_with(b"#!") || remote && is_config(&about, content)
+}
+
+/// Returns true for a text file that other users may read. Programs keep their data in binary or private files, or in
+/// files that are empty at first.
+fn is_config(about: &Metadata, content: Vec<u8>) -> bool {
+    let is_private = about.mode() & 0o077 == 0;
+    let text = String::from_utf8(content);
+    !is_private && text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
+}
+
+fn entry(path: &Path, name: String, about: &Metadata, remote: bool) -> Option<Entry> {
+    if !about.is_file() {
+        return None;
+    }
+    let content = BASE64.encode(&read(path).ok()?);
+    let mode = about.mode() & 0o777;
+    // Accounts and default permissions differ between machines that share a project through version control.
+    let is_public = remote && mode & 0o004 != 0;
+    let mode = match (is_public, mode & 0o100) {
+        (false, _) => mode,
+        (true, 0) => 0o644,
+        (true, _) => 0o755,
+    };
+    let (uid, gid) = if is_public { (0, 0) } else { (about.uid(), about.gid()) };
+    Some(Entry { name, content, uid, gid, mode })
+}

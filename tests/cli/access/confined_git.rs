@@ -1,0 +1,105 @@
+//! `muster deploy git --confined`, with a real agent, a fake engine and a repository in the test's own network.
+
+use std::process::Command;
+
+use super::operators::{Host, assert_ok, assert_refused};
+use super::projects::member;
+use crate::git_deploys::{Repository, status, web};
+use crate::harness::isolated;
+
+/// An address of the test's network that is not the loopback's.
+const SERVER: &str = "192.0.2.1";
+
+fn cluster() -> Host {
+    let added = Command::new("ip").args(["address", "add", SERVER, "dev", "lo"]).status();
+    assert!(added.unwrap().success());
+    let host = Host::new();
+    assert_ok(&host.run("init --name one"));
+    host
+}
+
+#[test]
+fn confined_commit_has_member_rights_and_no_host_files() {
+    isolated(|| {
+        let (host, repository) = (cluster(), Repository::new());
+        repository.commit("api/Dockerfile", "FROM scratch\n");
+        let rest = "volumes: ['./api:/api:ro']\n  api: {build: ./api}";
+        let good = repository.commit("compose.yaml", &web("nginx:1.27", rest));
+        let add = format!("deploy git {} --confined", repository.path());
+        assert_ok(&host.run(&add));
+        assert!(status(&host).confined && host.run("history").stdout.contains("git:shop"));
+
+        host.sandbox.write("private.env", "PASSWORD=private\n");
+        let private = host.sandbox.project().join("private.env").display().to_string();
+        std::os::unix::fs::symlink(&private, format!("{}/link.env", repository.path())).unwrap();
+        let secret = format!("secrets: [a]\nsecrets: {{a: {{file: {private}}}}}");
+        let context = format!("build: {}", host.sandbox.project().display());
+        for (keys, message) in [
+            ("privileged: true", "members may not deploy service `web` with `privileged: true`"),
+            ("volumes: ['/etc:/host:ro']", "the host path `/etc`"),
+            (&format!("env_file: {private}"), "does not exist"),
+            ("env_file: link.env", "does not exist"),
+            (&secret, "cannot read"),
+            (&context, "is not a folder"),
+            ("build: https://example.org/a.git", "or from a URL"),
+        ] {
+            repository.commit("compose.yaml", &web("nginx:1.27", keys));
+            assert_refused(&host.run("deploy sync shop"), 1, message);
+        }
+        assert_eq!(status(&host).running_commit, Some(good));
+
+        repository.commit("compose.yaml", &web("nginx:1.27", "privileged: true"));
+        let unconfined = host.run(&format!("deploy git {}", repository.path()));
+        assert!(
+            unconfined.code != 0 && unconfined.stderr.contains("is confined"),
+            "{unconfined:?}"
+        );
+        assert_ok(&host.run(&format!("deploy git {} --yes", repository.path())));
+        assert!(!status(&host).confined);
+    });
+}
+
+#[test]
+fn admin_manages_only_confined_sources_of_its_own_project() {
+    isolated(|| {
+        let (host, repository) = (cluster(), Repository::new());
+        repository.commit("compose.yaml", &web("nginx:1.27", ""));
+        let url = repository.serve(SERVER, "t0ken");
+        let (anna, ben) = (member(&host, "anna", "admin"), member(&host, "ben", "deployer"));
+        let with_token = |machine: &crate::harness::Sandbox, message: &str| {
+            machine.write("token", "t0ken");
+            let token = std::fs::File::open(machine.project().join("token")).unwrap();
+            let mut command = machine.command(&format!("{message} --token-stdin"));
+            machine.end_of(command.stdin(token).spawn().unwrap())
+        };
+        assert_ok(&with_token(&host.sandbox, &format!("-p blog deploy git {url} --approve")));
+
+        let add = format!("deploy git {url} --confined");
+        assert_refused(&ben.run(&add), 1, "is not an admin of any project");
+        assert_refused(&anna.run(&format!("deploy git {url}")), 1, "can add `--confined`");
+        assert_refused(&anna.run(&add), 1, "cannot read the repository");
+        assert_refused(
+            &with_token(&anna, &format!("-p blog {add}")),
+            1,
+            "no role in project `blog`",
+        );
+        assert_refused(&anna.run("deploy rm blog"), 1, "no role in project `blog`");
+        for (url, message) in [
+            (repository.path(), "can only be chosen on a host"),
+            (repository.serve("127.0.0.1", "t0ken"), "which only hosts reach"),
+            (format!("git://{SERVER}/shop"), "this kind of repository URL"),
+        ] {
+            assert_refused(&anna.run(&format!("deploy git {url} --confined")), 1, message);
+        }
+        assert_ok(&with_token(&anna, &add));
+        assert!(anna.run("deploy status shop").stdout.contains("confined"));
+        assert_ok(&ben.run("deploy sync shop"));
+        repository.commit("compose.yaml", &format!("name: blog\n{}", web("nginx:1.27", "")));
+        assert_refused(&anna.run(&add), 1, "no role in project `blog`");
+        assert_ok(&anna.run("deploy rm shop"));
+
+        assert_ok(&host.run(&format!("-p shop deploy git {url} --approve")));
+        assert_refused(&anna.run("deploy rm shop"), 1, "it is not confined");
+        assert_refused(&anna.run(&format!("-p shop {add}")), 1, "it is not confined");
+    });
+}

@@ -1,0 +1,9 @@
+//! Roles, credentials and invalid requests.
+
+mod bad_requests;
+mod confined_git;
+pub(crate) mod operators;
+pub(crate) mod projects;
+mod state_key;
+mod tokens;
+mod viewers;

@@ -1,0 +1,93 @@
+//! Viewers can neither read secrets nor test guesses: a real agent, and a viewer on a machine of its own.
+
+use muster::model::SealedRevision;
+
+use super::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::harness::{Sandbox, isolated};
+
+/// Every credential contains the variable `TOKEN`, which has eight characters.
+const SHOP: &str = r#"
+services:
+  web:
+    image: nginx:1.27
+    secrets: [password]
+    x-ingress:
+      host: shop.test
+      port: 80
+      tls: false
+      users: ["anna:$$apr1$$${TOKEN}$$0123456789012345678901"]
+      forward_auth: "http://auth.test/check?key=${TOKEN}"
+      headers: {request: {Authorization: "Bearer ${TOKEN}"}}
+  admin:
+    image: nginx:1.27
+    labels:
+      traefik.http.routers.admin.rule: Host(`admin.test`)
+      traefik.http.routers.admin.middlewares: login
+      traefik.http.middlewares.login.basicauth.users: "anna:$$apr1$$${TOKEN}$$0123456789012345678901"
+secrets:
+  password: {environment: TOKEN}
+"#;
+
+/// Returns the exit code and the output of a command, with its ids.
+fn output(machine: &Sandbox, token: &str, message: &str) -> (Option<i32>, String) {
+    let output = machine.command(message).env("TOKEN", token).output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn invite(host: &Host, name: &str, role: &str) -> Sandbox {
+    let mut machine = laptop();
+    let invitation = host.token(&format!("operator create {name} --role {role}"));
+    assert_ok(&machine.run(&format!("context add lab {invitation}")));
+    machine.set("MUSTER_CONTEXT", "lab");
+    machine.write("compose.yaml", SHOP);
+    machine
+}
+
+#[test]
+fn viewer_learns_nothing_that_depends_on_a_secret() {
+    isolated(|| {
+        let host = Host::new();
+        assert_ok(&host.run("init --name one"));
+        host.sandbox.write("compose.yaml", SHOP);
+        let client = muster::api::client::Client::new(host.sandbox.socket());
+        let mut revisions: Vec<SealedRevision> = Vec::new();
+        for token in ["private1", "private2"] {
+            let (code, said) = output(&host.sandbox, token, "up -d");
+            assert_eq!(code, Some(0), "{said}");
+            revisions.push(host.runtime.block_on(client.revision(&"shop".into())).unwrap());
+        }
+        assert!(output(&host.sandbox, "", "diff 1 2").1.contains("Bearer private2"));
+        host.sandbox.write("key", "private");
+        assert_ok(&host.run("secret create key key"));
+        let (ben, eve) = (invite(&host, "ben", "viewer"), invite(&host, "eve", "member"));
+        assert_ok(&host.run("project grant shop eve viewer"));
+        crate::harness::wait_until("the update", || {
+            host.runtime.block_on(client.app(&"shop".into())).unwrap().settled
+        });
+
+        for viewer in [&ben, &eve] {
+            let right = output(viewer, "private2", "plan --json");
+            assert_eq!(right.0, Some(0), "{}", right.1);
+            for guess in ["private1", "whatever"] {
+                assert_eq!(output(viewer, guess, "plan --json"), right);
+            }
+            let commands = ["plan", "ls", "ps", "history", "diff 1 2", "events", "ingress ls"];
+            for command in
+                commands.into_iter().chain((viewer.project() == ben.project()).then_some("audit"))
+            {
+                let (code, said) = output(viewer, "whatever", &format!("{command} --json"));
+                let has_id = revisions.iter().any(|one| said.contains(one.id().short()));
+                assert!(code == Some(0) && !has_id && !said.contains("private"), "{said}");
+            }
+            assert_refused(
+                &viewer.run(&format!("diff 1 {}", revisions[1].id().short())),
+                1,
+                "no revision",
+            );
+            let history: serde_json::Value =
+                serde_json::from_str(&output(viewer, "", "history --json").1).unwrap();
+            assert_ok(&viewer.run(&format!("diff 1 {}", history[0]["revision"].as_str().unwrap())));
+        }
+        assert!(ben.run("secret ls --json").stdout.contains(r#""size": 0"#));
+    });
+}

@@ -1,0 +1,301 @@
+//! Common commands of Docker Compose work unchanged.
+
+use std::collections::BTreeMap;
+
+use muster::cli::compose_cli::unsupported::{COMMANDS, OPTIONS, parser};
+use muster::model::{ContainerAction, Deployment, Held, Revision, ServiceName};
+
+use crate::harness::{Cluster, check};
+
+const SHOP: &str = "\
+services:
+  web:
+    image: nginx:1.27
+    ports: [\"8080:80\"]
+    deploy: {replicas: 2}
+    depends_on: {db: {condition: service_started, restart: true}}
+  db:
+    image: postgres:17
+    volumes: [\"data:/data\"]
+volumes: {data: {}}
+";
+
+/// All options of Docker Compose, from its help. `make parity` compares it with the program.
+const COMPOSE_OPTIONS: &str = include_str!("../../parity/options.tsv");
+
+#[test]
+fn every_compose_option_is_supported_or_rejected_with_a_reason() {
+    let mut parser = parser();
+    parser.build();
+    let mut unknown = Vec::new();
+    for line in COMPOSE_OPTIONS.lines() {
+        let [command, long, short] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("`{line}` has other columns")
+        };
+        let found = match command {
+            "" => Some(&parser),
+            name => parser.find_subcommand(name),
+        };
+        let Some(found) = found else {
+            unknown.push(command.to_owned());
+            continue;
+        };
+        if COMMANDS.iter().any(|(name, ..)| *name == command) || long.is_empty() {
+            continue;
+        }
+        let mut arguments = found.get_arguments();
+        let has_long = arguments.any(|one| {
+            let mut aliases = one.get_all_aliases().unwrap_or_default().into_iter();
+            one.get_long() == Some(long) || aliases.any(|alias| alias == long)
+        });
+        let has_short = short
+            .chars()
+            .all(|short| found.get_arguments().any(|one| one.get_short() == Some(short)));
+        if !has_long {
+            unknown.push(format!("{command} --{long}"));
+        }
+        if !has_short {
+            unknown.push(format!("{command} -{short}"));
+        }
+    }
+    assert!(unknown.is_empty(), "add them to `cli::foreign` with a reason: {unknown:?}");
+}
+
+#[test]
+fn table_lists_only_compose_options() {
+    for one in OPTIONS {
+        for command in one.commands {
+            let short = one.short.map(String::from).unwrap_or_default();
+            let is_it = |line: &str| {
+                let parts: Vec<&str> = line.split('\t').collect();
+                let is_named = one.long.is_empty() || parts[1] == one.long;
+                parts[0] == *command && is_named && (short.is_empty() || parts[2] == short)
+            };
+            assert!(COMPOSE_OPTIONS.lines().any(is_it), "{command} --{} -{short}", one.long);
+        }
+    }
+}
+
+fn up(file: &str) -> Cluster {
+    let cluster = Cluster::new(file);
+    let ended = cluster.run("up -q");
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    cluster
+}
+
+/// The services of the last revision.
+fn services(cluster: &Cluster) -> BTreeMap<ServiceName, Deployment> {
+    let state = cluster.agent.state();
+    let last = state.submitted.last().expect("something was submitted");
+    let revision: Revision = last.revision.open().unwrap();
+    revision.deployments
+}
+
+fn hold_states(cluster: &Cluster) -> Vec<(String, Option<Held>)> {
+    let all = services(cluster).into_iter();
+    all.map(|(name, one)| (name.to_string(), one.held.map(|hold| hold.state))).collect()
+}
+
+#[test]
+fn services_are_stopped_paused_removed_and_started() {
+    let cluster = up(SHOP);
+    let stopped = Some(Held::Stopped);
+    for (message, db, web, said) in [
+        ("stop web", None, stopped, "stopped `web` after [TIME] s"),
+        ("stop -t 5", stopped, stopped, "stopped `db`, `web` after [TIME] s"),
+        ("start db", None, stopped, "started `db` after [TIME] s"),
+        ("pause", Some(Held::Paused), stopped, "paused `db`, `web` after [TIME] s"),
+        ("rm -f", Some(Held::Paused), Some(Held::Removed), "removed `web` after [TIME] s"),
+        ("unpause", None, Some(Held::Removed), "continued `db`, `web` after [TIME] s"),
+        ("restart web", None, None, "restarted `web` after [TIME] s"),
+        ("kill db", Some(Held::Killed), None, "killed `db` after [TIME] s"),
+        ("rm -fsv db", Some(Held::Removed), None, "removed `db` after [TIME] s"),
+        ("up -d --wait", None, None, "app `shop` is up after [TIME] s"),
+    ] {
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        assert!(ended.stderr.trim_end().ends_with(said), "{message}: {}", ended.stderr);
+        let expected = [("db".to_owned(), db), ("web".to_owned(), web)];
+        assert_eq!(hold_states(&cluster), expected, "{message}");
+    }
+    let nothing = "no stopped services; add `--stop` to stop and remove them\n";
+    check(&cluster.run("rm"), 0, "", nothing);
+    let unknown = "\
+error: app `shop` has no service `nothing`
+  hint: use one of: db, web
+";
+    check(&cluster.run("stop nothing"), 1, "", unknown);
+}
+
+#[test]
+fn restarts_and_signals_are_requests_to_containers() {
+    let cluster = up(SHOP);
+    let restart = |timeout| Some(ContainerAction::restart(timeout));
+    let signal = |name: &str| Some(ContainerAction::Signal(name.to_owned()));
+    let recreate = Some(ContainerAction::Recreate);
+    for (message, db, web) in [
+        ("restart db", restart(None), restart(None)),
+        ("restart --no-deps -t 3 db", restart(Some(3)), restart(None)),
+        ("kill -s hup web", restart(Some(3)), signal("SIGHUP")),
+        ("up --force-recreate", recreate.clone(), recreate.clone()),
+    ] {
+        let ended = cluster.run(message);
+        assert_eq!(ended.code, 0, "{message}: {}", ended.stderr);
+        let services = services(&cluster);
+        let action = |name: &str| {
+            let request = services[&ServiceName::from(name)].request.clone();
+            request.map(|request| request.action)
+        };
+        assert_eq!((action("db"), action("web")), (db, web), "{message}");
+    }
+    let unknown = "\
+error: `SIGSTOP` is not a signal that a program can receive
+  hint: use a name such as `SIGHUP`, or `muster pause`
+";
+    check(&cluster.run("kill -s SIGSTOP"), 1, "", unknown);
+}
+
+#[test]
+fn services_are_created_without_being_started() {
+    let cluster = Cluster::new(SHOP);
+    assert_eq!(cluster.run("create").code, 0);
+    let stopped = Some(Held::Stopped);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), stopped), ("web".to_owned(), stopped)]);
+    assert_eq!(cluster.run("start db").code, 0);
+    assert_eq!(cluster.run("up --no-start").code, 0);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), None), ("web".to_owned(), stopped)]);
+}
+
+#[test]
+fn changed_file_does_not_recreate_kept_services() {
+    let cluster = up(SHOP);
+    cluster.sandbox.write("compose.yaml", &SHOP.replace("nginx:1.27", "nginx:1.28"));
+    let image =
+        |cluster: &Cluster| services(cluster)[&ServiceName::from("web")].container.image.clone();
+    assert_eq!(cluster.run("up --no-recreate").code, 0);
+    assert_eq!(image(&cluster), "nginx:1.27");
+    assert_eq!(cluster.run("up").code, 0);
+    assert_eq!(image(&cluster), "nginx:1.28");
+}
+
+#[test]
+fn ps_supports_compose_output_formats() {
+    let cluster = up(SHOP);
+    assert_eq!(cluster.run("stop db").code, 0);
+    check(
+        &cluster.run("ps -a --format {{.Service}}:{{.State}}"),
+        0,
+        "db:exited\nweb:running\nweb:running\n",
+        "",
+    );
+    check(&cluster.run("ps --status running --services -q"), 0, "web\n", "");
+    check(&cluster.run("ps --filter status=exited -q"), 0, "db/1\n", "");
+    let lines = cluster.run("ps --format json web").stdout;
+    let first: serde_json::Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
+    assert_eq!(first["Name"], "shop-web-1");
+    assert_eq!(first["Publishers"][0]["PublishedPort"], 8080);
+    let wrong = cluster.run("ps --filter name=web");
+    assert!(wrong.code == 2 && wrong.stderr.contains("use `status=running`"), "{}", wrong.stderr);
+    assert_eq!(
+        (&first["Names"], &first["Ports"]),
+        (&first["Name"], &"0.0.0.0:8080->80/tcp".into())
+    );
+    let states = cluster.run("ps --format {{.Status}}").stdout;
+    assert!(states.starts_with("Exited (0) ") && states.contains("\nUp "), "{states}");
+    let apps = "[{\"Name\":\"shop\",\"Status\":\"exited(1), running(2)\",\"ConfigFiles\":\"\"}]\n";
+    check(&cluster.run("ls --format json"), 0, apps, "");
+    check(&cluster.run("ls --format {{.Name}} --filter name=sh"), 0, "shop\n", "");
+    check(&cluster.run("ls --format {{.Name}} --filter name=^hop"), 0, "", "");
+    check(&cluster.run("ls --filter name=other -q"), 0, "", "");
+}
+
+#[test]
+fn scripts_stop_and_remove_services_that_have_no_containers_yet() {
+    let cluster = Cluster::new(SHOP);
+    let nothing = "nothing to do: there are no containers\n";
+    for message in ["stop", "rm -fsv web db", "kill db", "down web"] {
+        check(&cluster.run(message), 0, "", nothing);
+    }
+    assert_eq!(cluster.run("stop nothing").code, 1);
+    assert_eq!(cluster.run("up -q db").code, 0);
+    assert_eq!(cluster.run("rm -fsv web db").code, 0);
+    assert_eq!(hold_states(&cluster), [("db".to_owned(), Some(Held::Removed))]);
+    assert_eq!(cluster.run("down").code, 0);
+    check(&cluster.run("rm --stop --force"), 0, "", nothing);
+}
+
+#[test]
+fn options_can_be_repeated() {
+    let cluster = Cluster::new(SHOP);
+    assert_eq!(cluster.run("up --wait -d db --wait -d").code, 0);
+    assert_eq!(cluster.run("logs --tail 1 --tail 2 db").code, 0);
+}
+
+#[test]
+fn ports_and_volumes_are_found() {
+    let cluster = up(SHOP);
+    check(&cluster.run("port web 80"), 0, "0.0.0.0:8080\n", "");
+    let refused = "\
+error: service `web` does not publish 81/tcp
+  hint: its published ports: 8080->80/tcp
+";
+    check(&cluster.run("port web 81"), 1, "", refused);
+    let table = "\
+DRIVER   VOLUME NAME   SERVICES   HOSTS
+local    shop_data     db         beta
+";
+    check(&cluster.run("volumes"), 0, table, "");
+    check(&cluster.run("volumes -q web"), 0, "", "");
+    check(&cluster.run("volumes --format {{.Name}}"), 0, "shop_data\n", "");
+}
+
+#[test]
+fn wait_returns_the_container_exit_code() {
+    let cluster = up(SHOP);
+    assert_eq!(cluster.run("stop db").code, 0);
+    check(&cluster.run("wait db"), 0, "`db/1` exited with code 0\n", "");
+    let removed = cluster.run("wait --down-project db web");
+    assert_eq!((removed.code, removed.stdout.as_str()), (0, "`db/1` exited with code 0\n"));
+    assert!(removed.stderr.contains("removed app `shop`"), "{}", removed.stderr);
+}
+
+#[test]
+fn option_without_an_equivalent_is_explained() {
+    let cluster = up(SHOP);
+    let ignored = cluster.run("--ansi never --parallel 4 up --remove-orphans");
+    assert_eq!(ignored.code, 0);
+    let told = "ignoring `--parallel`: each host limits its own operations\n";
+    assert!(
+        ignored.stderr.starts_with(told) && !ignored.stderr.contains("orphans"),
+        "{}",
+        ignored.stderr
+    );
+    let refused = "\
+error: cannot use `--builder`: images are built by the host's own Docker Engine
+  hint: run the command on the host that should build
+";
+    check(&cluster.run("build --builder remote"), 2, "", refused);
+    let no_command = "\
+error: cannot run `publish`: muster cannot publish Compose files to a registry
+  hint: copy the file, or store it in version control
+";
+    check(&cluster.run("publish --app registry/shop"), 2, "", no_command);
+}
+
+#[test]
+fn single_service_is_taken_down() {
+    let cluster = up(SHOP);
+    assert_eq!(cluster.run("down web").code, 0);
+    assert_eq!(
+        hold_states(&cluster),
+        [("db".to_owned(), None), ("web".to_owned(), Some(Held::Removed))]
+    );
+    let refused = "\
+error: volumes can only be removed together with the app
+  hint: run `muster down -v` without services
+";
+    check(&cluster.run("down -v web"), 1, "", refused);
+    let ended = cluster.run("down -t 1 --remove-orphans");
+    assert_eq!(ended.code, 0, "{}", ended.stderr);
+    assert!(ended.stderr.contains("removed app `shop`"), "{}", ended.stderr);
+}

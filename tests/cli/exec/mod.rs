@@ -1,0 +1,5 @@
+//! Commands that reach into containers.
+
+pub(crate) mod consoles;
+mod copies;
+mod develop;

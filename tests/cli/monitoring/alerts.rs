@@ -1,0 +1,167 @@
+//! `muster notify`, with real agents and a fake engine.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use muster::docker::fake::{Behaviour, FakeImage};
+
+use super::receivers::Receiver;
+use crate::access::operators::{Host, assert_ok, assert_refused, laptop};
+use crate::harness::{isolated, wait_until};
+
+const TEST: &str = "this is a test";
+
+#[test]
+fn each_type_of_channel_gets_a_test_message() {
+    isolated(|| {
+        let host = Host::new();
+        assert_ok(&host.run("init --name one"));
+        let (web, mail) = (Receiver::http(), Receiver::smtp());
+        let at = format!("127.0.0.1:{}", web.port);
+        assert_ok(&host.run(&format!("notify add chat --webhook http://{at}/hooks/secret")));
+        assert_ok(
+            &host.run(&format!("notify add phone --ntfy http://:token@{at}/topic --after 5m")),
+        );
+        let [hook, ntfy] = &web.messages()[..] else { panic!("{:?}", web.messages()) };
+        assert!(
+            hook.starts_with("POST /hooks/secret ") && hook.contains(r#""kind":"test""#),
+            "{hook}"
+        );
+        for part in ["POST /topic ", "authorization: Basic OnRva2Vu", "title: muster: this is"] {
+            assert!(ntfy.contains(part), "{part}: {ntfy}");
+        }
+
+        let email = "notify add mail --email a@example.org --email b@example.org --smtp";
+        let plain = format!("127.0.0.1:{}", mail.port);
+        assert_refused(&host.run(&format!("{email} smtp://{plain}")), 1, "STARTTLS");
+        assert_ok(&host.run(&format!("{email} smtp+plain://{plain}")));
+        for part in
+            ["MAIL FROM:<a@example.org>", "RCPT TO:<b@example.org>", "Subject: muster: this"]
+        {
+            assert_eq!(mail.count(part), 1, "{part}: {:?}", mail.messages());
+        }
+
+        let program = host.sandbox.project().join("tell");
+        host.sandbox.write("tell", "#!/bin/sh\ncat >>\"$0.json\"\n");
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+        let command = format!("notify add own --command {}", program.display());
+        assert_ok(&host.run(&command));
+        assert_ok(&host.run("notify test own"));
+        let received = fs::read_to_string(program.with_extension("json")).unwrap();
+        assert_eq!(received.lines().filter(|line| line.contains(TEST)).count(), 2);
+
+        let laptop = laptop();
+        assert_ok(&laptop.run(&format!("context add lab {}", host.token("operator create anna"))));
+        assert_refused(
+            &laptop.run(&format!("--context lab {command}")),
+            1,
+            "can only be chosen on a host",
+        );
+        let shown =
+            ["notify ls", "notify ls --json", "audit"].map(|message| host.run(message).stdout);
+        assert!(shown[0].contains(&format!("ntfy      http://{at}")), "{}", shown[0]);
+        assert!(!shown.concat().contains("secret") && !shown.concat().contains("token@"));
+    });
+}
+
+#[test]
+fn invalid_channel_is_rejected() {
+    isolated(|| {
+        let host = Host::new();
+        assert_ok(&host.run("init --name one"));
+        let web = Receiver::http();
+        web.refuse(Some(401));
+        let hook = format!("--webhook http://127.0.0.1:{}/", web.port);
+        for (options, message) in [
+            (hook.as_str(), "cannot send a test message: the server responded with 401"),
+            ("--webhook chat.example/hook", "it must begin with `https://` or `http://`"),
+            ("--ntfy http://127.0.0.1:1", "the URL has no topic"),
+            ("--email nobody --smtp smtp://127.0.0.1:1", "`nobody` is not an email address"),
+            ("--email a@example.org --smtp smtp+plain://a:b@127.0.0.1:1", "needs encryption"),
+            ("--command tell", "not an absolute path"),
+        ] {
+            let ended = host.run(&format!("notify add one {options}"));
+            assert!(ended.code == 1 && ended.stderr.contains(message), "{options}: {ended:?}");
+        }
+        assert_refused(
+            &host.run(&format!("notify add a/b {hook}")),
+            1,
+            "not a valid name for a channel",
+        );
+        assert_eq!(host.run("notify ls -q").stdout, "");
+        assert_ok(&host.run(&format!("notify add chat {hook} --no-test")));
+        assert_refused(&host.run("notify rm chats"), 1, "did you mean `chat`");
+        assert_ok(&host.run("notify rm chat"));
+        assert_eq!(host.run("notify ls -q").stdout, "");
+    });
+}
+
+/// Stops each host in turn, so the sending host fails too.
+#[test]
+fn host_outage_and_recovery_each_alert_once() {
+    isolated(|| {
+        let hosts = [("one", Host::at(7400)), ("two", Host::at(7401))];
+        assert_ok(&hosts[0].1.run("init --name one --advertise 127.0.0.1:7400"));
+        let token = hosts[0].1.token("token create");
+        assert_ok(&hosts[1].1.run(&format!("join {token} --name two --advertise 127.0.0.1:7401")));
+        let web = Receiver::http();
+        let add = format!("notify add chat --after 0 --webhook http://127.0.0.1:{}/", web.port);
+        assert_ok(&hosts[1].1.run(&add));
+        for (down, other) in [(&hosts[0], &hosts[1].1), (&hosts[1], &hosts[0].1)] {
+            let (name, host) = down;
+            let count = |status: &str| {
+                web.count(&format!(r#""status":"{status}","kind":"host_down","subject":"{name}""#))
+            };
+            web.refuse(Some(503));
+            host.stop();
+            wait_until("the warning", || other.run("notify ls").stderr.contains("with 503"));
+            web.refuse(None);
+            let problem = format!("host `{name}` is down");
+            wait_until("the alert", || other.run("notify ls").stdout.contains(&problem));
+            host.start();
+            let is_over = |host: &Host| !host.run("notify ls").stdout.contains(&problem);
+            wait_until("its end", || count("resolved") > 0 && is_over(host) && is_over(other));
+            assert_eq!((count("firing"), count("resolved")), (1, 1), "{:?}", web.messages());
+        }
+        assert!(web.n_refused() >= 2);
+    });
+}
+
+#[test]
+fn container_text_is_escaped_in_alerts() {
+    isolated(|| {
+        let host = Host::new();
+        assert_ok(&host.run("init --name one"));
+        let (chat, phone, mail) = (Receiver::http(), Receiver::http(), Receiver::smtp());
+        for channel in [
+            format!("chat --webhook http://127.0.0.1:{}/", chat.port),
+            format!("phone --ntfy http://127.0.0.1:{}/topic", phone.port),
+            format!("mail --email a@example.org --smtp smtp+plain://127.0.0.1:{}", mail.port),
+        ] {
+            assert_ok(&host.run(&format!("notify add {channel} --after 0 --no-test")));
+        }
+        let reason = "=?UTF-8?B?Cg==?= <!channel> @everyone [a](https://a.example)";
+        let behaviour = Behaviour { fail_start: Some(reason.to_owned()), ..Behaviour::default() };
+        host.engine.with(|engine| engine.add_image("loud:1", FakeImage::new(behaviour)));
+        host.sandbox.write("compose.yaml", "services: {web: {image: 'loud:1'}}");
+        host.run("up --detach");
+        wait_until("the alert", || {
+            [&chat, &phone, &mail].iter().all(|to| to.count("shop/web") > 0)
+        });
+
+        let hook = chat.messages().remove(0);
+        let json: serde_json::Value =
+            serde_json::from_str(hook.split_once("\r\n\r\n").unwrap().1).unwrap();
+        assert!(json["alerts"][0]["message"].as_str().unwrap().contains(reason), "{json}");
+        for (field, channel) in [("text", "&lt;!channel&gt;"), ("content", "<!channel>")] {
+            let text = json[field].as_str().unwrap();
+            assert!(text.contains(channel) && text.ends_with('`'), "{text}");
+            assert!(!text.contains("@everyone") && !text.contains("https://"), "{text}");
+        }
+        assert_eq!(phone.count(reason), 1, "only the body has it: {:?}", phone.messages());
+        for message in [phone.messages().remove(0), mail.messages().remove(0)] {
+            let (headers, _) = message.split_once("\r\n\r\n").unwrap();
+            assert!(headers.contains("?UTF-8?B?Cg") && !headers.contains("=?UTF-8"), "{headers}");
+        }
+    });
+}

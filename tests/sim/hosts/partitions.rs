@@ -1,0 +1,77 @@
+//! Partitions and agent pauses that last long enough to trigger failover. Containers that ran throughout are neither
+//! stopped nor restarted, on either side.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use muster::model::{ContainerSpec, ContainerState, Replicas, Revision, ServiceName};
+
+use crate::simulator::apps::{deployment, shop};
+use crate::simulator::run::Run;
+
+/// The shop with a service that runs once on every host.
+fn with_global(replicas: u32) -> Revision {
+    let mut revision = shop(replicas, "1");
+    let container = ContainerSpec { image: "app:1".to_owned(), ..ContainerSpec::default() };
+    let mut everywhere = deployment(container, 1);
+    everywhere.replicas = Replicas::Global;
+    revision.deployments.insert(ServiceName::from("everywhere"), everywhere);
+    revision
+}
+
+/// Returns the host, id and start time of every running container.
+fn running(run: &Run) -> BTreeSet<(String, String, i64)> {
+    let hosts = run.world.hosts.iter();
+    let all = hosts.flat_map(|host| {
+        let containers = host.engine.truth(run.world.now).into_iter();
+        let running = containers.filter(|one| one.state == ContainerState::Running);
+        running.map(|one| (host.name.clone(), format!("{} {}", one.name, one.id), one.started))
+    });
+    all.collect()
+}
+
+fn expect_untouched(run: &Run, before: &BTreeSet<(String, String, i64)>, when: &str) {
+    let now = running(run);
+    let lost: Vec<_> = before.difference(&now).collect();
+    assert!(lost.is_empty(), "stopped or restarted {when}: {lost:?}: {}", run.describe());
+}
+
+fn setup(run: &mut Run) -> BTreeSet<(String, String, i64)> {
+    let replicas = 1 + run.rng.below(6) as u32;
+    run.up(&with_global(replicas), "up");
+    run.expect_settled("with a service on every host");
+    running(run)
+}
+
+/// Partitions the cluster three times, for 5 to 30 s each.
+pub(crate) fn short(run: &mut Run) {
+    let before = setup(run);
+    for _ in 0..3 {
+        let (a, b) = run.random_split();
+        run.world.wires.partition(&a, &b);
+        run.world.met.partitions += 1;
+        let time = run.millis(5_000, 30_000);
+        run.world.run_for(time);
+        expect_untouched(run, &before, &format!("during a cut of {time:?}"));
+        run.world.wires.cut.clear();
+        // The next partition sometimes starts before the cluster has recovered.
+        let time = run.millis(100, 20_000);
+        run.world.run_for(time);
+        expect_untouched(run, &before, "after a cut");
+    }
+    run.expect_settled("after several cuts");
+    expect_untouched(run, &before, "after several cuts");
+    assert_eq!(running(run).len(), before.len(), "something runs twice: {}", run.describe());
+}
+
+/// Pauses an agent long enough for its replicas to fail over.
+pub(crate) fn long_pause(run: &mut Run) {
+    let before = setup(run);
+    let victim = run.random_host();
+    let time = run.millis(9_000, 60_000);
+    run.world.hosts[victim].paused_until = run.world.now + time;
+    run.world.met.pauses += 1;
+    run.world.run_for(time + Duration::from_secs(1));
+    run.expect_settled("after a long pause");
+    expect_untouched(run, &before, "after a long pause");
+}

@@ -1,0 +1,255 @@
+//! Invariants. Some are checked after every event, others once all faults have ended and the cluster has settled.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use muster::agent::apps::views;
+use muster::logic::core::Core;
+use muster::model::{
+    AppName, Assignment, ContainerState, Generation, Health, Intent, Liveness, Plan, ReplicaId,
+    WallSeconds,
+};
+
+use super::apps::shop_name;
+use super::fault_counts::FaultCounts;
+use super::world::World;
+
+/// Checks all running containers after every event, whether or not their agents are up.
+pub(crate) fn check_invariants(world: &mut World) {
+    let now = world.now;
+    let cut = world.apart || world.met.partitions + world.met.one_way + world.met.pauses > 0;
+    let mut writers: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    let mut copies: BTreeMap<(ReplicaId, Generation), BTreeSet<&str>> = BTreeMap::new();
+    let mut first_shop_is_ready = false;
+    let mut web = None;
+    let mut on_share = Vec::new();
+    for host in world.hosts.iter_mut().filter(|host| host.powered) {
+        for container in host.engine.truth(now) {
+            let place = (container.replica.clone(), container.generation);
+            first_shop_is_ready |= container.replica.service.as_str() == "migrate"
+                && matches!(container.state, ContainerState::Exited { code: 0, .. });
+            let new = check_generation(&mut host.made, &container, &host.name);
+            if new && container.replica.service.as_str() == "web" {
+                web = Some(container.replica.clone());
+            }
+            // A coordinator that dies before publishing its plan leaves an orphaned container, which is not running
+            // when the host returns.
+            if container.state != ContainerState::Running {
+                continue;
+            }
+            copies.entry(place).or_default().insert(&host.name);
+            let made = host.engine.made(&container.id).expect("it was listed");
+            if container.replica.service.as_str() == "notes" {
+                on_share.push(host.name.as_str());
+            }
+            for volume in made.volumes.values() {
+                writers.entry(volume.clone()).or_default().insert(&host.name);
+            }
+        }
+    }
+    assert!(on_share.len() <= 1, "the share is written on {on_share:?} at {now:?}");
+    for (volume, hosts) in writers {
+        assert!(hosts.len() <= 1, "volume {volume} is written on {hosts:?} at {now:?}");
+    }
+    for ((replica, generation), hosts) in copies {
+        let one = hosts.len() <= 1 || cut;
+        assert!(one, "{replica} generation {generation} is on {hosts:?} at {now:?}");
+    }
+    let early = web.filter(|_| world.met.deaths == 0 && !first_shop_is_ready);
+    assert_eq!(early, None, "it was made before `migrate` had completed, at {now:?}");
+}
+
+/// Asserts that every host with a running agent routes to at least `floor` serving replicas of `web`.
+pub(crate) fn check_min_serving(world: &World, floor: usize) {
+    let good: BTreeSet<Ipv4Addr> = world
+        .running_of("web")
+        .filter(|container| matches!(container.health, Health::None | Health::Healthy))
+        .flat_map(|container| container.addresses.into_values())
+        .collect();
+    for host in world.running() {
+        let core = host.core.as_ref().expect("it runs");
+        let Some(plan) = core.state().plan(&shop_name()) else { continue };
+        let address = plan.addresses.iter().find(|address| address.service.as_str() == "web");
+        let services = host.in_place.as_ref().map(|kernel| &kernel.services);
+        let Some((address, services)) = address.zip(services) else { continue };
+        let endpoints = services.get(&address.address);
+        let n = endpoints.map_or(0, |endpoints| endpoints.intersection(&good).count());
+        assert!(n >= floor, "{} leads to {n} of {floor} at {:?}: {plan:?}", host.name, world.now);
+    }
+}
+
+/// Asserts that no live host still routes to a serving container when it is stopped.
+pub(crate) fn check_drained(world: &mut World, on: usize, id: &str) {
+    let FaultCounts { partitions, one_way, pauses, flaps, crashes, deaths, .. } = world.met;
+    let disturbed = partitions + one_way + pauses + flaps + crashes + deaths > 0;
+    if disturbed || world.wires.loss > 0 || world.wires.late > 0 {
+        return;
+    }
+    let containers = world.hosts[on].engine.truth(world.now);
+    let Some(container) = containers.into_iter().find(|container| container.id == id) else {
+        return;
+    };
+    let core = world.hosts[on].core.as_ref().expect("it acts");
+    let runs = core.state().winner(&container.replica.app).is_some_and(|r| r.intent == Intent::Run);
+    if container.state != ContainerState::Running || !runs {
+        return;
+    }
+    world.met.seen_off += 1;
+    for host in world.running() {
+        let services = host.in_place.iter().flat_map(|kernel| kernel.services.values());
+        let there = services.flatten().find(|ip| container.addresses.values().any(|a| a == *ip));
+        let (name, at) = (&host.name, world.now);
+        assert_eq!(there, None, "{} is stopped while {name} sends there at {at:?}", container.name);
+    }
+}
+
+/// Asserts that a new container's generation is not older than its predecessors' on the same host. Returns true if the
+/// container is new.
+fn check_generation(
+    made: &mut BTreeMap<ReplicaId, (Generation, String)>,
+    container: &muster::model::Container,
+    host: &str,
+) -> bool {
+    let known = made.entry(container.replica.clone()).or_default();
+    let (generation, id) = (container.generation, container.id.clone());
+    // The fake engine's ids increase, so a lower id cannot be a new container.
+    let new = id > known.1;
+    if new {
+        let replica = &container.replica;
+        let before = known.0;
+        assert!(generation >= before, "{replica} went from {before} to {generation} on {host}");
+        *known = (generation, id);
+    }
+    new
+}
+
+/// Returns true if every running agent sees the desired state.
+pub(crate) fn settled(world: &World, app: &AppName) -> bool {
+    world.running().all(|host| {
+        let core = host.core.as_ref().expect("it runs");
+        match views::app(core, app, WallSeconds(0)) {
+            Ok(detail) => detail.settled,
+            Err(_) => false,
+        }
+    })
+}
+
+/// Returns true if all running agents have the same state and consider each other alive.
+pub(crate) fn agree(world: &World) -> bool {
+    let cores = || world.running().map(|host| host.core.as_ref().expect("it runs"));
+    let Some(first) = cores().next() else { return true };
+    let n_running = cores().count();
+    cores().all(|core| {
+        let members = core.membership().members().values();
+        let alive = members.filter(|m| m.liveness == Liveness::Alive).count();
+        alive + 1 == n_running && core.state().hashes().eq(first.state().hashes())
+    })
+}
+
+/// Counts the `web` assignments in a host's current plan that are on hosts it considers routable.
+pub(crate) fn serving(world: &World, host: usize, app: &AppName) -> u32 {
+    let Some(core) = &world.hosts[host].core else { return 0 };
+    let view = core.view();
+    let assignments = view.plans.get(app).map(|plan| plan.assignments.as_slice());
+    let web = |a: &&Assignment| a.replica.service.as_str() == "web" && view.serves(a);
+    assignments.unwrap_or_default().iter().filter(web).count() as u32
+}
+
+/// Asserts, once settled, that all running agents have the same state, that the containers match the plan, and that
+/// names and addresses resolve to them.
+pub(crate) fn converged(world: &World, app: &AppName) {
+    let first = world.running().next().expect("some agent runs");
+    let first_core = first.core.as_ref().expect("it runs");
+    let plan = first_core.state().plan(app).expect("a settled App has a Plan");
+    let revision = first_core.state().winner(app).expect("a settled App has a Revision");
+    for host in world.running() {
+        let core = host.core.as_ref().expect("it runs");
+        let same = core.state().winner(app).map(|revision| revision.id());
+        assert_eq!(same, Some(revision.id()), "{} runs another Revision", host.name);
+        assert_eq!(core.state().plan(app), Some(plan), "{} holds another Plan", host.name);
+        let next = muster::logic::plan::plan(&core.view(), app, revision);
+        // Each host tracks on its own how long the cluster has been stable, so a host other than the coordinator may
+        // think that a rebalance is due.
+        let is_coordinator = *core.coordinator(app) == host.id;
+        let next = next.filter(|next| is_coordinator || !is_rebalance(plan, next));
+        assert_eq!(next, None, "planning a converged state gives a Plan on {}", host.name);
+        let derived =
+            muster::logic::network::endpoints::network_intent(&core.view(), core.facts().subnet);
+        let published = host.network.as_ref().map(|network| &network.services);
+        assert_eq!(published, Some(&derived.services), "{} has outdated packet rules", host.name);
+        // Packet loss can briefly make a path look broken.
+        let reaches_all = |core: &Core| core.view().hosts.keys().all(|id| core.view().reaches(id));
+        if reaches_all(core) && reaches_all(first_core) {
+            let expected = first.network.as_ref().map(|network| &network.services);
+            assert_eq!(published, expected, "{} sends packets elsewhere", host.name);
+        }
+        for (app, id, sequence) in &world.acknowledged {
+            let newest = core.state().winner(app).map_or(0, |winner| winner.sequence);
+            let is_closed = core.state().plan(app).is_some_and(|plan| plan.closed);
+            let is_old = newest > sequence + 10 || is_closed;
+            let kept = core.state().revision(app, id).is_some() || is_old;
+            assert!(kept, "{} lost revision {} of sequence {sequence}", host.name, id.short());
+        }
+    }
+    assert!(agree(world), "the hosts hold different things");
+    let mut planned: BTreeMap<&str, BTreeSet<(ReplicaId, Generation)>> = BTreeMap::new();
+    for assignment in &plan.assignments {
+        let host = world.hosts.iter().find(|host| host.id == assignment.host).expect("a host");
+        let place = (assignment.replica.clone(), assignment.generation);
+        planned.entry(&host.name).or_default().insert(place);
+    }
+    for host in world.running() {
+        let there: BTreeSet<(ReplicaId, Generation)> = host
+            .engine
+            .truth(world.now)
+            .into_iter()
+            .filter(|container| container.replica.app == *app)
+            .map(|container| (container.replica, container.generation))
+            .collect();
+        let mut expected = planned.remove(host.name.as_str()).unwrap_or_default();
+        // Finished replicas no longer need a container, and neither do stopped ones.
+        let is_held = |a: &Assignment| {
+            let held = plan.held.get(&a.replica.service);
+            held.is_some_and(|held| held.state.is_stopped())
+        };
+        let done = plan.assignments.iter().filter(|a| a.done || is_held(a));
+        for assignment in done {
+            let place = (assignment.replica.clone(), assignment.generation);
+            if !there.contains(&place) {
+                expected.remove(&place);
+            }
+        }
+        assert_eq!(there, expected, "{} runs something else than planned", host.name);
+    }
+    if revision.intent == Intent::Run {
+        check_dns(world, app);
+    }
+}
+
+/// Returns true if a plan only moves one replica to a host with fewer replicas.
+fn is_rebalance(before: &Plan, next: &Plan) -> bool {
+    let stays = |a: &&Assignment| before.assignments.contains(a);
+    let outgoing = next.assignments.iter().filter(|a| a.outgoing).count();
+    let unchanged = next.assignments.iter().filter(stays).count();
+    before.assignments.iter().all(|a| !a.outgoing)
+        && outgoing == 1
+        && unchanged + 1 == before.assignments.len()
+        && next.assignments.len() == before.assignments.len() + 1
+        && next.waiting == before.waiting
+}
+
+/// Every replica can look up every Service it shares a network with.
+fn check_dns(world: &World, app: &AppName) {
+    for host in world.running() {
+        let core = host.core.as_ref().expect("it runs");
+        let plan = core.state().plan(app).expect("it has one");
+        for (asker, scope) in host.names.askers.iter().filter(|(_, scope)| scope.app == *app) {
+            let names = host.names.views.get(scope).expect("every scope has a view");
+            for address in &plan.addresses {
+                let found = names.get(address.service.as_str());
+                let right = found.is_some_and(|found| found.contains(&address.address));
+                assert!(right, "{asker} on {} cannot look up {}", host.name, address.service);
+            }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Simulates an agent's executor and observer on a fake engine, in virtual time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use muster::agent::containers::requests::{container, networks, volumes};
+use muster::docker::EngineError;
+use muster::logic::autoscale::vertical::fits;
+use muster::logic::core::Event;
+use muster::logic::host::health::{Probe, ProbeResult};
+use muster::logic::host::operation::{Failure, Observation, Operation, OperationId, RunReplica};
+use muster::model::{AppName, ContainerState, Hook, HostFacts, Phase, PreStopHooks};
+
+use super::world::{SimEvent, SimHost, World};
+
+/// The remaining step of a slow operation.
+pub(crate) enum Continuation {
+    /// The operation finished with this result.
+    Finish(Result<(), Failure>),
+    /// The image has arrived.
+    Run(Box<RunReplica>),
+    /// The container has stopped and can be removed.
+    Remove(String),
+    /// The container has stopped and can be restarted.
+    Start(String),
+    /// A post-start hook failed.
+    Stop(String, Failure),
+}
+
+/// Polling interval for an engine that emits no events.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Time to create a container from a local image.
+const CREATE_DELAY: Duration = Duration::from_millis(350);
+
+fn words(error: EngineError) -> Failure {
+    Failure { no_room: error.is_for_want_of_room(), ..Failure::from(error.to_string()) }
+}
+
+/// Runs the post-start hooks until one fails.
+fn run_post_start(
+    host: &mut SimHost,
+    container: String,
+    hooks: &[Hook],
+) -> (Duration, Continuation) {
+    let mut takes = Duration::ZERO;
+    for hook in hooks {
+        match host.engine.exec(&container, &hook.command) {
+            Ok(end) => {
+                takes += end.takes;
+                if end.code != 0 {
+                    let reason = format!("post_start exited with code {}", end.code);
+                    return (takes, Continuation::Stop(container, Failure::from(reason)));
+                }
+            }
+            // The container exited on its own, which its state will show.
+            Err(_) => return (takes, Continuation::Finish(Ok(()))),
+        }
+    }
+    (takes, Continuation::Finish(Ok(())))
+}
+
+/// Runs the pre-stop hooks, which are instantaneous here.
+fn run_pre_stop(host: &mut SimHost, container: &str, farewell: Option<&PreStopHooks>) {
+    for hook in farewell.into_iter().flat_map(|farewell| &farewell.hooks) {
+        // The container is stopped even if a hook fails.
+        let _ = host.engine.exec(container, &hook.command);
+    }
+}
+
+impl World {
+    pub(crate) fn execute(&mut self, index: usize, id: OperationId, operation: Operation) {
+        let now = self.now;
+        self.dirty = true;
+        if let Operation::Remove { container, .. } = &operation {
+            super::checks::check_drained(self, index, container);
+        }
+        let host = &mut self.hosts[index];
+        host.engine.tick(now);
+        let (after, then) = match operation {
+            Operation::Run(run) => {
+                let there = host.engine.image(&run.container.image);
+                match there {
+                    Ok(Some(_)) => (CREATE_DELAY, Continuation::Run(run)),
+                    Ok(None) => {
+                        self.met.pulls += 1;
+                        self.event(index, Event::Progress(id, Phase::Pulling, None));
+                        let pull = Duration::from_millis(1_000 + self.rng.below(5_000));
+                        (pull, Continuation::Run(run))
+                    }
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                }
+            }
+            Operation::Start { container, secrets: _ } => {
+                let result = host.engine.start(&container).map_err(words);
+                (Duration::from_millis(60), Continuation::Finish(result))
+            }
+            Operation::Greet { container, hooks } => run_post_start(host, container, &hooks),
+            Operation::Restart { container, farewell, timeout } => {
+                run_pre_stop(host, &container, farewell.as_ref());
+                match host.engine.stop_within(&container, timeout) {
+                    Ok(end) => (end.since(now), Continuation::Start(container)),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                }
+            }
+            Operation::Stop { container, farewell, timeout } => {
+                run_pre_stop(host, &container, farewell.as_ref());
+                match host.engine.stop_within(&container, timeout) {
+                    Ok(end) => (end.since(now), Continuation::Finish(Ok(()))),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                }
+            }
+            Operation::Pause { container, paused } => {
+                let result = host.engine.pause(&container, paused).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::Signal { container, signal } => {
+                let result = host.engine.signal(&container, &signal).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::Rename { container, name } => {
+                let result = host.engine.rename(&container, &name).map_err(words);
+                (Duration::from_millis(5), Continuation::Finish(result))
+            }
+            Operation::Resize { container, to } => {
+                let usage = host.engine.usage(&container).map_err(words);
+                let fits = usage.and_then(|usage| match (to.memory, usage) {
+                    (Some(memory), Some(usage)) => Ok(fits(memory.limit, &usage)?),
+                    (_, _) => Ok(()),
+                });
+                let result = fits.and_then(|()| host.engine.resize(&container, &to).map_err(words));
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::Reload { container, files } => {
+                let result = host.engine.reload(&container, &files).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::Remove { container, farewell } => {
+                run_pre_stop(host, &container, farewell.as_ref());
+                match host.engine.stop_within(&container, None) {
+                    Ok(end) => (end.since(now), Continuation::Remove(container)),
+                    Err(error) => (Duration::ZERO, Continuation::Finish(Err(words(error)))),
+                }
+            }
+            Operation::RemoveNetwork { name } => {
+                let result = host.engine.remove_network(&name).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::RemoveVolume { name } => {
+                let result = self.delete_volume(index, &name).map(drop).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+            Operation::SetVolumeAside { name, .. } => {
+                let result = self.set_aside(index, &name).map_err(words);
+                (Duration::from_millis(20), Continuation::Finish(result))
+            }
+        };
+        let life = self.hosts[index].life;
+        let after = after.max(Duration::from_millis(1));
+        self.schedule(after, SimEvent::Continue { host: index, life, id, then });
+    }
+
+    pub(crate) fn proceed(&mut self, index: usize, id: OperationId, then: Continuation) {
+        self.dirty = true;
+        let now = self.now;
+        let fetched = match &then {
+            Continuation::Run(run) => self.fetch_data(index, run),
+            Continuation::Finish(_)
+            | Continuation::Remove(_)
+            | Continuation::Start(_)
+            | Continuation::Stop(..) => Ok(()),
+        };
+        let then = if fetched.is_ok() { then } else { Continuation::Finish(fetched) };
+        let engine = &mut self.hosts[index].engine;
+        engine.tick(now);
+        let result = match then {
+            Continuation::Finish(result) => result,
+            Continuation::Run(run) => {
+                let image = engine.image(&run.container.image);
+                let fetched = match image {
+                    Ok(Some(_)) => Ok(()),
+                    Ok(None) => engine.pull(&run.container.image),
+                    Err(error) => Err(error),
+                };
+                fetched
+                    .and_then(|()| networks(&run).iter().try_for_each(|n| engine.ensure_network(n)))
+                    .and_then(|()| volumes(&run).iter().try_for_each(|v| engine.ensure_volume(v)))
+                    .and_then(|()| engine.run(&container(&run, "sim")).map(|_| ()))
+                    .map_err(words)
+            }
+            Continuation::Remove(container) => engine.remove(&container).map_err(words),
+            Continuation::Start(container) => engine.start(&container).map_err(words),
+            Continuation::Stop(container, failure) => {
+                // If the engine does not respond now, a later poll picks up its state.
+                let _ = engine.stop(&container, Duration::ZERO);
+                Err(failure)
+            }
+        };
+        self.observe(index);
+        self.event(index, Event::Finished(id, result));
+    }
+
+    /// Runs a probe against a container.
+    pub(crate) fn run_probe(&mut self, index: usize, probe: Probe) {
+        let host = &mut self.hosts[index];
+        host.engine.tick(self.now);
+        let answer = host.engine.answer(&probe.container, probe.timeout);
+        let (after, answer) = match answer {
+            Ok((after, true)) => (after, ProbeResult::Good),
+            Ok((after, false)) => (after, ProbeResult::Bad("no answer".to_owned())),
+            Err(_) => (Duration::from_millis(1), ProbeResult::Unknown),
+        };
+        self.met.probes += 1;
+        let life = host.life;
+        self.schedule(after, SimEvent::Answered { host: index, life, id: probe.id, answer });
+    }
+
+    /// Reports the engine's state to the host's core.
+    pub(crate) fn observe(&mut self, index: usize) {
+        let now = self.now;
+        self.dirty = true;
+        let host = &mut self.hosts[index];
+        host.engine.tick(now);
+        let soonest = host.engine.next_change().map(|moment| moment.since(now));
+        let wait =
+            soonest.unwrap_or(RESYNC_INTERVAL).clamp(Duration::from_millis(1), RESYNC_INTERVAL);
+        let life = host.life;
+        host.look_at = now + wait;
+        self.schedule(wait, SimEvent::Look { host: index, life, at: now + wait });
+        let host = &self.hosts[index];
+        let engine = &host.engine;
+        let (Ok(containers), Ok(networks), Ok(volumes)) =
+            (engine.containers(), engine.networks(), engine.volumes())
+        else {
+            // Like a real agent, report that the host is up, Docker is down, and some containers have exited.
+            let facts = HostFacts { engine_version: String::new(), ..host.facts() };
+            let running = engine.truth(now).into_iter();
+            let running = running.filter(|one| one.state == ContainerState::Running);
+            let running = running.map(|one| one.id).collect();
+            let mut seen = host.core.as_ref().map(|core| core.machine().seen().clone());
+            self.event(index, Event::Facts(Box::new(facts)));
+            if let Some(seen) = seen.take_if(|seen| seen.note_lost(&running)) {
+                self.event(index, Event::Observed(seen));
+            }
+            return;
+        };
+        let names: BTreeSet<String> = volumes.iter().map(|volume| volume.name.clone()).collect();
+        let images = engine.images().unwrap_or_default();
+        let facts = HostFacts { volumes: names, images, ..host.facts() };
+        let app = |name: &str| AppName::from(name);
+        let mut observation = Observation {
+            networks: networks.into_iter().map(|n| (n.name, app(&n.app))).collect(),
+            volumes: volumes.into_iter().map(|v| (v.name, app(&v.app))).collect(),
+            ..Observation::default()
+        };
+        observation.set_containers(containers);
+        self.event(index, Event::Facts(Box::new(facts)));
+        self.event(index, Event::Observed(observation));
+    }
+}

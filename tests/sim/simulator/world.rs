@@ -1,0 +1,864 @@
+//! All hosts of one run, and the event queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::Ipv4Net;
+use muster::agent::apps::preview::{SubmitOptions, next_revision};
+use muster::api::RolloutDecision;
+use muster::docker::EngineInfo;
+use muster::docker::fake::{FakeHost, FakeImage};
+use muster::logic::addresses::nth_subnet;
+use muster::logic::autoscale::hosts::{ProviderRequest, Reply};
+use muster::logic::core::{Core, Effect, Event, Now, Start};
+use muster::logic::host::health::{ProbeId, ProbeResult};
+use muster::logic::host::operation::OperationId;
+use muster::logic::membership::Timing;
+use muster::logic::state::quarantine::{self, Suspect};
+use muster::logic::{Delta, Message, Rng};
+use muster::model::{
+    AppName, Availability, Capacity, Container, ContainerState, Generation, Health, HostFacts,
+    HostId, Inventory, Liveness, Moment, NameTable, NetworkIntent, Record, RecordKey, ReplicaId,
+    Revision, RevisionId, RolloutOrder, SealedRevision, StoreWrite, WallSeconds,
+};
+
+use super::disk::Disk;
+use super::executor::Continuation;
+use super::fault_counts::FaultCounts;
+use super::network::SimNetwork;
+use crate::data::contents::Contents;
+use crate::hosts::fleet::Cloud;
+use crate::hosts::unwritten::WriteTracker;
+
+/// One simulated host.
+pub(crate) struct SimHost {
+    pub(crate) id: HostId,
+    pub(crate) name: String,
+    pub(crate) address: SocketAddr,
+    pub(crate) subnet: Ipv4Net,
+    pub(crate) former_subnets: Vec<Ipv4Net>,
+    /// Whether it renumbers on a subnet conflict. Older versions do not.
+    pub(crate) yields_subnet: bool,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) availability: Availability,
+    pub(crate) memory: u64,
+    pub(crate) inventory: Inventory,
+    /// The agent; none while it is down.
+    pub(crate) core: Option<Core>,
+    /// Incremented at each agent start, so that events for an earlier incarnation are dropped.
+    pub(crate) life: u64,
+    /// The agent is stopped (SIGSTOP) until then.
+    pub(crate) paused_until: Moment,
+    pub(crate) disk: Disk,
+    /// Whether Docker has no room for more data.
+    pub(crate) is_disk_full: bool,
+    pub(crate) held: WriteTracker,
+    /// What its next core ignores.
+    pub(crate) quarantine: BTreeSet<Suspect>,
+    pub(crate) engine: FakeHost,
+    /// The machine has power.
+    pub(crate) powered: bool,
+    /// Wall clock offset in seconds.
+    pub(crate) wall_error: i64,
+    pub(crate) network: Option<NetworkIntent>,
+    /// The network intent that its kernel has applied.
+    pub(crate) in_place: Option<NetworkIntent>,
+    pub(crate) names: Arc<NameTable>,
+    /// Hosts whose connections it rejects.
+    pub(crate) refused: BTreeSet<HostId>,
+    /// When it made plans, within the last second.
+    planned: Vec<Moment>,
+    /// When its timer fires. Earlier timers with a different deadline are ignored.
+    wake_at: Moment,
+    /// When its engine is polled next.
+    pub(crate) look_at: Moment,
+    /// The highest generation of each replica ever created here, with its container.
+    pub(crate) made: BTreeMap<ReplicaId, (Generation, String)>,
+}
+
+/// The result of submitting a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SubmitOutcome {
+    /// The revision was stored.
+    Taken,
+    /// A concurrent submit won.
+    Conflict,
+    /// No disk stored the revision, so it had no effect.
+    NotKept,
+    /// The coordinator does not answer.
+    Unreachable,
+}
+
+/// A scheduled event.
+pub(crate) enum SimEvent {
+    Wake { host: usize, life: u64, at: Moment },
+    Deliver { from: usize, to: usize, message: Message },
+    Knocked { host: usize, life: u64, of: usize, answered: bool },
+    Look { host: usize, life: u64, at: Moment },
+    Continue { host: usize, life: u64, id: OperationId, then: Continuation },
+    InPlace { host: usize, life: u64, intent: Box<NetworkIntent> },
+    Answered { host: usize, life: u64, id: ProbeId, answer: ProbeResult },
+    Provided { host: usize, life: u64, ask: Box<ProviderRequest>, reply: Reply },
+    Boot { machine: u64 },
+    Restart { host: usize },
+    Writable { host: usize, life: u64, writable: bool },
+}
+
+/// All hosts, the network, and the event queue.
+pub(crate) struct World {
+    pub(crate) now: Moment,
+    pub(crate) hosts: Vec<SimHost>,
+    pub(crate) wires: SimNetwork,
+    pub(crate) rng: Rng,
+    pub(crate) pool: Ipv4Net,
+    pub(crate) met: FaultCounts,
+    /// What the volumes contain.
+    pub(crate) contents: Contents,
+    /// The fake cloud that provides machines.
+    pub(crate) cloud: Cloud,
+    /// Whether an engine has changed since the invariants were last checked.
+    pub(crate) dirty: bool,
+    /// Revisions that `up` has acknowledged.
+    pub(crate) acknowledged: Vec<(AppName, RevisionId, u64)>,
+    /// Set if the only host with the latest plan lost power. The others then behave as in a partition.
+    pub(crate) apart: bool,
+    /// Minimum number of serving `web` replicas that every kernel must route to after each event.
+    pub(crate) floor: Option<usize>,
+    /// The rollout decision for the next submit.
+    order: Option<RolloutDecision>,
+    /// Replaces the event handler of every core. If unset, a panic ends the run.
+    pub(crate) bug: Option<quarantine::Handle>,
+    /// Packets and bytes sent, by message kind. `None` unless they are counted.
+    pub(crate) sent: Option<BTreeMap<&'static str, (u64, u64)>>,
+    /// Number of events and the CPU time that cores spent on them, by kind. `None` unless they are measured.
+    pub(crate) spent: Option<BTreeMap<&'static str, (u32, Duration)>>,
+    pub(crate) index: BTreeMap<HostId, usize>,
+    /// Boxed, because inserting into a map moves other values.
+    queue: BTreeMap<(Moment, u64), Box<SimEvent>>,
+    next_item: u64,
+}
+
+/// Number of hosts that fit in the default pool. More hosts need a larger pool.
+const DEFAULT_POOL_HOSTS: usize = 240;
+/// From this number of hosts on, invariants are checked rarely, because each check looks at all containers, and disks
+/// hold no records of other hosts.
+const LARGE_CLUSTER_HOSTS: usize = 100;
+
+/// Timeout for a TCP probe.
+pub(crate) const TCP_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum plans per host per second. Each is a step of an update or of its follow-up.
+const PLANS_PER_SECOND_MAX: usize = 30;
+
+/// Time for a kernel to apply new rules.
+const RULE_APPLY_DELAY: Duration = Duration::from_millis(30);
+
+/// Fixed wall clock time at which the simulation starts.
+const WALL_CLOCK_START: u64 = 1_800_000_000;
+
+impl World {
+    /// `n` hosts that know each other. `images` are on every host, `registry` can be pulled.
+    pub(crate) fn new(
+        seed: u64,
+        n: usize,
+        images: &[(&str, FakeImage)],
+        registry: &[(&str, FakeImage)],
+    ) -> Self {
+        let mut rng = Rng::new(seed);
+        let pool = pool(n);
+        let mut hosts: Vec<SimHost> = (0..n).map(|index| SimHost::new(index, pool)).collect();
+        for host in &mut hosts {
+            for (reference, image) in images {
+                host.engine.add_image(reference, image.clone());
+            }
+            for (reference, image) in registry {
+                host.engine.add_to_registry(reference, image.clone());
+            }
+            host.wall_error = rng.below(200_000) as i64 - 100_000;
+        }
+        let mut world = Self {
+            now: Moment(0),
+            index: hosts.iter().enumerate().map(|(index, h)| (h.id.clone(), index)).collect(),
+            hosts,
+            wires: SimNetwork::default(),
+            pool,
+            met: FaultCounts::default(),
+            contents: Contents::default(),
+            cloud: Cloud::default(),
+            dirty: false,
+            acknowledged: Vec::new(),
+            apart: false,
+            floor: None,
+            order: None,
+            sent: None,
+            bug: None,
+            spent: None,
+            queue: BTreeMap::new(),
+            next_item: 0,
+            rng: Rng::new(rng.next_u64()),
+        };
+        for index in 0..n {
+            world.hosts[index].disk = Disk::with_peers(&initial_peers(index, n));
+            world.start_agent(index);
+        }
+        world
+    }
+
+    fn both_clocks(&self, host: usize) -> Now {
+        Now { moment: self.now, wall: self.wall(host) }
+    }
+
+    /// Returns a host's wall clock time.
+    pub(crate) fn wall(&self, host: usize) -> WallSeconds {
+        let wall = WALL_CLOCK_START + self.now.0 / 1000;
+        WallSeconds(wall.saturating_add_signed(self.hosts[host].wall_error))
+    }
+
+    pub(crate) fn schedule(&mut self, after: Duration, item: SimEvent) {
+        self.next_item += 1;
+        self.queue.insert((self.now + after, self.next_item), Box::new(item));
+    }
+
+    /// Runs until `until`, or until `done` holds after an event. Returns true in the latter case.
+    pub(crate) fn run_until(
+        &mut self,
+        until: Moment,
+        mut done: impl FnMut(&World) -> bool,
+    ) -> bool {
+        while let Some((&(moment, _), _)) = self.queue.first_key_value() {
+            if moment > until {
+                break;
+            }
+            let ((moment, _), item) = self.queue.pop_first().expect("it was just there");
+            self.now = moment;
+            self.met.events += 1;
+            let engine_changed = self.dirty;
+            self.step(*item);
+            let is_due = match self.hosts.len() {
+                0..LARGE_CLUSTER_HOSTS => {
+                    self.dirty || engine_changed || self.met.events.is_multiple_of(64)
+                }
+                _ => self.met.events.is_multiple_of(100_000),
+            };
+            if is_due {
+                self.dirty = false;
+                super::checks::check_invariants(self);
+            }
+            if let Some(floor) = self.floor {
+                super::checks::check_min_serving(self, floor);
+            }
+            if done(self) {
+                return true;
+            }
+        }
+        self.now = until;
+        done(self)
+    }
+
+    /// Runs for the given time.
+    pub(crate) fn run_for(&mut self, time: Duration) {
+        self.run_until(self.now + time, |_| false);
+    }
+
+    /// Runs until `done`, polled every 50 ms, for at most `limit`. Returns how long it took.
+    pub(crate) fn wait_for(
+        &mut self,
+        limit: Duration,
+        done: impl FnMut(&World) -> bool,
+    ) -> Option<Duration> {
+        self.wait_for_by(Duration::from_millis(50), limit, done)
+    }
+
+    /// Like [`Self::wait_for`], but polls every `step`.
+    pub(crate) fn wait_for_by(
+        &mut self,
+        step: Duration,
+        limit: Duration,
+        mut done: impl FnMut(&World) -> bool,
+    ) -> Option<Duration> {
+        let began = self.now;
+        while self.now.since(began) <= limit {
+            if done(self) {
+                return Some(self.now.since(began));
+            }
+            self.run_for(step);
+        }
+        None
+    }
+
+    fn step(&mut self, item: SimEvent) {
+        if let Some(until) = self.paused(&item) {
+            let wait = until.since(self.now) + Duration::from_millis(1);
+            return self.schedule(wait, item);
+        }
+        match item {
+            SimEvent::Wake { host, life, at } => {
+                if self.is_alive(host, life) && self.hosts[host].wake_at == at {
+                    self.hosts[host].wake_at = Moment(u64::MAX);
+                    self.event(host, Event::Timer);
+                }
+            }
+            SimEvent::Look { host, life, at } => {
+                if self.is_alive(host, life) && self.hosts[host].look_at == at {
+                    self.retry_writes(host);
+                    self.observe(host);
+                    self.renumber(host);
+                }
+            }
+            SimEvent::Continue { host, life, id, then } => {
+                if self.is_alive(host, life) {
+                    self.proceed(host, id, then);
+                }
+            }
+            SimEvent::InPlace { host, life, intent } => {
+                if self.is_alive(host, life) {
+                    self.hosts[host].in_place = Some((*intent).clone());
+                    self.event(host, Event::InPlace(intent));
+                }
+            }
+            SimEvent::Answered { host, life, id, answer } => {
+                if self.is_alive(host, life) {
+                    self.event(host, Event::Answered(id, answer));
+                }
+            }
+            SimEvent::Provided { host, life, ask, reply } => {
+                if self.is_alive(host, life) {
+                    self.event(host, Event::Provided(ask, reply));
+                }
+            }
+            SimEvent::Boot { machine } => self.boot(machine),
+            SimEvent::Restart { host } => self.start_agent(host),
+            SimEvent::Writable { host, life, writable } => {
+                if self.is_alive(host, life) {
+                    self.event(host, Event::Writable(writable));
+                }
+            }
+            SimEvent::Knocked { host, life, of, answered } => {
+                if self.is_alive(host, life) {
+                    let of = self.hosts[of].id.clone();
+                    self.event(host, Event::Knocked { host: of, answered });
+                }
+            }
+            SimEvent::Deliver { from, to, .. } if self.refuses(to, from) => {
+                // The transport rejects messages from a removed host, and tells it why.
+                let removed = self.hosts[from].id.clone();
+                if !self.hosts[from].refused.contains(&removed) {
+                    self.event(from, Event::Removed(removed));
+                }
+            }
+            SimEvent::Deliver { from, to, message } => {
+                let sender = &self.hosts[from];
+                let event =
+                    Event::Received { from: sender.id.clone(), address: sender.address, message };
+                self.event(to, event);
+            }
+        }
+    }
+
+    fn refuses(&self, host: usize, other: usize) -> bool {
+        let host = &self.hosts[host];
+        host.core.is_some() && host.refused.contains(&self.hosts[other].id)
+    }
+
+    /// Returns the time until which the event's host is paused.
+    fn paused(&self, item: &SimEvent) -> Option<Moment> {
+        let host = match item {
+            SimEvent::Wake { host, .. }
+            | SimEvent::Look { host, .. }
+            | SimEvent::Knocked { host, .. }
+            | SimEvent::InPlace { host, .. }
+            | SimEvent::Answered { host, .. }
+            | SimEvent::Provided { host, .. }
+            | SimEvent::Writable { host, .. }
+            | SimEvent::Continue { host, .. } => host,
+            SimEvent::Deliver { to, .. } => to,
+            SimEvent::Boot { .. } | SimEvent::Restart { .. } => return None,
+        };
+        let until = self.hosts[*host].paused_until;
+        (until > self.now).then_some(until)
+    }
+
+    fn is_alive(&self, host: usize, life: u64) -> bool {
+        self.hosts[host].core.is_some() && self.hosts[host].life == life
+    }
+
+    pub(crate) fn event(&mut self, index: usize, event: Event) {
+        let now = self.both_clocks(index);
+        let mut effects = Vec::new();
+        let host = &mut self.hosts[index];
+        let Some(core) = &mut host.core else { return };
+        let began = self.spent.is_some().then(|| (kind(&event), std::time::Instant::now()));
+        match self.bug {
+            None => core.handle(now, event, &mut effects),
+            Some(bug) => {
+                if let Err(found) = quarantine::handle(core, now, event, &mut effects, bug, false) {
+                    return self.handle_panic(index, found);
+                }
+            }
+        }
+        if let Some((spent, (kind, began))) = self.spent.as_mut().zip(began) {
+            let spent = spent.entry(kind).or_default();
+            *spent = (spent.0 + 1, spent.1 + began.elapsed());
+        }
+        let deadline = core.next_deadline().max(self.now + Duration::from_millis(1));
+        let life = host.life;
+        if deadline != host.wake_at {
+            host.wake_at = deadline;
+            let wait = deadline.since(self.now);
+            self.schedule(wait, SimEvent::Wake { host: index, life, at: deadline });
+        }
+        for effect in effects {
+            if self.hosts[index].core.is_none() {
+                // The power failed during a write, so the remaining effects are dropped.
+                break;
+            }
+            self.apply_effect(index, effect);
+        }
+    }
+
+    fn apply_effect(&mut self, index: usize, effect: Effect) {
+        match effect {
+            Effect::Persist { write, durable } => {
+                self.count_plan(index, &write);
+                let is_large = self.hosts.len() >= LARGE_CLUSTER_HOSTS;
+                let host = &mut self.hosts[index];
+                // A thousand copies of all records do not fit into memory. A host that comes back fetches them again.
+                if is_large
+                    && matches!(&write, StoreWrite::Record(record) if record.owner != host.id)
+                {
+                    return;
+                }
+                let kept = host.disk.write(&write, durable || host.held.is_refused());
+                self.track_write(index, Some(&write), kept);
+                self.handle_write_result(index, kept);
+            }
+            Effect::Send { to, message, .. } => {
+                let Some(to) = self.index.get(&to).copied() else { return };
+                let Some(message) = self.filter_outgoing(index, message) else { return };
+                let reliable = !message.is_probe();
+                if let Some(sent) = &mut self.sent {
+                    let length = serde_json::to_vec(&message).unwrap().len() as u64;
+                    let packets = crate::weight::packets(length);
+                    let (all, bytes) = sent.entry(kind_of(&message)).or_default();
+                    *all += packets;
+                    *bytes += length + packets * crate::weight::PACKET_OVERHEAD;
+                }
+                let size = super::network::size(&message);
+                // Messages must survive serialization. When it is skipped, hosts share the parsed data.
+                let message = if self.bug.is_some() || self.met.events.is_multiple_of(16) {
+                    let bytes = serde_json::to_vec(&message).unwrap();
+                    let about = size / 3..size * 3;
+                    assert!(
+                        about.contains(&bytes.len()),
+                        "{size}, not {}: {message:?}",
+                        bytes.len()
+                    );
+                    let received = serde_json::from_slice(&bytes).unwrap();
+                    // Hosts share identical data, so that 1,000 of them fit in memory.
+                    if self.bug.is_none() && received == message { message } else { received }
+                } else {
+                    message
+                };
+                let Some(busy) = self.wires.transmit(self.now, (index, to), size) else { return };
+                let delays = self.wires.delivery_delays(index, to, reliable, &mut self.rng);
+                for delay in delays {
+                    let message = message.clone();
+                    self.schedule(busy + delay, SimEvent::Deliver { from: index, to, message });
+                }
+            }
+            Effect::Knock { to, .. } => self.tcp_probe(index, &to),
+            Effect::Execute(id, operation) => self.execute(index, id, operation),
+            Effect::Probe(probe) => self.run_probe(index, probe),
+            Effect::Network(intent) => {
+                let host = &mut self.hosts[index];
+                host.network = Some(intent.clone());
+                let life = host.life;
+                self.schedule(
+                    RULE_APPLY_DELAY,
+                    SimEvent::InPlace { host: index, life, intent: Box::new(intent) },
+                );
+            }
+            Effect::Names(names) => self.hosts[index].names = names,
+            Effect::Know(_) => {}
+            Effect::Provide(ask) => self.call_provider(index, *ask),
+            Effect::Refuse(hosts) => self.hosts[index].refused = hosts,
+        }
+    }
+
+    /// Records the result of a write. If it failed because of a power cut, the host is switched off.
+    pub(crate) fn handle_write_result(&mut self, index: usize, kept: bool) {
+        if !kept && self.hosts[index].disk.files.is_off() {
+            self.power_off(index);
+            self.met.torn_writes += 1;
+        } else if !kept {
+            self.hosts[index].held.is_failing = true;
+            self.met.refused_writes += 1;
+        }
+    }
+
+    /// Detects two rival coordinators that keep answering each other's plans with new ones.
+    fn count_plan(&mut self, index: usize, write: &StoreWrite) {
+        let (now, host) = (self.now, &mut self.hosts[index]);
+        if !matches!(write, StoreWrite::Record(Record { owner, key: RecordKey::Plan(_), .. }) if *owner == host.id)
+        {
+            return;
+        }
+        host.planned.retain(|planned| now.since(*planned) < Duration::from_secs(1));
+        host.planned.push(now);
+        let n = host.planned.len();
+        assert!(
+            n <= PLANS_PER_SECOND_MAX,
+            "{} made {n} Plans within a second, at {now:?}",
+            host.name
+        );
+    }
+
+    /// A kernel answers as long as it has power, whatever its agent does.
+    fn tcp_probe(&mut self, index: usize, to: &HostId) {
+        let Some(of) = self.index.get(to).copied() else { return };
+        let life = self.hosts[index].life;
+        let mut way =
+            |from, to| self.wires.delivery_delays(from, to, true, &mut self.rng).into_iter().min();
+        let delay = way(index, of).zip(way(of, index)).map(|(there, back)| there + back);
+        let delay = delay.filter(|_| self.hosts[of].powered);
+        let answered = delay.filter(|delay| *delay < TCP_PROBE_TIMEOUT).is_some();
+        let after = delay.unwrap_or(TCP_PROBE_TIMEOUT);
+        self.schedule(after, SimEvent::Knocked { host: index, life, of, answered });
+    }
+
+    /// Starts an agent from what is on its disk.
+    pub(crate) fn start_agent(&mut self, index: usize) {
+        let now = self.both_clocks(index);
+        let seed = self.rng.next_u64();
+        let host = &mut self.hosts[index];
+        host.life += 1;
+        host.wake_at = Moment(u64::MAX);
+        host.paused_until = Moment(0);
+        host.refused.clear();
+        // An unresponsive engine is adapted once it responds.
+        let _ = host.engine.adapt_networks(&host.subnets());
+        let saved = host.disk.start();
+        host.held = WriteTracker::from_records(&saved.records, &host.id);
+        let start = Start {
+            me: host.id.clone(),
+            pool: self.pool,
+            subnets: host.subnets(),
+            facts: host.facts(),
+            epoch: saved.epoch,
+            records: saved.records,
+            revisions: saved.revisions,
+            quarantine: std::mem::take(&mut host.quarantine),
+            blocks: saved.blocks,
+            peers: saved.peers,
+            seed,
+            timing: Timing::default(),
+        };
+        host.core = Some(Core::new(now, start));
+        let life = host.life;
+        let look = Duration::from_millis(5);
+        host.look_at = self.now + look;
+        self.schedule(look, SimEvent::Look { host: index, life, at: self.now + look });
+        self.event(index, Event::Timer);
+        self.event(index, Event::Provides(self.cloud.program.clone()));
+    }
+
+    /// Kills the agent immediately. Its containers keep running.
+    pub(crate) fn kill_agent(&mut self, index: usize) {
+        let host = &mut self.hosts[index];
+        if host.core.take().is_some() {
+            host.disk.crash(&mut self.rng);
+            self.met.crashes += 1;
+        }
+    }
+
+    /// The machine loses power.
+    pub(crate) fn power_off(&mut self, index: usize) {
+        self.apart |= self.is_sole_plan_holder(index);
+        let host = &mut self.hosts[index];
+        host.core = None;
+        host.disk.crash(&mut self.rng);
+        host.powered = false;
+        host.engine.tick(self.now);
+        host.engine.power_cycle();
+        host.in_place = None;
+        self.met.deaths += 1;
+        self.dirty = true;
+    }
+
+    fn is_sole_plan_holder(&self, index: usize) -> bool {
+        let number = |host: &SimHost| {
+            let core = host.core.as_ref()?;
+            core.state().plan(&super::apps::shop_name()).map(|plan| plan.number)
+        };
+        let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != index);
+        let others: Vec<_> = others.filter_map(|(_, host)| number(host)).collect();
+        number(&self.hosts[index])
+            .is_some_and(|mine| !others.is_empty() && others.iter().all(|theirs| *theirs < mine))
+    }
+
+    /// The machine gets power again; its agent starts, its containers do not.
+    pub(crate) fn power_on(&mut self, index: usize) {
+        self.hosts[index].powered = true;
+        self.start_agent(index);
+    }
+
+    /// Handles `up` as the agent does: the coordinator creates the revision, and one more live host stores it. Returns
+    /// false if no coordinator is reachable.
+    pub(crate) fn submit(&mut self, at: usize, revision: Revision, command: &str) -> bool {
+        self.submit_to_coordinator(at, revision, None, command) == SubmitOutcome::Taken
+    }
+
+    /// Submits a revision with a rollout decision for `web`.
+    pub(crate) fn decide(&mut self, at: usize, revision: Revision, order: RolloutOrder) -> bool {
+        self.order = Some(RolloutDecision { service: "web".into(), order });
+        let told = self.submit_to_coordinator(at, revision, None, "rollout");
+        self.order = None;
+        told == SubmitOutcome::Taken
+    }
+
+    /// Submits a revision that is based on `seen`.
+    pub(crate) fn submit_after(
+        &mut self,
+        at: usize,
+        revision: Revision,
+        seen: &SealedRevision,
+    ) -> SubmitOutcome {
+        self.submit_to_coordinator(at, revision, Some(seen.id()), "up")
+    }
+
+    pub(crate) fn submit_to_coordinator(
+        &mut self,
+        at: usize,
+        revision: Revision,
+        seen: Option<&RevisionId>,
+        command: &str,
+    ) -> SubmitOutcome {
+        let Some(core) = &self.hosts[at].core else { return SubmitOutcome::Unreachable };
+        let coordinator = self.index[core.coordinator(&revision.app)];
+        let reachable = coordinator == at || self.reaches(at, coordinator);
+        let there = self.hosts[coordinator].paused_until <= self.now && reachable;
+        let Some(core) = self.hosts[coordinator].core.as_ref().filter(|_| there) else {
+            return SubmitOutcome::Unreachable;
+        };
+        let wish = SubmitOptions {
+            expected: seen,
+            retry: command == "up",
+            order: self.order.as_ref(),
+            ..SubmitOptions::new(
+                &self.hosts[at].id,
+                command,
+                revision.origin.at.max(WallSeconds(WALL_CLOCK_START)),
+            )
+        };
+        let next = match next_revision(core.state(), revision, &wish) {
+            Ok(Some(next)) => SealedRevision::new(next),
+            // This is already the desired state.
+            Ok(None) => return SubmitOutcome::Taken,
+            Err(_) => return SubmitOutcome::Conflict,
+        };
+        let members = core.membership().members().iter();
+        let alive = members.filter(|(_, member)| member.liveness == Liveness::Alive);
+        let peer = alive
+            .map(|(id, _)| self.index[id])
+            .find(|peer| self.reaches(coordinator, *peer) && self.hosts[*peer].core.is_some());
+        // Like the agent, persist the revision before publishing it.
+        let write = StoreWrite::Revision(Box::new(next.clone()));
+        let kept = self.hosts[coordinator].disk.write_or_refuse(&write);
+        self.handle_write_result(coordinator, kept);
+        if !kept {
+            return SubmitOutcome::NotKept;
+        }
+        self.event(coordinator, Event::Submitted(Box::new(next.clone())));
+        if let Some(peer) = peer {
+            let delta = Delta { records: Vec::new(), revisions: vec![next.clone()] };
+            self.event(peer, Event::Learned(Box::new(delta)));
+        }
+        self.met.submits += 1;
+        self.acknowledged.push((next.app.clone(), next.id().clone(), next.sequence));
+        SubmitOutcome::Taken
+    }
+
+    /// Returns an app's coordinator, as seen by the first running agent.
+    pub(crate) fn coordinator_of(&self, app: &AppName) -> usize {
+        let core = self.running().next().and_then(|host| host.core.as_ref()).expect("one runs");
+        self.index[core.coordinator(app)]
+    }
+
+    /// Returns a service's running containers that are not known to be unhealthy, even on hosts without an agent.
+    pub(crate) fn running_of(&self, service: &'static str) -> impl Iterator<Item = Container> {
+        let powered = self.hosts.iter().filter(|host| host.powered);
+        let containers = powered.flat_map(|host| host.engine.truth(self.now));
+        containers.filter(move |container| {
+            container.replica.service.as_str() == service
+                && container.step.is_none()
+                && container.state == ContainerState::Running
+                && container.health != Health::Unhealthy
+        })
+    }
+
+    /// Counts a service's containers in any state, on all hosts except `but`.
+    pub(crate) fn count_containers(&self, service: &str, but: Option<usize>) -> usize {
+        let hosts = self.hosts.iter().enumerate().filter(|(index, _)| Some(*index) != but);
+        let powered = hosts.map(|(_, host)| host).filter(|host| host.powered);
+        let containers = powered.flat_map(|host| host.engine.truth(self.now));
+        let of_it = containers.filter(|container| container.step.is_none());
+        of_it.filter(|container| container.replica.service.as_str() == service).count()
+    }
+
+    /// A host that has a container of a Service.
+    pub(crate) fn host_with(&self, service: &str) -> usize {
+        let has = |host: &SimHost| {
+            let containers = host.engine.truth(self.now);
+            containers.iter().any(|container| container.replica.service.as_str() == service)
+        };
+        self.hosts.iter().position(has).expect("it runs somewhere")
+    }
+
+    pub(crate) fn reaches(&self, a: usize, b: usize) -> bool {
+        !self.wires.cut.contains(&(a, b)) && !self.wires.cut.contains(&(b, a))
+    }
+
+    /// Hosts whose agent runs.
+    pub(crate) fn running(&self) -> impl Iterator<Item = &SimHost> {
+        self.hosts.iter().filter(|host| host.core.is_some())
+    }
+
+    /// Returns the hosts that a running agent considers dead, each paired with that observer.
+    pub(crate) fn declared_dead(&self) -> BTreeSet<(usize, usize)> {
+        let mut dead = BTreeSet::new();
+        for (index, host) in self.hosts.iter().enumerate() {
+            let Some(core) = &host.core else { continue };
+            for (member, state) in core.membership().members() {
+                if state.liveness == Liveness::Dead {
+                    dead.insert((index, self.index[member]));
+                }
+            }
+        }
+        dead
+    }
+}
+
+fn kind_of(message: &Message) -> &'static str {
+    match message {
+        Message::Probe(_) => "probe",
+        Message::Summary(_) => "summary",
+        Message::Digest(_) => "digest",
+        Message::Have(_) => "have",
+        Message::Want(_) | Message::Fetch(_) => "want",
+        Message::Delta(_) | Message::Page(_) => "delta",
+        Message::AskApplied(_) | Message::Applied(_) => "applied",
+    }
+}
+
+fn kind(event: &Event) -> &'static str {
+    match event {
+        Event::Timer => "timer",
+        Event::Received { message, .. } => kind_of(message),
+        Event::Knocked { .. } => "knocked",
+        Event::Facts(_) => "facts",
+        Event::Observed(_) => "observed",
+        Event::Progress(..) => "progress",
+        Event::Finished(..) => "finished",
+        Event::Answered(..) => "answered",
+        Event::Joined(..) => "joined",
+        Event::Removed(_) => "removed",
+        Event::LetIn(..) => "let in",
+        Event::Asked(..) => "asked",
+        Event::Submitted(_) => "submitted",
+        Event::Learned(_) => "learned",
+        Event::Wanted(..) => "wanted",
+        Event::Measured(_) => "measured",
+        Event::InPlace(_) | Event::OwnAddresses(_) | Event::Ingress(_) => "in place",
+        Event::Writable(_) => "writable",
+        Event::Provider(_) | Event::Provides(_) | Event::Provided(..) => "provider",
+        Event::Stored(_) => "stored",
+        Event::Frozen(_) | Event::BackedUp(_) => "backup",
+        Event::Paused(_) | Event::Standby(_) | Event::Promoted(..) => "standby",
+        Event::Located(..) => "located",
+    }
+}
+
+/// Returns a host's initial peers: all others in a small cluster, or a few in a large one, from which it learns the
+/// rest. Otherwise 1,000 hosts would start with a million requests.
+fn initial_peers(index: usize, n: usize) -> Vec<(HostId, SocketAddr)> {
+    let known: Vec<usize> = match n {
+        0..LARGE_CLUSTER_HOSTS => (0..n).filter(|other| *other != index).collect(),
+        _ => (0..n.ilog2()).map(|power| (index + (1 << power)) % n).collect(),
+    };
+    known.into_iter().map(|other| (host_id(other), address(other))).collect()
+}
+
+/// Returns a pool that is large enough for `hosts`.
+pub(crate) fn pool(hosts: usize) -> Ipv4Net {
+    let pool = if hosts < DEFAULT_POOL_HOSTS { "10.208.0.0/12" } else { "10.0.0.0/8" };
+    pool.parse().expect("a subnet")
+}
+
+pub(crate) fn host_id(index: usize) -> HostId {
+    HostId::new(format!("{index:016x}"))
+}
+
+pub(crate) fn address(index: usize) -> SocketAddr {
+    SocketAddr::from(([10, 77, (index / 250) as u8, (index % 250) as u8 + 1], 7400))
+}
+
+impl SimHost {
+    pub(crate) fn new(index: usize, pool: Ipv4Net) -> Self {
+        let engine = FakeHost::new(EngineInfo {
+            version: "20.10.24".to_owned(),
+            api_version: "1.41".to_owned(),
+            platform: "linux/amd64".to_owned(),
+            cpu_millis: 4000,
+            memory: 8 << 30,
+            folder: std::path::PathBuf::new(),
+            offers: Default::default(),
+        });
+        Self {
+            id: host_id(index),
+            name: format!("h{}", index + 1),
+            address: address(index),
+            subnet: nth_subnet(pool, index as u32).expect("the pool has so many"),
+            former_subnets: Vec::new(),
+            yields_subnet: true,
+            labels: BTreeMap::new(),
+            availability: Availability::Active,
+            memory: 8 << 30,
+            inventory: Inventory::default(),
+            core: None,
+            life: 0,
+            paused_until: Moment(0),
+            is_disk_full: false,
+            disk: Disk::default(),
+            held: WriteTracker::default(),
+            quarantine: BTreeSet::new(),
+            engine,
+            powered: true,
+            wall_error: 0,
+            network: None,
+            in_place: None,
+            names: Arc::default(),
+            refused: BTreeSet::new(),
+            planned: Vec::new(),
+            wake_at: Moment(u64::MAX),
+            look_at: Moment(0),
+            made: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn facts(&self) -> HostFacts {
+        HostFacts {
+            labels: self.labels.clone(),
+            availability: self.availability,
+            capacity: Capacity { cpu_millis: 4000, memory: self.memory },
+            platform: "linux/amd64".to_owned(),
+            engine_version: "20.10.24".to_owned(),
+            disk_full: self.is_disk_full,
+            store_failing: self.held.is_failing,
+            yields_subnet: self.yields_subnet,
+            inventory: self.inventory.clone(),
+            ..HostFacts::new(self.name.clone(), self.address, self.subnet)
+        }
+    }
+}

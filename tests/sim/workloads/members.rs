@@ -1,0 +1,55 @@
+//! Replicas with volumes of their own, such as the members of a clustered database.
+
+use std::collections::BTreeMap;
+
+use muster::model::ContainerState;
+
+use crate::simulator::apps::shop_with_members;
+use crate::simulator::run::Run;
+use crate::simulator::scenario::{clear_faults, inject_fault};
+
+/// Hosts, agents and links fail during an update, and each replica stays with its volume. The invariants in `checks`
+/// ensure that no volume has two writers.
+pub(crate) fn members(run: &mut Run) {
+    run.up(&shop_with_members("1"), "up");
+    run.expect_settled("with members");
+    let first = volume_hosts(run);
+    assert_eq!(first.len(), 3, "{first:?}");
+    for round in 0..4 {
+        inject_fault(run);
+        if run.rng.below(2) == 0 {
+            let (one, other) = run.random_split();
+            run.world.wires.partition(&one, &other);
+            run.world.met.partitions += 1;
+        } else {
+            let victim = run.random_host();
+            run.world.power_off(victim);
+        }
+        if run.rng.below(2) == 0 {
+            run.up(&shop_with_members(&format!("{round}")), "up");
+        }
+        let wait = run.millis(1_000, 30_000);
+        run.world.run_for(wait);
+        clear_faults(run);
+        run.expect_settled("after a fault");
+        assert_eq!(volume_hosts(run), first, "{}", run.describe());
+    }
+}
+
+/// Returns the host on which each volume is in use.
+fn volume_hosts(run: &Run) -> BTreeMap<String, String> {
+    let mut places = BTreeMap::new();
+    for host in &run.world.hosts {
+        let containers = host.engine.truth(run.world.now).into_iter();
+        let members = containers.filter(|one| {
+            one.replica.service.as_str() == "member" && one.state == ContainerState::Running
+        });
+        for member in members {
+            let made = host.engine.made(&member.id).expect("it was listed");
+            let (volume, index) = (made.volumes["member"].clone(), member.replica.index);
+            assert_eq!(volume, format!("member-{index}"));
+            assert_eq!(places.insert(volume, host.name.clone()), None, "it has one user");
+        }
+    }
+    places
+}

@@ -1,0 +1,89 @@
+//! Shutdown order, and replacing services along with their dependencies.
+
+use std::time::Duration;
+
+use muster::model::{ContainerState, Intent, Revision, ServiceName};
+
+use crate::simulator::apps::{removed, shop};
+use crate::simulator::run::Run;
+use crate::simulator::world::World;
+
+fn n_of(world: &World, service: &str) -> usize {
+    world.count_containers(service, None)
+}
+
+fn db_runs(world: &World) -> bool {
+    let mut all = world.hosts.iter().flat_map(|host| host.engine.truth(world.now));
+    all.any(|one| one.replica.service.as_str() == "db" && one.state == ContainerState::Running)
+}
+
+/// `db` stops after all its dependents, even if an agent dies.
+pub(crate) fn down(run: &mut Run) {
+    for dies in [false, true] {
+        run.up(&shop(4, "1"), "up");
+        run.expect_settled("before it goes");
+        run.up(&removed(Intent::Remove), "down");
+        let (victim, at) = (run.random_host(), run.rng.below(60));
+        for step in 0..3_000 {
+            run.world.run_for(Duration::from_millis(10));
+            if dies && step == at {
+                run.world.kill_agent(victim);
+            }
+            if dies && step == at + 100 {
+                run.world.start_agent(victim);
+            }
+            let left = n_of(&run.world, "web") + n_of(&run.world, "migrate");
+            assert!(left == 0 || db_runs(&run.world), "{left} outlive `db`: {}", run.describe());
+            if step > at + 100 && left + n_of(&run.world, "db") == 0 {
+                break;
+            }
+        }
+        run.expect_settled("after it went");
+        assert_eq!(n_of(&run.world, "db"), 0, "{}", run.describe());
+    }
+    run.up(&shop(2, "1"), "up");
+    run.expect_settled("after it came again");
+}
+
+/// The shop in which replacing `db` also replaces `web`.
+fn cascading_shop(replicas: u32, db: &str) -> Revision {
+    let mut revision = shop(replicas, "1");
+    let of = |name: &str| ServiceName::from(name);
+    let web = revision.deployments.get_mut(&of("web")).expect("it has one");
+    web.depends_on.get_mut(&of("db")).expect("it does").restart = true;
+    let environment = &mut revision.deployments.get_mut(&of("db")).expect("it has one").container;
+    environment.environment.insert("DB".to_owned(), db.to_owned());
+    revision
+}
+
+/// `web` is replaced exactly once after `db`, without downtime, even if an agent dies.
+pub(crate) fn cascading_update(run: &mut Run) {
+    let generations =
+        |run: &Run| -> Vec<u64> { run.web().iter().map(|a| a.generation.0).collect() };
+    run.up(&cascading_shop(4, "1"), "up");
+    run.expect_settled("before the update");
+    let before = generations(run);
+    run.world.floor = Some(4);
+    run.up(&cascading_shop(4, "2"), "up");
+    run.expect_settled("after the update");
+    run.world.floor = None;
+    let after = generations(run);
+    let once = before.iter().zip(&after).all(|(before, after)| after == &(before + 1));
+    assert!(once, "from {before:?} to {after:?}: {}", run.describe());
+    run.up(&cascading_shop(4, "3"), "up");
+    for _ in 0..3 {
+        run.crash_an_agent(4_000);
+    }
+    run.expect_settled("after an update with crashes");
+    let last = generations(run);
+    assert!(after.iter().zip(&last).all(|(then, now)| now > then), "{after:?} {last:?}");
+    // A crash of the dependency replaces nothing.
+    let host = run.world.host_with("db");
+    let all = run.world.hosts[host].engine.truth(run.world.now);
+    let db = all.into_iter().find(|one| one.replica.service.as_str() == "db").expect("it runs");
+    run.world.hosts[host].engine.kill(&db.id);
+    run.world.met.killed += 1;
+    run.world.observe(host);
+    run.expect_settled("after `db` was killed");
+    assert_eq!(generations(run), last);
+}

@@ -1,0 +1,119 @@
+//! Users stop, start and restart services while agents and hosts fail.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use muster::model::{
+    ContainerAction, ContainerRequest, ContainerState, Deployment, Held, Hold, Revision,
+};
+
+use crate::simulator::apps::shop;
+use crate::simulator::run::Run;
+
+/// Replicas of `web`.
+const REPLICAS: u32 = 3;
+
+/// Returns the shop with a change to every service except `migrate`, which has finished.
+fn shop_with(change: impl Fn(&mut Deployment)) -> Revision {
+    let mut shop = shop(REPLICAS, "1");
+    let services = shop.deployments.iter_mut();
+    services.filter(|(name, _)| name.as_str() != "migrate").for_each(|(_, one)| change(one));
+    shop
+}
+
+fn held(state: Held) -> Revision {
+    shop_with(|one| one.held = Some(Hold { state, timeout: None }))
+}
+
+fn request(action: &ContainerAction) -> Revision {
+    shop_with(|one| {
+        one.request = Some(ContainerRequest { number: 0, action: action.clone() });
+    })
+}
+
+/// The start count of each container, by host and id.
+fn starts(run: &Run) -> BTreeSet<(usize, String, u32)> {
+    let hosts = run.world.hosts.iter().enumerate();
+    let all = hosts.flat_map(|(index, host)| {
+        let there = host.engine.truth(run.world.now).into_iter();
+        let there = there.filter(|one| one.replica.service.as_str() != "migrate");
+        there.map(move |one| {
+            let n_starts = host.engine.n_starts(&one.id);
+            (index, one.id, n_starts)
+        })
+    });
+    all.collect()
+}
+
+fn n_in(run: &Run, state: &ContainerState) -> usize {
+    let hosts = run.world.hosts.iter();
+    let all = hosts.flat_map(|host| host.engine.truth(run.world.now));
+    all.filter(|one| one.state == *state).count()
+}
+
+fn n_running(run: &Run) -> usize {
+    n_in(run, &ContainerState::Running)
+}
+
+/// Services stay stopped while agents and hosts fail and recover, and run again after `start`.
+pub(crate) fn stopped(run: &mut Run) {
+    let all = REPLICAS as usize + 1;
+    run.up(&held(Held::Stopped), "stop");
+    run.expect_settled("after a stop");
+    assert_eq!(n_running(run), 0, "{}", run.describe());
+
+    run.crash_an_agent(1_000);
+    let victim = run.random_host();
+    run.world.power_off(victim);
+    let wait = run.millis(0, 20_000);
+    run.world.run_for(wait);
+    run.world.power_on(victim);
+    run.expect_settled("after a power cut");
+    assert_eq!(n_running(run), 0, "{}", run.describe());
+
+    run.up(&shop(REPLICAS, "1"), "start");
+    run.expect_settled("after a start");
+    assert_eq!(n_running(run), all, "{}", run.describe());
+
+    run.up(&held(Held::Paused), "pause");
+    run.expect_settled("after a pause");
+    assert_eq!(n_in(run, &ContainerState::Paused), all, "{}", run.describe());
+    run.up(&held(Held::Removed), "rm");
+    run.expect_settled("after the containers were removed");
+    assert!(starts(run).is_empty(), "{}", run.describe());
+    run.up(&shop(REPLICAS, "1"), "up");
+    run.expect_settled("at the end");
+    assert_eq!(n_running(run), all, "{}", run.describe());
+}
+
+/// Every container restarts exactly once, one after another, even if an agent fails. The other replicas stay ready.
+pub(crate) fn restarted(run: &mut Run) {
+    let before = starts(run);
+    run.world.floor = Some(REPLICAS as usize - 1);
+    run.up(&request(&ContainerAction::restart(None)), "restart");
+    run.expect_settled("after a restart");
+    run.world.floor = None;
+    let once: BTreeSet<_> = before.into_iter().map(|(host, id, n)| (host, id, n + 1)).collect();
+    assert_eq!(starts(run), once, "{}", run.describe());
+
+    run.up(&request(&ContainerAction::restart(None)), "restart");
+    run.crash_an_agent(6_000);
+    run.expect_settled("after an agent died during a restart");
+    let ids = |all: BTreeSet<(usize, String, u32)>| {
+        all.into_iter().map(|(host, id, _)| (host, id)).collect::<BTreeSet<_>>()
+    };
+    let after = starts(run);
+    let first = once.iter().map(|(_, _, n)| *n).min().unwrap_or_default();
+    assert!(after.iter().all(|(_, _, n)| *n > first), "{after:?}: {}", run.describe());
+    assert_eq!(ids(after), ids(once.clone()), "no container is replaced: {}", run.describe());
+
+    run.up(&request(&ContainerAction::Recreate), "up");
+    run.expect_settled("after all were replaced");
+    run.world.run_for(Duration::from_secs(1));
+    let new = ids(starts(run));
+    assert!(
+        new.len() == ids(once.clone()).len() && new.is_disjoint(&ids(once)),
+        "{}",
+        run.describe()
+    );
+}
