@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::pull::push_all;
+use super::push::push_all;
 use crate::args::ProjectArgs;
 use crate::build::{self, Mode};
 use crate::deploy::autostart;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::lifecycle::{self, Change, existing};
 use super::volume;
 use crate::args::ProjectArgs;
+use crate::deploy::lifecycle::{self, Change, existing};
 use crate::deploy::load;
 use crate::deploy::submit::{self, Wait, apply};
 use crate::errors::{CliError, Outcome};

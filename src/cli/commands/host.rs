@@ -1,16 +1,14 @@
 //! `muster host`: makes machines members of a cluster over SSH.
 
 mod add;
-pub(super) mod rm;
-pub(super) mod ssh;
-pub(super) mod steps;
-pub(super) mod survey;
-pub(super) mod work;
+pub(crate) mod rm;
+pub(crate) mod ssh;
+pub(crate) mod steps;
+pub(crate) mod survey;
+pub(crate) mod work;
 
 use crate::Context;
 use crate::errors::{CliError, Outcome};
-
-pub(crate) use super::upgrade::{UpgradeArgs, run as upgrade};
 
 /// Set up hosts over SSH, from any machine
 #[derive(Debug, clap::Args)]

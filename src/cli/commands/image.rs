@@ -1,4 +1,4 @@
-//! `muster image` and `muster images`.
+//! `muster image`.
 
 use std::collections::BTreeMap;
 
@@ -122,7 +122,7 @@ fn names(image: &LocalImage) -> Vec<String> {
 }
 
 /// Shortens an id as Docker does.
-fn short_id(id: &str) -> String {
+pub(super) fn short_id(id: &str) -> String {
     id.strip_prefix("sha256:").unwrap_or(id).chars().take(12).collect()
 }
 
@@ -196,105 +196,4 @@ fn finish(removed: &ImagesRemoved, context: &Context) -> Result<(), CliError> {
     }
     warn_unresponsive(&context.printer, &removed.silent);
     Ok(())
-}
-
-/// List the images of an app's containers
-#[derive(Debug, clap::Args)]
-pub(crate) struct ImagesArgs {
-    #[command(flatten)]
-    project: ProjectArgs,
-    /// `table`, `json`, or a template such as `{{.Repository}}`
-    #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
-    format: Format,
-    /// Only list images of these services
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
-}
-
-/// The image of a container.
-#[derive(Debug, serde::Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ContainerImage {
-    #[serde(rename = "ID")]
-    id: String,
-    container_name: String,
-    repository: String,
-    tag: String,
-    host: String,
-    size: u64,
-    created: String,
-}
-
-pub(crate) async fn run_images(
-    args: ImagesArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
-    let app = load::app_name(&global.merge(args.project))?;
-    let client = context.client();
-    let (detail, images) = (client.app(&app).await?, client.images().await?);
-    let is_wanted = |one: &&ReplicaView| {
-        args.services.is_empty() || args.services.iter().any(|s| s == one.replica.service.as_str())
-    };
-    let used: Vec<ContainerImage> =
-        detail.replicas.iter().filter(is_wanted).filter_map(|one| of(one, &images)).collect();
-    if args.format == Format::Json {
-        // Docker Compose prints a single array.
-        context.printer.json(&used)?;
-        return Ok(Outcome::Done);
-    }
-    let rows: Vec<format::Row> = used.iter().map(fields).collect();
-    if !context.json && !context.quiet() && format::print(&args.format, &rows, context)? {
-        return Ok(Outcome::Done);
-    }
-    let columns =
-        ["CONTAINER", "HOST", "REPOSITORY", "TAG", "IMAGE ID", "SIZE", "CREATED"].map(Column::new);
-    context.print_list(
-        &used,
-        |one| &one.id,
-        &columns,
-        |one| {
-            vec![
-                one.container_name.clone(),
-                one.host.clone(),
-                one.repository.clone(),
-                one.tag.clone(),
-                short_id(&one.id),
-                show::decimal_bytes(one.size),
-                one.created.clone(),
-            ]
-        },
-    )?;
-    warn_unresponsive(&context.printer, &images.silent);
-    Ok(Outcome::Done)
-}
-
-fn fields(used: &ContainerImage) -> format::Row {
-    let ContainerImage { id, container_name, repository, tag, host, size, created } = used;
-    format::row([
-        ("ID", id.clone().into()),
-        ("ContainerName", container_name.clone().into()),
-        ("Repository", repository.clone().into()),
-        ("Tag", tag.clone().into()),
-        ("Host", host.clone().into()),
-        ("Size", (*size).into()),
-        ("Created", created.clone().into()),
-    ])
-}
-
-/// Returns the image that a replica's container uses, or `None` if its host did not respond.
-fn of(replica: &ReplicaView, images: &ClusterImages) -> Option<ContainerImage> {
-    let host = images.hosts.iter().find(|host| host.host == replica.host)?;
-    let view = host.images.iter().find(|view| view.image.is_called(&replica.image))?;
-    let reference = normal_reference(&replica.image);
-    let (repository, tag) = reference.split_once('@').unwrap_or_else(|| split_tag(&reference));
-    Some(ContainerImage {
-        id: view.image.id.clone(),
-        container_name: replica.container.clone()?,
-        repository: repository.to_owned(),
-        tag: tag.to_owned(),
-        host: replica.host.clone(),
-        size: view.image.size,
-        created: show::time(view.image.created.0),
-    })
 }

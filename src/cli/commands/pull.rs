@@ -1,4 +1,4 @@
-//! `muster pull` and `muster push`.
+//! `muster pull`.
 
 use std::collections::BTreeSet;
 
@@ -113,68 +113,6 @@ pub(crate) async fn for_up(
     };
     for image in images(translation, is_wanted) {
         pull(client, image, context).await?;
-    }
-    Ok(())
-}
-
-/// Push the images that an app builds
-///
-/// Each image is pushed to the name in `image`. Log in with `muster registry login`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct PushArgs {
-    #[command(flatten)]
-    project: ProjectArgs,
-    /// Go on if an image cannot be pushed
-    #[arg(long)]
-    ignore_push_failures: bool,
-    /// Also push images of dependencies
-    #[arg(long)]
-    include_deps: bool,
-    /// Only these services
-    #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
-}
-
-pub(crate) async fn run_push(
-    args: PushArgs,
-    global: ProjectArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
-    let selection = Selection::new(args.project, args.services, !args.include_deps);
-    let mut wanted = DesiredApp::load(selection, global, "push", context)?;
-    let client = context.client();
-    if wanted.translation.builds.is_empty() {
-        context.printer.say("no service has `build`, so there is nothing to push");
-        return Ok(Outcome::Done);
-    }
-    let missing = build::name_images(&client, &mut wanted.translation).await?;
-    if let Some(image) = missing.first() {
-        let message = format!("image `{image}` has not been built");
-        return Err(CliError::user(message).hint("run `muster build`"));
-    }
-    push_all(&wanted.translation, &client, args.ignore_push_failures, context).await?;
-    Ok(Outcome::Done)
-}
-
-/// Pushes the built images of a translated project.
-pub(crate) async fn push_all(
-    translation: &Translation,
-    client: &Client,
-    ignore_failures: bool,
-    context: &Context,
-) -> Result<(), CliError> {
-    for build in &translation.builds {
-        let deployment = translation.revision.deployment(&build.service.as_str().into());
-        let Some(deployment) = deployment else { continue };
-        let (image, target) = (deployment.container.image.clone(), build.reference.clone());
-        context.printer.say(&format!("{target}: pushing"));
-        match client.push_image(&PushImage { image, target: target.clone() }).await {
-            Ok(()) => context.printer.say(&format!("{target}: pushed")),
-            Err(error) if ignore_failures => {
-                context.printer.warn(&format!("cannot push `{target}`: {error}"));
-            }
-            Err(error) => return Err(error.into()),
-        }
     }
     Ok(())
 }

@@ -1,9 +1,8 @@
-//! `muster up`, and `muster create`, which starts no containers.
+//! `muster up`.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use super::lifecycle::manually_stopped;
 use super::watch::WatchConfig;
 use super::{pull, registry, scale};
 use crate::args::{ProjectArgs, Timeout, TimeoutParser};
@@ -12,6 +11,7 @@ use crate::compose_cli::drop_in::Dialect;
 use crate::deploy::desired::{ApplyOptions, DesiredApp, Recreate, Selection};
 use crate::deploy::follow::{Until, earlier_failures};
 use crate::deploy::foreground::{OutputArgs, Session};
+use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, one_host};
 use crate::errors::{CliError, Outcome};
@@ -90,22 +90,9 @@ impl UpArgs {
     }
 }
 
-/// Prepare the services of a Compose file without starting them
-///
-/// Builds images and chooses hosts. `muster start` then creates and starts the containers. Unchanged services that are
-/// already running continue.
-#[derive(Debug, clap::Args)]
-pub(crate) struct CreateArgs {
-    #[command(flatten)]
-    what: CommonArgs,
-    /// Maximum time to wait
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
-    timeout: Duration,
-}
-
-/// Arguments of both commands.
+/// Arguments of `up` and `create`.
 #[derive(Debug, Default, clap::Args)]
-struct CommonArgs {
+pub(super) struct CommonArgs {
     #[command(flatten)]
     selection: Selection,
     /// Build images even if nothing changed
@@ -146,12 +133,13 @@ enum Pull {
     Never,
 }
 
-pub(crate) async fn create(
-    args: CreateArgs,
+/// Deploys the services, but leaves new and changed ones stopped.
+pub(super) async fn without_starting(
+    what: CommonArgs,
+    timeout: Duration,
     global: ProjectArgs,
     context: &Context,
 ) -> Result<Outcome, CliError> {
-    let CreateArgs { what, timeout } = args;
     let timeout = Timeout { time: timeout, is_given: true };
     bring_up(UpArgs { wait: true, no_start: true, timeout, ..UpArgs::new(what) }, global, context)
         .await

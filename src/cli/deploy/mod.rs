@@ -8,6 +8,7 @@ pub(crate) mod failure_logs;
 pub(crate) mod folders;
 pub(crate) mod follow;
 pub(crate) mod foreground;
+pub(crate) mod lifecycle;
 pub(crate) mod load;
 pub(crate) mod one_host;
 pub(crate) mod rotate;

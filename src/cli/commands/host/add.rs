@@ -41,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// If there is no cluster yet, it creates one from these machines, and a context to manage it from here.
 #[derive(Debug, clap::Args)]
-pub(in crate::commands) struct AddArgs {
+pub(crate) struct AddArgs {
     /// Machines with systemd, as for `ssh`; the user must be root or may use `sudo` without a password
     #[arg(required = true, value_name = "[USER@]HOST[:PORT]")]
     machines: Vec<String>,
@@ -107,10 +107,7 @@ impl Cluster {
     }
 }
 
-pub(in crate::commands) async fn run(
-    args: AddArgs,
-    context: &Context,
-) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<Outcome, CliError> {
     if args.name.is_some() && args.machines.len() > 1 {
         let error = CliError::user("`--name` is for one machine");
         return Err(error.hint("add the machines one by one"));

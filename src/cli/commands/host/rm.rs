@@ -36,7 +36,7 @@ rmdir /var/lib/muster /etc/muster 2>/dev/null || true
 /// Moves its replicas to other hosts, removes it from the cluster, and deletes the agent, its state, its network
 /// and firewall settings, and the program. Docker and the volumes stay.
 #[derive(Debug, clap::Args)]
-pub(in crate::commands) struct RmArgs {
+pub(crate) struct RmArgs {
     /// The machine, as for `ssh`; the user must be root or may use `sudo` without a password
     #[arg(value_name = "[USER@]HOST[:PORT]")]
     machine: String,
@@ -54,7 +54,7 @@ pub(in crate::commands) struct RmArgs {
     dry_run: bool,
 }
 
-pub(in crate::commands) async fn run(args: RmArgs, context: &Context) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<Outcome, CliError> {
     context.set_interrupt_hint("nothing was changed");
     let sockets = ControlSockets::create()?;
     let machine = Machine::connect(&args.machine, args.identity.as_deref(), &sockets).await?;

@@ -19,7 +19,7 @@ const CONTROL_PERSIST: &str = "ControlPersist=2h";
 
 /// Folder with the control sockets of the SSH connections. Closes the connections when it is dropped.
 #[derive(Debug)]
-pub(in crate::commands) struct ControlSockets(PathBuf);
+pub(crate) struct ControlSockets(PathBuf);
 
 impl ControlSockets {
     /// Creates the folder, which only this user can enter.
@@ -27,7 +27,7 @@ impl ControlSockets {
     /// # Errors
     ///
     /// If it cannot be created.
-    pub(in crate::commands) fn create() -> Result<Self, CliError> {
+    pub(crate) fn create() -> Result<Self, CliError> {
         // The path of a socket has at most 107 bytes, so the folder is not below TMPDIR.
         let folder = PathBuf::from(format!("/tmp/muster-ssh-{}", std::process::id()));
         let created = DirBuilder::new().mode(0o700).create(&folder);
@@ -53,9 +53,9 @@ impl Drop for ControlSockets {
 
 /// A machine with an open connection.
 #[derive(Debug)]
-pub(in crate::commands) struct Machine {
+pub(crate) struct Machine {
     /// As the user named it.
-    pub(in crate::commands) target: String,
+    pub(crate) target: String,
     address: Address,
     socket: PathBuf,
     /// Whether commands need `sudo`.
@@ -108,7 +108,7 @@ impl Machine {
     /// # Errors
     ///
     /// If it cannot be reached, refuses the user, or the user cannot become root.
-    pub(in crate::commands) async fn connect(
+    pub(crate) async fn connect(
         target: &str,
         identity: Option<&Path>,
         sockets: &ControlSockets,
@@ -164,7 +164,7 @@ impl Machine {
     /// # Errors
     ///
     /// If it fails.
-    pub(in crate::commands) async fn run(&self, script: &str) -> Result<String, CliError> {
+    pub(crate) async fn run(&self, script: &str) -> Result<String, CliError> {
         self.run_with(script, Stdio::null()).await
     }
 
@@ -173,11 +173,7 @@ impl Machine {
     /// # Errors
     ///
     /// If it fails.
-    pub(in crate::commands) async fn run_with_text(
-        &self,
-        script: &str,
-        text: &str,
-    ) -> Result<String, CliError> {
+    pub(crate) async fn run_with_text(&self, script: &str, text: &str) -> Result<String, CliError> {
         // The text fits into the pipe's buffer.
         let input = io::pipe().and_then(|(input, mut pipe)| {
             writeln!(pipe, "{text}")?;
@@ -191,11 +187,7 @@ impl Machine {
     /// # Errors
     ///
     /// If it fails.
-    pub(in crate::commands) async fn run_with(
-        &self,
-        script: &str,
-        input: Stdio,
-    ) -> Result<String, CliError> {
+    pub(crate) async fn run_with(&self, script: &str, input: Stdio) -> Result<String, CliError> {
         let mut command = self.ssh(&["-o", "ControlMaster=no"]);
         let sudo = if self.sudo { "sudo -n " } else { "" };
         command.arg("--").arg(&self.address.destination);
@@ -215,7 +207,7 @@ impl Machine {
     }
 
     /// Returns the IP address that `ssh` connects to, or `None` if it uses a jump host or a proxy.
-    pub(in crate::commands) async fn address(&self) -> Option<IpAddr> {
+    pub(crate) async fn address(&self) -> Option<IpAddr> {
         let mut command = self.ssh(&["-G"]);
         let output = command.arg("--").arg(&self.address.destination).output().await.ok()?;
         let said = String::from_utf8_lossy(&output.stdout);
@@ -257,7 +249,7 @@ fn last_line(said: &str) -> &str {
 }
 
 /// Quotes a text for a shell.
-pub(in crate::commands) fn shell_quote(text: &str) -> String {
+pub(crate) fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 

@@ -31,7 +31,7 @@ command -v docker >/dev/null || install docker-cli
 
 /// What to do on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::commands) enum Step {
+pub(crate) enum Step {
     /// Copy the program.
     Program,
     /// Install packages of the distribution with this command.
@@ -50,7 +50,7 @@ pub(in crate::commands) enum Step {
 
 impl Step {
     /// Describes the step in the imperative.
-    pub(in crate::commands) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Program => "copy muster to /usr/local/bin".to_owned(),
             Self::Packages { names, .. } => format!("install the packages {}", names.join(", ")),
@@ -65,23 +65,23 @@ impl Step {
 
 /// The program to install.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::commands) struct Binary {
+pub(crate) struct Binary {
     /// Its SHA-256 hash.
-    pub(in crate::commands) hash: String,
+    pub(crate) hash: String,
     /// Its processor, as `uname -m` names it.
-    pub(in crate::commands) machine: &'static str,
+    pub(crate) machine: &'static str,
 }
 
 /// What the user asked for.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::commands) struct SetupOptions<'w> {
-    pub(in crate::commands) program: &'w Binary,
+pub(crate) struct SetupOptions<'w> {
+    pub(crate) program: &'w Binary,
     /// Whether to install Docker where it is missing.
-    pub(in crate::commands) install_docker: bool,
+    pub(crate) install_docker: bool,
     /// Local Unix time at the start and end of the survey, which can be slow.
-    pub(in crate::commands) surveyed: (u64, u64),
+    pub(crate) surveyed: (u64, u64),
     /// Ids of the cluster's hosts, or `None` for the machine that creates the cluster.
-    pub(in crate::commands) members: Option<&'w BTreeSet<HostId>>,
+    pub(crate) members: Option<&'w BTreeSet<HostId>>,
 }
 
 /// Returns the steps to make a machine a host, in order. Empty if it already is one.
@@ -89,7 +89,7 @@ pub(in crate::commands) struct SetupOptions<'w> {
 /// # Errors
 ///
 /// All reasons why it cannot become a host.
-pub(in crate::commands) fn steps(
+pub(crate) fn steps(
     target: &str,
     survey: &MachineFacts,
     wanted: &SetupOptions<'_>,

@@ -9,7 +9,7 @@ use muster_docker::Unsupported;
 use muster_doctor::Firewall;
 
 /// Where the program is installed.
-pub(in crate::commands) const BINARY_PATH: &str = "/usr/local/bin/muster";
+pub(crate) const BINARY_PATH: &str = "/usr/local/bin/muster";
 
 /// Prints each property as a line `KEY VALUE`, followed by the hosts of the cluster as JSON.
 const SCRIPT: &str = r#"
@@ -51,40 +51,40 @@ exit 0
 
 /// State of a machine.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(in crate::commands) struct MachineFacts {
+pub(crate) struct MachineFacts {
     /// `Linux`.
-    pub(in crate::commands) system: String,
+    pub(crate) system: String,
     /// Processor, such as `x86_64`.
-    pub(in crate::commands) machine: String,
+    pub(crate) machine: String,
     /// Host name.
-    pub(in crate::commands) name: String,
+    pub(crate) name: String,
     /// Unix time.
-    pub(in crate::commands) clock: u64,
+    pub(crate) clock: u64,
     /// Free space for programs and state in kB.
-    pub(in crate::commands) free: u64,
-    pub(in crate::commands) addresses: Vec<IpAddr>,
+    pub(crate) free: u64,
+    pub(crate) addresses: Vec<IpAddr>,
     /// The distribution and those that it resembles, such as `ubuntu debian`.
-    pub(in crate::commands) distribution: String,
-    pub(in crate::commands) has_systemd: bool,
+    pub(crate) distribution: String,
+    pub(crate) has_systemd: bool,
     /// Version of Docker; empty if it does not run, and `None` if it is not installed.
-    pub(in crate::commands) docker: Option<String>,
+    pub(crate) docker: Option<String>,
     /// Whether it has Docker's engine, but not the `docker` command.
-    pub(in crate::commands) lacks_docker_cli: bool,
-    pub(in crate::commands) unsupported_docker: Option<Unsupported>,
-    pub(in crate::commands) has_nft: bool,
-    pub(in crate::commands) firewall: Option<Firewall>,
+    pub(crate) lacks_docker_cli: bool,
+    pub(crate) unsupported_docker: Option<Unsupported>,
+    pub(crate) has_nft: bool,
+    pub(crate) firewall: Option<Firewall>,
     /// Hash of the installed program.
-    pub(in crate::commands) program: Option<String>,
+    pub(crate) program: Option<String>,
     /// The program of the agent's service, and its options.
-    pub(in crate::commands) service: Option<(String, String)>,
+    pub(crate) service: Option<(String, String)>,
     /// Hash of the program that runs.
-    pub(in crate::commands) service_hash: Option<String>,
+    pub(crate) service_hash: Option<String>,
     /// Whether another program uses the agent's port.
-    pub(in crate::commands) port_is_used: bool,
+    pub(crate) port_is_used: bool,
     /// TCP ports on which other programs listen.
-    pub(in crate::commands) listening: Vec<u16>,
+    pub(crate) listening: Vec<u16>,
     /// The hosts of its cluster, if it has one.
-    pub(in crate::commands) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node>,
 }
 
 impl MachineFacts {
@@ -93,12 +93,12 @@ impl MachineFacts {
     /// # Errors
     ///
     /// If the connection breaks.
-    pub(in crate::commands) async fn gather(machine: &Machine) -> Result<Self, CliError> {
+    pub(crate) async fn gather(machine: &Machine) -> Result<Self, CliError> {
         Ok(Self::parse(&machine.run(SCRIPT).await?))
     }
 
     /// Returns the entry of this machine in the cluster's list of hosts.
-    pub(in crate::commands) fn local_node(&self) -> Option<&Node> {
+    pub(crate) fn local_node(&self) -> Option<&Node> {
         let mut nodes = self.nodes.iter();
         // Behind NAT, the host advertises an address that the machine does not have.
         let by_address = nodes.find(|node| self.addresses.contains(&node.address.ip()));

@@ -33,9 +33,7 @@ const ELF_HEADER_LEN: usize = 20;
 /// # Errors
 ///
 /// If it cannot be read, or is not a program for Linux.
-pub(in crate::commands) fn read_binary(
-    chosen: Option<&Path>,
-) -> Result<(PathBuf, Binary), CliError> {
+pub(crate) fn read_binary(chosen: Option<&Path>) -> Result<(PathBuf, Binary), CliError> {
     let path = match chosen {
         Some(path) => path.to_owned(),
         None => std::env::current_exe()
@@ -62,11 +60,11 @@ fn elf_arch(program: &[u8]) -> Option<&'static str> {
 
 /// Options for `init` and `join`.
 #[derive(Debug, Clone, Default)]
-pub(in crate::commands) struct HostOptions {
-    pub(in crate::commands) name: Option<String>,
-    pub(in crate::commands) labels: Vec<(String, String)>,
+pub(crate) struct HostOptions {
+    pub(crate) name: Option<String>,
+    pub(crate) labels: Vec<(String, String)>,
     /// Public address, if the machine's own addresses are not reachable.
-    pub(in crate::commands) advertise: Option<SocketAddr>,
+    pub(crate) advertise: Option<SocketAddr>,
 }
 
 impl HostOptions {
@@ -93,11 +91,7 @@ impl HostOptions {
 /// # Errors
 ///
 /// If it cannot be copied or does not run.
-pub(in crate::commands) async fn copy(
-    machine: &Machine,
-    program: &Path,
-    to: &str,
-) -> Result<(), CliError> {
+pub(crate) async fn copy(machine: &Machine, program: &Path, to: &str) -> Result<(), CliError> {
     let file = File::open(program)
         .map_err(|error| CliError::user(format!("cannot read `{}`: {error}", program.display())))?;
     let script = format!("path={}; {COPY_SCRIPT}", shell_quote(to));
@@ -109,7 +103,7 @@ pub(in crate::commands) async fn copy(
 /// # Errors
 ///
 /// If a step fails. The next attempt resumes there.
-pub(in crate::commands) async fn prepare(
+pub(crate) async fn prepare(
     machine: &Machine,
     steps: &[Step],
     program: &Path,
@@ -139,10 +133,7 @@ pub(in crate::commands) async fn prepare(
 /// # Errors
 ///
 /// If the agent refuses.
-pub(in crate::commands) async fn create(
-    machine: &Machine,
-    naming: &HostOptions,
-) -> Result<(), CliError> {
+pub(crate) async fn create(machine: &Machine, naming: &HostOptions) -> Result<(), CliError> {
     machine.run(&format!("{BINARY_PATH} init --json{}", naming.options())).await.map(drop)
 }
 
@@ -151,7 +142,7 @@ pub(in crate::commands) async fn create(
 /// # Errors
 ///
 /// If the agent refuses, or does not reach the cluster.
-pub(in crate::commands) async fn join(
+pub(crate) async fn join(
     machine: &Machine,
     naming: &HostOptions,
     token: &str,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::Context;
-use crate::commands::lifecycle;
 use crate::commands::logs::{Output, Prefixes, Style};
 use crate::deploy::exits::OnExit;
+use crate::deploy::lifecycle;
 use crate::errors::CliError;
 use crate::ui::printer;
 use muster_api::LogsQuery;

@@ -18,15 +18,15 @@ use muster_model::{
 /// A change to the current revision of an app.
 #[derive(Debug)]
 pub(crate) struct Change {
-    pub(super) revision: Revision,
+    pub(crate) revision: Revision,
     /// The id of that revision.
-    pub(super) expected: RevisionId,
-    pub(super) names: BTreeSet<ServiceName>,
+    pub(crate) expected: RevisionId,
+    pub(crate) names: BTreeSet<ServiceName>,
 }
 
 impl Change {
     /// Loads the current revision and selects services.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         project: ProjectArgs,
         chosen: &ServiceArgs,
         context: &Context,
@@ -53,7 +53,7 @@ impl Change {
     /// # Errors
     ///
     /// If the app is not running, or does not have one of the services.
-    pub(super) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
+    pub(crate) fn select(current: &SealedRevision, services: &[String]) -> Result<Self, CliError> {
         let names = edits::select(current, services)?;
         let expected = current.id().clone();
         let revision = load::with_origin(load::edit_revision(current)?, "");
@@ -61,7 +61,7 @@ impl Change {
     }
 
     /// Returns the selected services.
-    pub(super) fn selected(&mut self) -> impl Iterator<Item = (&ServiceName, &mut Deployment)> {
+    pub(crate) fn selected(&mut self) -> impl Iterator<Item = (&ServiceName, &mut Deployment)> {
         let names = &self.names;
         self.revision.deployments.iter_mut().filter(|(name, _)| names.contains(*name))
     }
@@ -106,7 +106,7 @@ impl Change {
     }
 
     /// Submits the change, waits for it, and prints a summary with the verb `done`.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         self,
         command: &str,
         done: &str,

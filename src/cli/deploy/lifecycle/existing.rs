@@ -47,7 +47,7 @@ pub(crate) async fn existing(
 /// # Errors
 ///
 /// If the app is not running, or does not have one of the services.
-pub(super) async fn required(
+pub(crate) async fn required(
     project: &ProjectArgs,
     services: &[String],
     context: &Context,

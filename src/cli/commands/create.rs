@@ -1,0 +1,29 @@
+//! `muster create`.
+
+use std::time::Duration;
+
+use super::up::{self, CommonArgs};
+use crate::Context;
+use crate::args::{self, ProjectArgs};
+use crate::errors::{CliError, Outcome};
+
+/// Prepare the services of a Compose file without starting them
+///
+/// Builds images and chooses hosts. `muster start` then creates and starts the containers. Unchanged services that are
+/// already running continue.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateArgs {
+    #[command(flatten)]
+    what: CommonArgs,
+    /// Maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    timeout: Duration,
+}
+
+pub(crate) async fn run(
+    args: CreateArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    up::without_starting(args.what, args.timeout, global, context).await
+}

@@ -1,0 +1,63 @@
+//! `muster start`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::args::{ProjectArgs, ProjectArgsLong};
+use crate::deploy::lifecycle::{
+    Change, ServiceArgs, existing, manually_stopped, parse_grace, request_action, required,
+};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::{AppDetail, edits};
+use muster_model::{
+    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
+};
+
+/// Start stopped services
+///
+/// They start after their dependencies. Services that finished, such as migrations, only run again if you name them.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StartArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Wait until they are ready (default)
+    #[arg(long, conflicts_with = "detach")]
+    wait: bool,
+    #[command(flatten)]
+    chosen: ServiceArgs,
+}
+
+pub(crate) async fn run(
+    args: StartArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let chosen = ServiceArgs { until_ready: args.wait, ..args.chosen };
+    let mut change = Change::begin(global.merge(args.project), &chosen, context).await?;
+    let detail = context.client().app(&change.revision.app).await?;
+    let stopped = manually_stopped(&detail);
+    for (name, deployment) in change.selected() {
+        let was_held = deployment.held.take().is_some();
+        if !was_held && stopped.contains(name) {
+            request_action(
+                deployment,
+                ContainerAction::Restart { timeout: None, only_stopped: true },
+            );
+            continue;
+        }
+        // Docker Compose starts every container that is not running. Here, `start` without names must not repeat a
+        // migration.
+        if !was_held && !chosen.services.is_empty() && has_ended(&detail, name) {
+            request_action(deployment, ContainerAction::restart(None));
+        }
+    }
+    change.submit("start", "started", chosen, context).await
+}
+
+/// Returns true if all replicas of a service have ended.
+fn has_ended(detail: &AppDetail, service: &ServiceName) -> bool {
+    let mut mine = detail.replicas.iter().filter(|one| one.replica.service == *service).peekable();
+    let ended = |phase| matches!(phase, Some(Phase::Completed | Phase::Failed));
+    mine.peek().is_some() && mine.all(|one| ended(one.phase))
+}

@@ -1,0 +1,42 @@
+//! `muster stop`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::args::{ProjectArgs, ProjectArgsLong};
+use crate::deploy::lifecycle::{
+    Change, ServiceArgs, existing, manually_stopped, parse_grace, request_action, required,
+};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::{AppDetail, edits};
+use muster_model::{
+    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
+};
+
+/// Stop services without removing their containers
+///
+/// Services stop after their dependents. They stay stopped when an agent or a host restarts, until you run `muster
+/// start`, `restart` or `up`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StopArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    /// Seconds until a process that does not stop is killed [default: `stop_grace_period`]
+    #[arg(short, long, value_name = "SECONDS", value_parser = parse_grace)]
+    timeout: Option<u32>,
+    #[command(flatten)]
+    chosen: ServiceArgs,
+}
+
+pub(crate) async fn run(
+    args: StopArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let project = global.merge(args.project);
+    let found = existing(&project, &args.chosen.services, context).await?;
+    let Some(mut change) = found else { return Ok(Outcome::Done) };
+    change.hold(Held::Stopped, args.timeout);
+    change.submit("stop", "stopped", args.chosen, context).await
+}

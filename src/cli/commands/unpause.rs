@@ -1,0 +1,38 @@
+//! `muster unpause`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::args::{ProjectArgs, ProjectArgsLong};
+use crate::deploy::lifecycle::{
+    Change, ServiceArgs, existing, manually_stopped, parse_grace, request_action, required,
+};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::{AppDetail, edits};
+use muster_model::{
+    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
+};
+
+/// Unpause paused services
+#[derive(Debug, clap::Args)]
+pub(crate) struct UnpauseArgs {
+    #[command(flatten)]
+    project: ProjectArgs,
+    #[command(flatten)]
+    chosen: ServiceArgs,
+}
+
+pub(crate) async fn run(
+    args: UnpauseArgs,
+    global: ProjectArgs,
+    context: &Context,
+) -> Result<Outcome, CliError> {
+    let project = global.merge(args.project);
+    let found = required(&project, &args.chosen.services, context).await?;
+    let Some(mut change) = found else { return Ok(Outcome::Done) };
+    for (_, deployment) in change.selected() {
+        deployment.held = deployment.held.filter(|hold| hold.state != Held::Paused);
+    }
+    change.submit("unpause", "continued", args.chosen, context).await
+}

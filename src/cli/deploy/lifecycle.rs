@@ -1,0 +1,52 @@
+//! Shared by `muster start`, `stop`, `restart`, `kill`, `pause`, `unpause` and `rm`, which control the containers of services without
+//! changing the services' specs.
+
+mod change;
+mod existing;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+pub(crate) use self::change::Change;
+pub(crate) use self::existing::existing;
+pub(crate) use self::existing::required;
+use crate::args::{ProjectArgs, ProjectArgsLong};
+use crate::errors::{CliError, Outcome};
+use crate::{Context, args};
+use muster_api::{AppDetail, edits};
+use muster_model::{
+    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
+};
+
+/// Arguments of all these commands.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ServiceArgs {
+    /// Do not wait until the change is complete
+    #[arg(short, long)]
+    pub(crate) detach: bool,
+    /// Maximum time to wait
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = args::duration)]
+    pub(crate) wait_timeout: Duration,
+    /// Whether to wait until the replicas are ready, even in a command of Docker Compose.
+    #[arg(skip)]
+    pub(crate) until_ready: bool,
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    pub(crate) services: Vec<String>,
+}
+
+/// Parses a number of seconds.
+pub(crate) fn parse_grace(text: &str) -> Result<u32, String> {
+    let time = args::duration(text)?;
+    u32::try_from(time.as_secs()).map_err(|_| format!("`{text}` is too long"))
+}
+
+/// Returns the services with containers that a person has stopped with Docker.
+pub(crate) fn manually_stopped(detail: &AppDetail) -> BTreeSet<ServiceName> {
+    let stopped = detail.replicas.iter().filter(|one| one.past.stopped_by_hand);
+    stopped.map(|one| one.replica.service.clone()).collect()
+}
+
+pub(crate) fn request_action(deployment: &mut Deployment, action: ContainerAction) {
+    deployment.request = Some(ContainerRequest { number: 0, action });
+}
