@@ -1,5 +1,4 @@
-//! Authorization: one table of routes and one check, for every listener. A route must declare the access that it
-//! requires.
+//! Authorization: one check for every route and listener. A route must declare the access that it requires.
 
 use axum::RequestExt;
 use axum::extract::{RawPathParams, Request, State};
@@ -7,8 +6,8 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 
+use super::handler::ApiState;
 use super::permissions::{Permissions, forbidden, read_only};
-use super::shared::ApiState;
 use super::{ApiError, Backend, ErrorKind, did_you_mean};
 pub use crate::deprecated::access::*;
 use muster_model::{AppName, Intent, ProjectRole, Role};

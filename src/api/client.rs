@@ -1,4 +1,5 @@
 //! Client for an agent's API, over its Unix socket or as a remote operator. Uses one connection per request.
+//! The methods for the calls are in [`crate::endpoints`].
 
 use std::fmt;
 use std::io;
@@ -24,27 +25,10 @@ use super::{ApiError, ErrorKind};
 use muster_runtime::supervisor::Supervisor;
 use muster_runtime::telemetry::chain;
 
-mod backups;
-mod builds;
-mod calls;
-mod care;
-mod compose;
-mod consoles;
-mod dashboard;
-mod git_deploys;
-mod images;
-mod projects;
-mod stored;
-mod streams;
-mod tokens;
-mod volume_backups;
-mod volumes;
-mod web_addresses;
-
 /// Timeout for requests that the agent answers by itself.
-const ASK: Duration = Duration::from_secs(10);
+pub(crate) const LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for requests that involve other hosts or a registry.
-const WORK: Duration = Duration::from_secs(120);
+pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 
@@ -131,7 +115,7 @@ enum Way {
     Elsewhere(Arc<dyn Connect>),
 }
 
-/// Sends requests to one agent.
+/// Sends requests to one agent. They fail if there is no response, or if the agent returns an error.
 #[derive(Debug, Clone)]
 pub struct Client {
     way: Way,
@@ -159,7 +143,7 @@ impl Client {
 }
 
 impl Client {
-    async fn get<T: DeserializeOwned>(
+    pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
         limit: Duration,
@@ -177,7 +161,7 @@ impl Client {
         }
     }
 
-    async fn post<T: DeserializeOwned>(
+    pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl Serialize,
@@ -201,7 +185,7 @@ impl Client {
     }
 
     /// Sends a request and waits for the response headers. Converts error responses into errors.
-    async fn send(
+    pub(crate) async fn send(
         &self,
         request: Request<Body>,
         limit: Option<Duration>,
@@ -272,7 +256,7 @@ impl Client {
     }
 }
 
-fn post_json(path: &str, body: &impl Serialize) -> Request<Body> {
+pub(crate) fn post_json(path: &str, body: &impl Serialize) -> Request<Body> {
     let json =
         serde_json::to_vec(body).expect("the API's types contain only strings, numbers and maps");
     Request::builder()
@@ -287,7 +271,7 @@ fn whole(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-fn pieces(
+pub(crate) fn pieces(
     response: Response<Incoming>,
 ) -> impl futures_util::Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
     BodyStream::new(response.into_body()).map(|frame| match frame {
@@ -297,7 +281,8 @@ fn pieces(
 }
 
 /// Percent-encodes special characters for use in a path or query.
-fn escape(text: &str) -> String {
+pub(crate) fn escape(value: impl fmt::Display) -> String {
+    let text = value.to_string();
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {

@@ -3,25 +3,25 @@
 
 mod backups;
 mod builds;
-mod care;
 mod compose;
 mod consoles;
 mod copies;
 mod dashboard;
+mod diagnostics;
 mod git_deploys;
 mod history;
 mod hosts;
 mod images;
 mod jobs;
+mod monitoring;
 mod projects;
 mod provider;
 pub mod samples;
-mod seeing;
-mod shown;
 mod state;
 mod stored;
 mod tokens;
 mod trends;
+mod views;
 mod volume_backups;
 mod volumes;
 mod web_addresses;
@@ -31,8 +31,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use self::shown::{changes, detail, drain_plan, host_id, index_of, node, unknown};
 pub use self::state::FakeState;
+use self::views::{changes, detail, drain_plan, host_id, index_of, node, unknown};
 use super::{
     Action, ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
     Change, ClusterEvent, Difference, ErrorKind, EventsQuery, FollowItem, HostChange, HostChanged,
@@ -216,7 +216,7 @@ impl Backend for FakeBackend {
     }
 
     async fn nodes(&self) -> Result<Vec<Node>, ApiError> {
-        Ok(shown::nodes(&*self.require_cluster()?))
+        Ok(views::nodes(&*self.require_cluster()?))
     }
 
     async fn remove_node(
@@ -236,40 +236,44 @@ impl Backend for FakeBackend {
 
     async fn peers(&self) -> Result<Vec<PeerReport>, ApiError> {
         drop(self.require_cluster()?);
-        Ok(seeing::peers())
+        Ok(diagnostics::peers())
     }
 
     async fn network_report(&self) -> Result<NetworkReport, ApiError> {
         drop(self.require_cluster()?);
-        Ok(seeing::network())
+        Ok(diagnostics::network())
     }
 
     async fn resolver(&self) -> Result<ResolverReport, ApiError> {
         drop(self.require_cluster()?);
-        Ok(seeing::resolver(0))
+        Ok(diagnostics::resolver(0))
     }
 
     async fn stats(&self, app: &AppName) -> Result<AppStats, ApiError> {
         let mut state = self.require_cluster()?;
         state.measured += 1;
         let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        Ok(seeing::stats(&detail(revision, *looks), state.measured, seeing::silent_hosts(&state)))
+        Ok(diagnostics::stats(
+            &detail(revision, *looks),
+            state.measured,
+            diagnostics::silent_hosts(&state),
+        ))
     }
 
     async fn autoscale(&self, app: &AppName) -> Result<Vec<AutoscaleView>, ApiError> {
         let state = self.require_cluster()?;
         let (revision, looks) = state.apps.get(app).ok_or_else(|| unknown(app))?;
-        Ok(seeing::autoscale(revision, &detail(revision, *looks)))
+        Ok(diagnostics::autoscale(revision, &detail(revision, *looks)))
     }
 
     async fn metrics(&self) -> Result<String, ApiError> {
         drop(self.require_cluster()?);
-        Ok(seeing::metrics())
+        Ok(diagnostics::metrics())
     }
 
     async fn networks(&self) -> Result<Vec<NetworkView>, ApiError> {
         let state = self.require_cluster()?;
-        Ok(state.apps.values().flat_map(|(revision, _)| shown::networks(revision)).collect())
+        Ok(state.apps.values().flat_map(|(revision, _)| views::networks(revision)).collect())
     }
 
     async fn host(&self, host: &str) -> Result<HostDetail, ApiError> {
@@ -331,7 +335,7 @@ impl Backend for FakeBackend {
     }
 
     async fn app(&self, app: &AppName) -> Result<AppDetail, ApiError> {
-        shown::next_detail(&mut *self.require_cluster()?, app)
+        views::next_detail(&mut *self.require_cluster()?, app)
     }
 
     async fn revision(&self, app: &AppName) -> Result<SealedRevision, ApiError> {
@@ -414,14 +418,14 @@ impl Backend for FakeBackend {
     ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ApiError> {
         let mut state = self.require_cluster()?;
         state.logs_asked.push(query.clone());
-        Ok(seeing::logs(&state, &query))
+        Ok(diagnostics::logs(&state, &query))
     }
 
     async fn events(
         &self,
         query: EventsQuery,
     ) -> Result<BoxStream<Result<FollowItem<ClusterEvent>, ApiError>>, ApiError> {
-        Ok(seeing::events(&*self.require_cluster()?, &query))
+        Ok(diagnostics::events(&*self.require_cluster()?, &query))
     }
 
     async fn build(

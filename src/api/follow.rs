@@ -5,11 +5,12 @@
 //! of each output and the lines that had it. After a disconnect it requests everything from shortly before that
 //! time, and drops older lines and the remembered ones.
 
+mod item;
+
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use serde::{Deserialize, Serialize};
-
+pub use self::item::{FollowItem, HostNote};
 use super::{ClusterEvent, EventsQuery, LogLine, LogsQuery};
 use muster_docker::leading_time;
 use muster_model::ReplicaId;
@@ -26,31 +27,6 @@ const LINES_MAX: usize = 100_000;
 /// Tolerance for lines out of order, because stdout and stderr are written concurrently.
 const OVERLAP_SECONDS: u64 = 1;
 const SECOND: i128 = 1_000_000_000;
-
-/// An item of a cluster-wide stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FollowItem<T> {
-    /// A line or event.
-    Line(T),
-    /// A host went missing or is back.
-    Host(HostNote),
-}
-
-/// A host that went missing or is back.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostNote {
-    /// Its name.
-    pub host: String,
-    /// Why it is missing; `None` if it is back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub missing: Option<String>,
-}
-
-impl<T> From<HostNote> for FollowItem<T> {
-    fn from(note: HostNote) -> Self {
-        Self::Host(note)
-    }
-}
 
 /// Number of occurrences of each line, by hash.
 type LineCounts = BTreeMap<u64, u32>;

@@ -1,21 +1,46 @@
-//! The arguments of all handlers.
+//! What the handlers of all features share: their arguments, JSON bodies, sessions, and streams that end with a role.
 
+pub(crate) mod bodies;
+pub(crate) mod revocation;
+pub(crate) mod sessions;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Extension;
-use axum::extract::State;
+use axum::extract::{FromRequestParts, Path};
+use axum::http::request::Parts;
 use tokio_util::sync::CancellationToken;
 
-use super::access::Principal;
-use super::{Backend, Permissions};
+use crate::{ApiError, Backend, Permissions, Principal};
 
 /// State shared by all handlers.
 #[derive(Clone)]
-pub(super) struct ApiState {
-    pub(super) backend: Arc<dyn Backend>,
-    pub(super) stop: CancellationToken,
+pub(crate) struct ApiState {
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) stop: CancellationToken,
 }
 
-pub(super) type SharedState = State<ApiState>;
-pub(super) type PrincipalExt = Extension<Principal>;
-pub(super) type PermissionsExt = Extension<Permissions>;
+/// The parameters of a path by name.
+pub(crate) type PathParams = Path<BTreeMap<String, String>>;
+
+/// The backend, and the client of a request that has passed the access check.
+pub(crate) struct RequestContext {
+    pub(crate) backend: Arc<dyn Backend>,
+    /// Cancelled when the agent stops.
+    pub(crate) stop: CancellationToken,
+    pub(crate) asker: Principal,
+    /// The client's roles when the request arrived.
+    pub(crate) me: Permissions,
+}
+
+impl FromRequestParts<ApiState> for RequestContext {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &ApiState) -> Result<Self, ApiError> {
+        let client = parts.extensions.remove().zip(parts.extensions.remove());
+        let (asker, me) =
+            client.ok_or_else(|| ApiError::cluster("bug: the request has no client"))?;
+        let ApiState { backend, stop } = state.clone();
+        Ok(Self { backend, stop, asker, me })
+    }
+}

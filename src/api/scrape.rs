@@ -14,7 +14,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::Backend;
-use super::router::{METRICS, metrics, no_such_endpoint};
+use super::endpoints::monitoring::metrics::metrics;
+use super::router::no_such_endpoint;
 use muster_runtime::supervisor::Supervisor;
 
 /// Maximum number of concurrent connections. Further scrapers have to wait.
@@ -55,7 +56,7 @@ impl Listener {
     pub fn serve(self, backend: Arc<dyn Backend>, supervisor: &Supervisor) {
         let tasks = supervisor.clone();
         let handler = get(async move || metrics(&*backend).await);
-        let router = Router::new().route(METRICS, handler).fallback(no_such_endpoint);
+        let router = Router::new().route("/metrics", handler).fallback(no_such_endpoint);
         supervisor.spawn_until_stop("metrics", self.accept(router, tasks));
     }
 

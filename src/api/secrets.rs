@@ -1,27 +1,21 @@
 //! Hides secrets from viewers, and whatever would let them test a guess. They can see everything else, including
-//! environment variables. [`credentials`] has the secrets in web addresses.
+//! environment variables. [`credentials`] has the secrets in web addresses. The filters for single responses are
+//! next to their endpoints.
 //!
 //! The id of a revision is the hash of its content, so viewers get an alias that only depends on the sequence number.
 
-mod credentials;
+pub(crate) mod credentials;
 
 use std::collections::BTreeMap;
 
-use super::{
-    Advice, ApiError, AppSummary, AuditLog, Backend, ClusterEvent, ClusterEventKind, Difference,
-    ErrorKind, GitView, Permissions, PlanPreview, RevisionView, StoredView,
-};
+use crate::Permissions;
 use muster_model::{
-    AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId, Role,
-    SealedRevision, ServiceName, StoredKind, sha256_hex,
+    AppName, ContainerSpec, Deployment, FileSpec, ProjectRole, Revision, RevisionId,
+    SealedRevision, ServiceName, sha256_hex,
 };
 
 /// Stands for a hidden text.
-const REDACTED: &str = "(secret)";
-/// Number of digits of a revision's id.
-const ID_DIGITS: usize = 64;
-/// Minimum number of digits by which users can name a revision.
-const ID_DIGITS_MIN: usize = 4;
+pub(super) const REDACTED: &str = "(secret)";
 
 impl Permissions {
     /// Returns a revision as the client may see it. For viewers, fields that only newer versions know are removed too,
@@ -36,7 +30,7 @@ pub(super) fn are_hidden_from(me: &Permissions, app: &AppName) -> bool {
     !me.has(app, ProjectRole::Deployer)
 }
 
-fn alias(app: &AppName, sequence: u64) -> RevisionId {
+pub(super) fn alias(app: &AppName, sequence: u64) -> RevisionId {
     RevisionId::new(sha256_hex(format!("{app} {sequence}").as_bytes()))
 }
 
@@ -98,111 +92,6 @@ fn restore(container: &mut ContainerSpec, known: &ContainerSpec) {
 fn deployments(revision: &mut Revision) -> impl Iterator<Item = (&ServiceName, &mut Deployment)> {
     let jobs = revision.jobs.iter_mut().map(|(name, job)| (name, &mut job.deployment));
     revision.deployments.iter_mut().chain(jobs)
-}
-
-/// Returns the plan of [`without_guesses`] for its viewer.
-pub(super) fn redact_plan(mut plan: PlanPreview, current: Option<&SealedRevision>) -> PlanPreview {
-    let sequence = current.map_or(0, SealedRevision::sequence);
-    plan.from = plan.from.map(|_| alias(&plan.app, sequence));
-    if current.is_some_and(|current| current.files().any(|file| file.secret)) {
-        let message = "secrets and project files are not compared for viewers".to_owned();
-        plan.notes.push(Advice { message, hint: None });
-    }
-    plan
-}
-
-pub(super) fn redact_summary(me: &Permissions, summary: &mut AppSummary) {
-    if are_hidden_from(me, &summary.app) {
-        summary.revision = alias(&summary.app, summary.sequence);
-        summary.conflicts.fill(summary.revision.clone());
-    }
-}
-
-pub(super) fn redact_history(me: &Permissions, app: &AppName, history: &mut [RevisionView]) {
-    for one in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
-        one.revision = alias(app, one.sequence);
-        redact_differences(me, app, &mut one.changes);
-    }
-}
-
-/// The content of secret files is already hidden from everybody.
-pub(super) fn redact_differences(me: &Permissions, app: &AppName, all: &mut [Difference]) {
-    for Difference { key, before, after, .. } in all.iter_mut().filter(|_| are_hidden_from(me, app))
-    {
-        let values = before.iter_mut().chain(after);
-        let hidden = values.filter(|value| credentials::is_in_setting(key, value));
-        hidden.for_each(|value| REDACTED.clone_into(value));
-    }
-}
-
-/// Returns the backend's name for the revision that a client calls `which`. Viewers cannot use the start of a real id,
-/// or they could find it digit by digit.
-///
-/// # Errors
-///
-/// If a viewer names a revision that does not exist.
-pub(super) async fn resolve(
-    me: &Permissions,
-    backend: &dyn Backend,
-    app: &AppName,
-    which: String,
-) -> Result<String, ApiError> {
-    if !are_hidden_from(me, app) || which == "previous" {
-        return Ok(which);
-    }
-    let is_meant = |one: &RevisionView| {
-        let alias = alias(app, one.sequence);
-        which.parse() == Ok(one.sequence)
-            || which.len() >= ID_DIGITS_MIN && alias.as_str().starts_with(&which)
-    };
-    let found = backend.history(app).await?.into_iter().find(is_meant);
-    found.map(|one| one.revision.to_string()).ok_or_else(|| ApiError {
-        kind: ErrorKind::NotFound,
-        message: format!("app `{app}` has no revision `{which}`"),
-        hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),
-    })
-}
-
-/// Removes the id from "app `shop` has revision 2 (ID): `up`". Other hosts write that text, also older ones.
-pub(super) fn redact_event(me: &Permissions, event: &mut ClusterEvent) {
-    let is_hidden = event.app.as_ref().is_none_or(|app| are_hidden_from(me, app));
-    if is_hidden && event.kind == ClusterEventKind::RevisionTaken {
-        let (start, rest) = event.message.split_once(" (").unwrap_or((&event.message, ""));
-        event.message = format!("{start}{}", rest.split_once(')').map_or("", |(_, end)| end));
-    }
-}
-
-pub(super) fn redact_audit(me: &Permissions, log: &mut AuditLog) {
-    let entries = log.entries.iter_mut().filter(|_| me.role != Role::Operator);
-    for value in entries.flat_map(|entry| [&mut entry.old, &mut entry.new]) {
-        if value.len() == ID_DIGITS && value.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            value.clear();
-        }
-    }
-}
-
-/// The size of a secret is the length of a password.
-pub(super) fn redact_stored(me: &Permissions, stored: &mut StoredView) {
-    if me.role != Role::Operator && stored.name.kind != StoredKind::Config {
-        stored.size = 0;
-    }
-}
-
-/// Drift, notes and errors quote the settings of the app.
-pub(super) fn redact_git(me: &Permissions, view: &mut GitView) {
-    if !are_hidden_from(me, &view.app) {
-        return;
-    }
-    view.revision = view.sequence.map(|sequence| alias(&view.app, sequence));
-    let plan_notes = view.pending_plan.iter_mut().flat_map(|plan| &mut plan.notes);
-    for text in
-        view.drift.iter_mut().chain(&mut view.notes).chain(plan_notes).chain(&mut view.error)
-    {
-        *text = credentials::redacted_message(text);
-    }
-    if let Some(from) = view.pending_plan.as_mut().and_then(|plan| plan.from.as_mut()) {
-        *from = alias(&view.app, view.sequence.unwrap_or_default());
-    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,37 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use axum::body::Body;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use muster_model::{AppName, ServiceName};
+use crate::Principal;
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::with_body;
+use muster_model::{AdoptionStage, AppName, ComposeContainer, ServiceName};
+
+endpoints! {
+    /// Projects of Docker Compose on this host.
+    pub trait ComposeProjects {
+        /// Returns the containers of all projects, except for those that muster has replaced.
+        fn compose_containers() -> Vec<ComposeContainer> {
+            GET "/v1/compose", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Prepares to replace the containers of a project. Begins once the app is submitted.
+        fn adopt(asker: &Principal, request: AdoptProject) -> AdoptedImages {
+            POST "/v1/compose/adopt", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Returns who runs a project; `None` unless muster is about to take it over.
+        fn adoption(app: &AppName) -> Option<AdoptionStage> {
+            GET "/v1/compose/{app}", Here, timeout: LOCAL_TIMEOUT;
+        }
+        /// Removes the old containers of a project that muster has taken over. Returns their names.
+        fn remove_adopted(asker: &Principal, app: &AppName) -> Vec<String> {
+            POST "/v1/compose/clean", Here, handler: remove_adopted;
+        }
+    }
+}
 
 /// A request to replace the containers of a project by those of an app with the same name, which is submitted
 /// afterwards.
@@ -23,4 +51,15 @@ pub struct AdoptProject {
 pub struct AdoptedImages {
     /// A reference for the image from which each service runs.
     pub images: BTreeMap<ServiceName, String>,
+}
+
+async fn remove_adopted(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |app: AppName| cx.backend.remove_adopted(&cx.asker, &app).await).await
+}
+
+impl Client {
+    /// [`crate::ComposeProjects::remove_adopted`].
+    pub async fn remove_adopted(&self, app: &AppName) -> Result<Vec<String>, ClientError> {
+        self.post("/v1/compose/clean", app, CLUSTER_TIMEOUT).await
+    }
 }

@@ -1,8 +1,18 @@
-//! API types for autoscaling.
+//! API for autoscaling.
 
 use serde::{Deserialize, Serialize};
 
-use muster_model::{ReplicaId, ServiceName};
+use crate::client::LOCAL_TIMEOUT;
+use muster_model::{AppName, ReplicaId, ServiceName};
+
+endpoints! {
+    impl Backend {
+        /// Returns the scaling state of an app's services that have autoscaling rules.
+        fn autoscale(app: &AppName) -> Vec<AutoscaleView> {
+            GET "/v1/apps/{app}/autoscale", LookApp, timeout: LOCAL_TIMEOUT;
+        }
+    }
+}
 
 /// A service in `muster autoscale`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,53 @@
-//! Requests for copying files between a container and a user's machine. The files are sent as a tar stream in
-//! [frames](super::console).
+//! Interactive sessions: commands, forwarded ports and file copies. [`crate::console`] has their frames, in which files
+//! are sent as a tar stream.
 
+use std::io;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame as Piece;
+use hyper::{Method, Request};
 use serde::{Deserialize, Serialize};
 
-use super::ApiError;
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces};
+use crate::console::{CONSOLE_HEADER, decode_frames, to_header};
+use crate::{
+    ApiError, AttachRequest, ExecRequest, FillVolume, ForwardRequest, Frame, Frames, Principal,
+};
+use muster_docker::BoxStream;
 use muster_model::{AppName, PathStat, ServiceName};
 
 /// Maximum length of a path on Linux, in bytes.
 pub const PATH_MAX: usize = 4096;
+
+endpoints! {
+    /// API for interactive programs. `input` is the user's input. If it ends without [`Frame::InputEnd`], the user has
+    /// disconnected.
+    pub trait Consoles {
+        /// Runs a command in a running container of a service on any host. Returns once the command has started.
+        fn exec(asker: &Principal, request: ExecRequest, input: Frames) -> Frames {
+            POST "/v1/exec", ChangeNamed, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Attaches to a run that has started. Returns `NotFound` if this is no longer possible.
+        fn attach(asker: &Principal, request: AttachRequest, input: Frames) -> Frames {
+            POST "/v1/attach", ChangeNamed, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Opens a session that forwards connections to a replica of a service, with the protocol of [`crate::tunnel`].
+        fn forward(asker: &Principal, request: ForwardRequest, input: Frames) -> Frames {
+            POST "/v1/forward", ChangeNamed, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Creates a volume with files of the user's machine, unless the host has one with this name. `input` contains
+        /// them.
+        fn fill(asker: &Principal, request: FillVolume, input: Frames) -> Frames {
+            POST "/v1/volumes/fill", ChangeNamed, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Copies files from or to a container of a service, running or stopped. `input` contains the files to write.
+        fn copy(asker: &Principal, request: CopyRequest, input: Frames) -> Frames {
+            POST "/v1/copy", ChangeNamed, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
 
 /// One step of `muster cp`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +56,7 @@ pub struct CopyRequest {
     pub app: AppName,
     /// Name of the service, or of its one-off runs.
     pub service: ServiceName,
-    /// Number of the replica. By default, it is chosen as in [`ExecRequest`](super::ExecRequest), or among stopped
+    /// Number of the replica. By default, it is chosen as in [`ExecRequest`], or among stopped
     /// replicas if none is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u32>,
@@ -79,4 +119,26 @@ pub struct StatResponse {
     /// Information about the path, or `None` if it does not exist.
     #[serde(default)]
     pub found: Option<PathStat>,
+}
+
+impl Client {
+    async fn open(
+        &self,
+        path: &str,
+        question: &impl Serialize,
+        input: BoxStream<Frame>,
+        limit: Duration,
+    ) -> Result<Frames, ClientError> {
+        let header = to_header(question).map_err(ClientError::Refused)?;
+        let typed = input.map(|frame| Ok::<_, io::Error>(Piece::data(frame.encode())));
+        let request = Request::builder()
+            .method(Method::POST)
+            .uri(path)
+            .header(CONSOLE_HEADER, header)
+            .body(BodyExt::boxed_unsync(StreamBody::new(typed)))
+            .expect("base64 is valid in a header");
+        // The response headers arrive once the program has started.
+        let response = self.send(request, Some(limit)).await?;
+        Ok(decode_frames(pieces(response)))
+    }
 }

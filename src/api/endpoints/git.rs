@@ -3,45 +3,58 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use async_trait::async_trait;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{ApiError, Change, StoredChanged};
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::secrets::{alias, are_hidden_from, credentials};
+use crate::{Change, NameRequest, Permissions, Principal, StoredChanged};
 use muster_model::{AppName, RevisionId};
 
-/// Apps that follow a Git branch. Changes are stored durably on min(2, live) hosts.
-#[async_trait]
-pub trait GitDeploys: Send + Sync + 'static {
-    /// Returns all such apps by name.
-    async fn git_sources(&self) -> Result<Vec<GitView>, ApiError>;
-    /// Returns one of them.
-    async fn git_source(&self, app: &AppName) -> Result<GitView, ApiError>;
-    /// Fetches the branch and plans its newest commit. Changes nothing.
-    async fn plan_git(
-        &self,
-        asker: &Principal,
-        request: GitRequest,
-    ) -> Result<GitPreview, ApiError>;
-    /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
-    async fn set_git(
-        &self,
-        asker: &Principal,
-        request: GitRequest,
-    ) -> Result<GitAccepted, ApiError>;
-    /// Stops following. The app keeps running.
-    async fn remove_git(&self, asker: &Principal, app: &AppName)
-    -> Result<StoredChanged, ApiError>;
-    /// Approves the pending commit. Returns `Conflict` if another one is pending.
-    async fn approve_git(
-        &self,
-        asker: &Principal,
-        app: &AppName,
-        request: ApproveCommit,
-    ) -> Result<GitAccepted, ApiError>;
-    /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending commit.
-    async fn sync_git(&self, asker: &Principal, app: &AppName) -> Result<GitAccepted, ApiError>;
+/// Timeout for fetching and planning a commit. The agent's own limits are shorter.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+endpoints! {
+    /// Apps that follow a Git branch. Changes are stored durably on min(2, live) hosts.
+    pub trait GitDeploys {
+        /// Returns all apps that follow a branch, by name.
+        fn git_sources() -> Vec<GitView> {
+            GET "/v1/git", Any, timeout: LOCAL_TIMEOUT, handler: git_sources;
+        }
+        /// Returns the branch and commits of an app.
+        fn git_source(app: &AppName) -> GitView {
+            GET "/v1/apps/{app}/git", LookApp, timeout: LOCAL_TIMEOUT, handler: git_source;
+        }
+        /// Fetches the branch and plans its newest commit. Changes nothing.
+        fn plan_git(asker: &Principal, request: GitRequest) -> GitPreview {
+            POST "/v1/git/plan", Change;
+            POST "/v1/git/confined/plan", ManageNamed, handler: plan_confined;
+        }
+        /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
+        fn set_git(asker: &Principal, request: GitRequest) -> GitAccepted {
+            POST "/v1/git/set", Change;
+            POST "/v1/git/confined/set", ManageNamed, handler: set_confined;
+        }
+        /// Stops following. The app keeps running.
+        fn remove_git(asker: &Principal, app: &AppName) -> StoredChanged {
+            POST "/v1/git/remove", ManageNamed, handler: remove_git;
+        }
+        /// Approves the pending commit. Returns `Conflict` if another one is pending.
+        fn approve_git(asker: &Principal, app: &AppName, request: ApproveCommit) -> GitAccepted {
+            POST "/v1/apps/{app}/git/approve", ChangeApp, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending
+        /// commit.
+        fn sync_git(asker: &Principal, app: &AppName) -> GitAccepted {
+            POST "/v1/apps/{app}/git/sync", ChangeApp, timeout: CLUSTER_TIMEOUT;
+        }
+    }
 }
 
 /// `muster deploy git`.
@@ -269,4 +282,77 @@ pub struct CheckoutResult {
     pub plan: GitPlan,
     /// The new revision, unless the job only planned.
     pub submitted: Option<super::Submitted>,
+}
+
+async fn git_sources(cx: RequestContext) -> Response {
+    json(cx.backend.git_sources().await.map(|mut all| {
+        all.retain(|one| cx.me.sees(&one.app));
+        all.iter_mut().for_each(|one| redact_git(&cx.me, one));
+        all
+    }))
+}
+
+async fn git_source(cx: RequestContext, Path(app): Path<String>) -> Response {
+    json(cx.backend.git_source(&AppName::new(app)).await.map(|mut view| {
+        redact_git(&cx.me, &mut view);
+        view
+    }))
+}
+
+async fn plan_confined(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request| cx.backend.plan_git(&cx.asker, confined(request)).await).await
+}
+
+async fn set_confined(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request| cx.backend.set_git(&cx.asker, confined(request)).await).await
+}
+
+async fn remove_git(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |NameRequest { name }| {
+        cx.backend.remove_git(&cx.asker, &AppName::new(name)).await
+    })
+    .await
+}
+
+/// Confined sources have routes of their own, so that an older agent refuses them instead of ignoring the setting.
+fn source_path(request: &GitRequest, verb: &str) -> String {
+    format!("/v1/git/{}{verb}", if request.confined { "confined/" } else { "" })
+}
+
+fn confined(request: GitRequest) -> GitRequest {
+    GitRequest { confined: true, ..request }
+}
+
+/// Drift, notes and errors quote the settings of the app.
+fn redact_git(me: &Permissions, view: &mut GitView) {
+    if !are_hidden_from(me, &view.app) {
+        return;
+    }
+    view.revision = view.sequence.map(|sequence| alias(&view.app, sequence));
+    let plan_notes = view.pending_plan.iter_mut().flat_map(|plan| &mut plan.notes);
+    for text in
+        view.drift.iter_mut().chain(&mut view.notes).chain(plan_notes).chain(&mut view.error)
+    {
+        *text = credentials::redacted_message(text);
+    }
+    if let Some(from) = view.pending_plan.as_mut().and_then(|plan| plan.from.as_mut()) {
+        *from = alias(&view.app, view.sequence.unwrap_or_default());
+    }
+}
+
+impl Client {
+    /// [`crate::GitDeploys::plan_git`].
+    pub async fn plan_git(&self, request: &GitRequest) -> Result<GitPreview, ClientError> {
+        self.post(&source_path(request, "plan"), request, FETCH_TIMEOUT).await
+    }
+
+    /// [`crate::GitDeploys::set_git`].
+    pub async fn set_git(&self, request: &GitRequest) -> Result<GitAccepted, ClientError> {
+        self.post(&source_path(request, "set"), request, CLUSTER_TIMEOUT).await
+    }
+
+    /// [`crate::GitDeploys::remove_git`].
+    pub async fn remove_git(&self, app: &AppName) -> Result<StoredChanged, ClientError> {
+        self.post("/v1/git/remove", &NameRequest { name: app.to_string() }, CLUSTER_TIMEOUT).await
+    }
 }

@@ -1,12 +1,115 @@
-//! API types for managing the hosts of a cluster.
+//! API for managing the hosts of a cluster.
+
+pub(crate) mod authority;
+pub(crate) mod backup;
+pub(crate) mod inventory;
+pub(crate) mod membership;
+pub(crate) mod provider;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Node, ReplicaView};
-use muster_model::{AppName, Availability, HostId, Liveness, ReplicaId};
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::{Change, NodeInventory, ReplicaView};
+use muster_model::{Availability, BootState, Capacity, HostId, Liveness, ReplicaId};
+use muster_runtime::version::Version;
+
+endpoints! {
+    impl Backend {
+        /// Returns every known host.
+        fn nodes() -> Vec<Node> {
+            GET "/v1/nodes", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Returns a host by name or id, with its replicas.
+        fn host(host: &str) -> HostDetail {
+            GET "/v1/nodes/{host}", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Returns what a change of a host would do, without applying it.
+        fn plan_host(change: HostChange) -> HostPlan {
+            POST "/v1/nodes/plan", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Drains or labels a host, and stores the change durably on min(2, live) hosts. The host may be offline.
+        fn change_host(asker: &Principal, change: HostChange) -> HostChanged {
+            POST "/v1/nodes/change", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Triggers a reboot, or only returns the plan for a dry run.
+        fn reboot_host(asker: &Principal, request: RebootRequest) -> RebootPlan, unsupported: "reboot hosts" {
+            POST "/v1/reboot", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
+
+/// A host in `muster nodes`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    /// Id.
+    pub id: HostId,
+    /// Name.
+    pub name: String,
+    /// Current address of its agent.
+    pub address: SocketAddr,
+    /// Its zone, from its label or from measured round trips.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// How packets get from the responding host to this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<super::RouteReport>,
+    /// Its liveness according to this agent.
+    pub liveness: Liveness,
+    /// Whether it accepts replicas.
+    pub availability: Availability,
+    /// Its subnet of the pool.
+    #[serde(rename = "slice")]
+    pub subnet: Option<Ipv4Net>,
+    /// Platform such as `linux/amd64`.
+    pub platform: String,
+    /// Its resources.
+    pub capacity: Capacity,
+    /// Resources reserved by its replicas.
+    pub reserved: Capacity,
+    /// Number of its replicas.
+    pub replicas: u32,
+    /// Devices and generic resources, and the replicas that reserve them.
+    #[serde(default, skip_serializing_if = "NodeInventory::is_empty")]
+    pub inventory: NodeInventory,
+    /// Docker's version.
+    pub engine_version: String,
+    /// Whether Docker's disk has no space for another image.
+    #[serde(default)]
+    pub disk_full: bool,
+    /// Whether the agent fails to write the cluster's state to disk.
+    #[serde(default)]
+    pub state_disk_failing: bool,
+    /// Parts of the cluster's state that the agent cannot read or process. Each completes a sentence that starts with
+    /// the agent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub state_problems: Vec<String>,
+    /// Why it does not serve web addresses completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ingress_problems: Vec<String>,
+    /// The agent's version.
+    pub agent_version: String,
+    /// Git commit that the agent was built from, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_commit: Option<String>,
+    /// Labels.
+    pub labels: BTreeMap<String, String>,
+    /// Its boot state.
+    #[serde(default, skip_serializing_if = "BootState::is_unknown")]
+    pub boot: BootState,
+    /// Whether this is the host that responds.
+    pub this: bool,
+}
+
+impl Node {
+    /// Returns the version and commit of its agent.
+    pub fn build(&self) -> Version {
+        Version { version: self.agent_version.clone(), commit: self.agent_commit.clone() }
+    }
+}
 
 /// `muster node drain`, `activate` and `label`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -108,201 +211,12 @@ pub struct HostDetail {
     pub stays: Vec<PinnedReplica>,
 }
 
-/// `muster events`.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct EventsQuery {
-    /// Only events of this app.
-    #[serde(default)]
-    pub app: Option<AppName>,
-    /// Only events since this time, in seconds since 1970.
-    #[serde(default)]
-    pub since: Option<u64>,
-    /// Continue with new events.
-    #[serde(default)]
-    pub follow: bool,
-    /// Report which hosts are missing or back. Older agents ignore this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub notes: bool,
-}
-
-/// An event.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterEvent {
-    /// Time in seconds since 1970, by the clock of the reporting host.
-    pub at: u64,
-    /// Name of the reporting host.
-    pub host: String,
-    /// Type of the event, for programs.
-    pub kind: ClusterEventKind,
-    /// What it concerns: a host name, an app, or a replica such as `app/service/1`.
-    pub subject: String,
-    /// The app, if it concerns one.
-    #[serde(default)]
-    pub app: Option<AppName>,
-    /// Description for users.
-    pub message: String,
-}
-
-/// Type of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ClusterEventKind {
-    /// An agent started.
-    AgentStarted,
-    /// A host responds, possibly again.
-    HostAlive,
-    /// A host has not responded recently.
-    HostSuspect,
-    /// A host is considered dead.
-    HostDead,
-    /// A host has been dead for so long that its replicas are moved to other hosts.
-    HostGone,
-    /// A host was drained, activated or labelled, or has deleted data that it had set aside.
-    HostChanged,
-    /// The provider decided to add or remove hosts.
-    FleetDecided,
-    /// A host uses a new certificate authority.
-    AuthorityChanged,
-    /// An app has a new revision.
-    RevisionTaken,
-    /// The coordinator of an app made a new plan.
-    PlanMade,
-    /// A rolling update of a service started.
-    RolloutBegan,
-    /// The canary replicas of a service are healthy; a user has to decide whether to continue.
-    RolloutWaits,
-    /// An update or rollback failed and was paused.
-    RolloutPaused,
-    /// All replicas of a service were replaced.
-    RolloutDone,
-    /// An update failed or was aborted, and is being rolled back.
-    RollbackBegan,
-    /// An update was rolled back.
-    RolledBack,
-    /// Autoscaling changed the number of replicas of a service.
-    Scaled,
-    /// A metric for autoscaling is missing, so the number of replicas stays the same.
-    ScalingHeld,
-    /// The CPU or memory limits of a service's replicas changed.
-    Resized,
-    /// The limits of a running container could not be changed.
-    NotResized,
-    /// The volumes of a host were backed up.
-    BackedUp,
-    /// The backup of a volume failed.
-    BackupFailed,
-    /// A volume continues from a standby copy on another host.
-    TookOver,
-    /// A web address got its first certificate from an authority.
-    CertificateObtained,
-    /// The certificate of a web address was renewed.
-    CertificateRenewed,
-    /// An authority did not issue a certificate.
-    CertificateFailed,
-    /// The image of a replica is being pulled.
-    ReplicaPulling,
-    /// The container of a replica is being created.
-    ReplicaStarting,
-    /// The process of a replica is running.
-    ReplicaRunning,
-    /// A replica is ready for traffic.
-    ReplicaReady,
-    /// A replica no longer receives traffic.
-    ReplicaUnready,
-    /// A replica exited and is being restarted.
-    ReplicaRestarting,
-    /// A replica exited with code 0 and will not be restarted.
-    ReplicaCompleted,
-    /// A replica exited or could not be created, and will not be restarted.
-    ReplicaFailed,
-    /// A replica is being stopped.
-    ReplicaStopping,
-    /// A replica was removed from its host.
-    ReplicaGone,
-}
-
-impl ClusterEventKind {
-    /// Returns true if every host observes the event, so a report from one of them is enough.
-    pub fn is_seen_by_all(self) -> bool {
-        match self {
-            Self::HostAlive | Self::HostSuspect | Self::HostDead | Self::HostGone => true,
-            Self::AgentStarted
-            | Self::HostChanged
-            | Self::FleetDecided
-            | Self::AuthorityChanged
-            | Self::RevisionTaken
-            | Self::PlanMade
-            | Self::Scaled
-            | Self::ScalingHeld
-            | Self::Resized
-            | Self::NotResized
-            | Self::BackedUp
-            | Self::BackupFailed
-            | Self::TookOver
-            | Self::CertificateObtained
-            | Self::CertificateRenewed
-            | Self::CertificateFailed
-            | Self::RolloutBegan
-            | Self::RolloutWaits
-            | Self::RolloutPaused
-            | Self::RolloutDone
-            | Self::RollbackBegan
-            | Self::RolledBack
-            | Self::ReplicaPulling
-            | Self::ReplicaStarting
-            | Self::ReplicaRunning
-            | Self::ReplicaReady
-            | Self::ReplicaUnready
-            | Self::ReplicaRestarting
-            | Self::ReplicaCompleted
-            | Self::ReplicaFailed
-            | Self::ReplicaStopping
-            | Self::ReplicaGone => false,
-        }
+impl Client {
+    /// Like [`Client::nodes`], but returns none for a member, who may not see them.
+    pub async fn visible_nodes(&self) -> Result<Vec<Node>, ClientError> {
+        self.nodes().await.or_else(|error| match error.is_forbidden() {
+            true => Ok(Vec::new()),
+            false => Err(error),
+        })
     }
-}
-
-/// What an agent found out about another host, for `muster doctor`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct PeerReport {
-    /// Name of the host.
-    pub name: String,
-    /// Address of its agent.
-    pub address: SocketAddr,
-    /// Its liveness according to this agent.
-    pub liveness: Liveness,
-    /// Round-trip time in microseconds; `None` without a response.
-    pub round_trip_us: Option<u64>,
-    /// Difference of its clock to ours in milliseconds; positive if it is ahead.
-    pub skew_ms: Option<i64>,
-    /// Largest packet known to reach it, in bytes of UDP payload.
-    pub mtu: Option<u16>,
-    /// Why there was no response.
-    pub error: Option<String>,
-    /// The tunnel for container packets; `None` with the direct overlay.
-    #[serde(default)]
-    pub tunnel: Option<TunnelReport>,
-}
-
-/// The tunnel to another host, as seen by this one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TunnelReport {
-    /// Whether it is currently open.
-    pub open: bool,
-    /// Maximum size of a container packet in bytes.
-    pub packet_max: u64,
-    /// Smoothed round-trip time in microseconds.
-    pub round_trip_us: Option<u64>,
-    /// Packets sent through this tunnel.
-    pub sent: u64,
-    /// Packets lost on the way.
-    pub lost: u64,
-    /// Container packets and bytes sent since the agent started.
-    pub carried_out: (u64, u64),
-    /// Container packets and bytes received since the agent started.
-    pub carried_in: (u64, u64),
-    /// Packets that were not sent, because there was no tunnel, its buffer was full, or they were too large.
-    pub dropped: u64,
-    /// Received packets that were rejected, because they were not from the host's containers to ours.
-    pub refused: u64,
 }

@@ -1,11 +1,53 @@
 //! Images on all hosts.
 
-use std::collections::BTreeSet;
+pub(crate) mod builds;
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
-use crate::SilentHost;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::{ApiError, Principal, SilentHost};
 use muster_model::{AppName, LocalImage};
+
+/// Timeout for transferring an image.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+
+endpoints! {
+    /// Images on all hosts.
+    pub trait Images {
+        /// Returns the images on all hosts.
+        fn images() -> ClusterImages {
+            GET "/v1/images/all", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes images from all hosts.
+        fn remove_images(asker: &Principal, request: RemoveImages) -> ImagesRemoved {
+            POST "/v1/images/remove", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Looks up the current version of an image and pulls it to one host. The next `up` uses it.
+        fn pull_image(asker: &Principal, request: PullImage) -> PulledImage {
+            POST "/v1/images/pull", ChangeNamed, timeout: TRANSFER_TIMEOUT, handler: pull_image;
+        }
+        /// Pushes an image that a host has to a registry.
+        fn push_image(asker: &Principal, request: PushImage) -> () {
+            POST "/v1/images/push", Change, timeout: TRANSFER_TIMEOUT;
+        }
+    }
+
+    impl Backend {
+        /// Returns whether this host has an image or can get it from another one.
+        fn image_known(reference: &str) -> ImageKnown {
+            GET "/v1/images", Any, timeout: LOCAL_TIMEOUT, query: "?reference={reference}", handler: image_known;
+        }
+    }
+}
 
 /// Images on all hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -110,4 +152,34 @@ pub struct PushImage {
     pub image: String,
     /// Reference in the registry.
     pub target: String,
+}
+
+/// Availability of an image.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ImageKnown {
+    /// Names of the hosts that have it.
+    pub hosts: Vec<String>,
+}
+
+async fn pull_image(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request: PullImage| {
+        cx.me.require_deployer()?;
+        cx.backend.pull_image(&cx.asker, request).await
+    })
+    .await
+}
+
+async fn image_known(
+    cx: RequestContext,
+    query: Result<Query<ImageQuery>, QueryRejection>,
+) -> Response {
+    match query {
+        Ok(Query(query)) => json(cx.backend.image_known(&query.reference).await),
+        Err(_) => ApiError::user("the query parameter `reference` is missing").into_response(),
+    }
+}
+
+#[derive(Deserialize)]
+struct ImageQuery {
+    reference: String,
 }

@@ -3,10 +3,46 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::StoredChanged;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
+use crate::{Principal, StoredChanged};
 use muster_model::{AppName, ServiceName};
+
+endpoints! {
+    /// Web addresses and their certificates.
+    pub trait WebAddresses {
+        /// Returns all web addresses with their certificates.
+        fn web_addresses() -> WebAddressesView {
+            GET "/v1/ingress", Any, timeout: LOCAL_TIMEOUT, handler: web_addresses;
+        }
+        /// Returns the authority that signs certificates for names without a public one.
+        fn local_authority() -> LocalAuthorityView {
+            GET "/v1/ingress/ca", Any, timeout: LOCAL_TIMEOUT, handler: local_authority;
+        }
+        /// Replaces that authority. All hosts then reissue the certificates that it has signed.
+        fn rotate_local_authority(
+            asker: &Principal, request: RotateLocalAuthority
+        ) -> LocalAuthorityRotated, unsupported: "replace its authority for web addresses" {
+            POST "/v1/ingress/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Changes the account that gets certificates from a public authority, or registers one.
+        fn set_acme(asker: &Principal, request: SetAcme) -> AcmeView {
+            POST "/v1/ingress/set", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Stores a certificate, which replaces others for its names.
+        fn add_certificate(asker: &Principal, request: AddCertificate) -> CertificateAdded {
+            POST "/v1/ingress/certificates/add", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes a certificate that a user has added.
+        fn remove_certificate(asker: &Principal, request: RemoveCertificate) -> StoredChanged {
+            POST "/v1/ingress/certificates/remove", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
 
 /// Response to `muster ingress ls`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -210,4 +246,21 @@ pub struct CertificateAdded {
 pub struct RemoveCertificate {
     /// Name of the certificate.
     pub name: String,
+}
+
+async fn web_addresses(cx: RequestContext) -> Response {
+    json(cx.backend.web_addresses().await.map(|all| {
+        if !cx.me.is_member() {
+            return all;
+        }
+        let sites = all.sites.into_iter().filter(|site| cx.me.sees(&site.app)).collect();
+        WebAddressesView { sites, acme: None, certificates: Vec::new(), problems: <_>::default() }
+    }))
+}
+
+async fn local_authority(cx: RequestContext) -> Response {
+    json(cx.backend.local_authority().await.map(|authority| match cx.me.is_member() {
+        true => LocalAuthorityView { uncovered: Vec::new(), ..authority },
+        false => authority,
+    }))
 }

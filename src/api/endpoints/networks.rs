@@ -1,12 +1,25 @@
-//! API types for networks.
+//! API for networks.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use axum::response::Response;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
+use crate::client::LOCAL_TIMEOUT;
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
 use muster_model::{AppName, NetworkName, ReplicaId, ServiceName};
+
+endpoints! {
+    impl Backend {
+        /// Returns every network of every running app.
+        fn networks() -> Vec<NetworkView> {
+            GET "/v1/networks", Any, timeout: LOCAL_TIMEOUT, handler: networks;
+        }
+    }
+}
 
 /// A network of an app on all hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,4 +68,11 @@ pub struct NetworkReplica {
     pub address: Ipv4Addr,
     /// Whether it receives traffic.
     pub ready: bool,
+}
+
+async fn networks(cx: RequestContext) -> Response {
+    json(cx.backend.networks().await.map(|mut networks| {
+        networks.retain(|one| cx.me.sees(&one.app));
+        networks
+    }))
 }

@@ -1,16 +1,18 @@
 //! Serves the OpenAPI description, which `make docs` generates.
 
 use axum::http::header;
-use axum::routing::get;
-
-use super::Route;
-use crate::Access;
+use axum::response::IntoResponse;
 
 const DESCRIPTION: &str = include_str!("../../../docs/reference/openapi.json");
 
-pub(super) fn routes() -> Vec<Route> {
-    let handler = get(async || ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION));
-    vec![Route::new(Access::Any, "/v1/openapi.json", handler)]
+endpoints! {
+    routes {
+        GET "/v1/openapi.json", Any, handler: description;
+    }
+}
+
+async fn description() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION)
 }
 
 #[cfg(test)]
@@ -25,8 +27,9 @@ mod tests {
     use tower::Service;
 
     use super::*;
+    use crate::access::{Access, Route};
     use crate::fake::FakeBackend;
-    use crate::shared::ApiState;
+    use crate::handler::ApiState;
 
     /// Returns the name of an access in docs/reference/api.md.
     fn name(access: Access) -> &'static str {

@@ -1,11 +1,45 @@
 //! Volumes on all hosts.
 
-use std::collections::BTreeSet;
+pub(crate) mod backups;
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use crate::SilentHost;
-use muster_model::{AppName, HostId, LocalVolume, ServiceName};
+use crate::client::CLUSTER_TIMEOUT;
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::{ApiError, Backend, Permissions, Principal, SilentHost, forbidden};
+use muster_model::{AppName, HostId, LocalVolume, ProjectRole, ServiceName};
+
+/// Timeout for copying a volume.
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+endpoints! {
+    /// Volumes on all hosts.
+    pub trait Volumes {
+        /// Returns the volumes on all hosts.
+        fn volumes() -> ClusterVolumes {
+            GET "/v1/volumes", Any, timeout: CLUSTER_TIMEOUT, handler: volumes;
+        }
+        /// Removes volumes from all hosts.
+        fn remove_volumes(asker: &Principal, request: RemoveVolumes) -> VolumesRemoved {
+            POST "/v1/volumes/remove", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: remove_volumes;
+        }
+        /// Copies a volume to another host while containers are using it. To complete the move, submit a revision with
+        /// the old host as [`Placement::data_from`](muster_model::Placement::data_from).
+        fn copy_volume(asker: &Principal, request: CopyVolume) -> VolumeCopied {
+            POST "/v1/volumes/copy", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Lets a volume of a failed host continue from a standby copy on another one.
+        fn promote_volume(asker: &Principal, request: PromoteVolume) -> VolumePromoted {
+            POST "/v1/volumes/promote", Change, timeout: COPY_TIMEOUT;
+        }
+    }
+}
 
 /// Volumes on all hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -175,4 +209,69 @@ pub struct FillVolume {
     pub owner: (u32, u32),
     /// Permissions of its folder.
     pub mode: u32,
+}
+
+async fn volumes(cx: RequestContext) -> Response {
+    json(cx.backend.volumes().await.map(|mut all| {
+        for host in all.hosts.iter_mut().filter(|_| cx.me.is_member()) {
+            host.volumes.retain_mut(|view| narrow(view, &cx.me));
+        }
+        all
+    }))
+}
+
+async fn remove_volumes(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request: RemoveVolumes| {
+        if cx.me.is_member() {
+            check_removal(&*cx.backend, &cx.me, &request).await?;
+            // A request that names no volume passes that check.
+            cx.me.require_deployer()?;
+        }
+        cx.backend.remove_volumes(&cx.asker, request).await
+    })
+    .await
+}
+
+/// Removes other projects from the description of a volume. Returns false if none remains.
+fn narrow(view: &mut VolumeView, me: &Permissions) -> bool {
+    if !view.apps.iter().chain(&view.volume.app).all(|app| me.sees(app)) {
+        view.volume.containers.clear();
+    }
+    view.apps.retain(|app| me.sees(app));
+    view.volume.app.take_if(|app| !me.sees(app));
+    view.volume.app.is_some() || !view.apps.is_empty()
+}
+
+/// Checks that a member is an admin of the project that created each volume, on every host that has it.
+async fn check_removal(
+    backend: &dyn Backend,
+    me: &Permissions,
+    request: &RemoveVolumes,
+) -> Result<(), ApiError> {
+    if request.unused {
+        return Err(forbidden("permission denied: members may not remove all unused volumes")
+            .hint("name the volumes in `muster volume rm`"));
+    }
+    let all = backend.volumes().await?;
+    if let Some(silent) = all.silent.first() {
+        let message =
+            format!("host `{}` does not respond, so its volumes are unknown", silent.host);
+        return Err(ApiError::cluster(message).hint("try again when it is back"));
+    }
+    for name in &request.names {
+        let copies = all.hosts.iter().flat_map(|host| &host.volumes);
+        let mut owners =
+            copies.filter(|view| view.volume.name == *name).map(|view| &view.volume.app).peekable();
+        let is_admin =
+            |app: &Option<_>| app.as_ref().is_some_and(|app| me.has(app, ProjectRole::Admin));
+        if owners.peek().is_none() || !owners.all(is_admin) {
+            let message = format!(
+                "permission denied: `{}` is not an admin of a project with a volume `{name}`",
+                me.name
+            );
+            return Err(forbidden(message)
+                .hint("run `muster volume ls` to see the volumes of your projects"));
+        }
+    }
+    Ok(())
 }

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::shown::unknown;
+use super::views::unknown;
 use super::{BROKEN, FakeBackend, FakeState};
 use crate::tunnel::{bytes_over, serve};
 use crate::{

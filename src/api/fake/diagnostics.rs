@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 
-use super::shown::node;
+use super::views::node;
 use super::{FakeState, HOSTS};
 use crate::{
     ApiError, AppDetail, AppStats, AutoscaleView, ClusterEvent, EventsQuery, FollowItem, HostPaths,

@@ -1,6 +1,6 @@
 //! History of apps in the fake agent.
 
-use super::shown::unknown;
+use super::views::unknown;
 use super::{FakeBackend, HOSTS};
 use crate::{ApiError, Difference, RevisionView};
 use muster_model::{AppName, Revision, SealedRevision, ServiceName};

@@ -1,6 +1,6 @@
 //! The hosts of the fake cluster, and responses for removing one.
 
-use super::shown::node;
+use super::views::node;
 use super::{FakeBackend, HOSTS};
 use crate::{
     Action, ApiError, AuditEntry, AuditLog, Authority, AuthorityHost, Change, ErrorKind,

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::shown::unknown;
+use super::views::unknown;
 use super::{FakeBackend, HOSTS};
 use crate::{
     ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,

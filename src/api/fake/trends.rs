@@ -2,15 +2,15 @@
 
 use async_trait::async_trait;
 
-use super::shown::unknown;
-use super::{FakeBackend, FakeState, HOSTS, seeing};
+use super::views::unknown;
+use super::{FakeBackend, FakeState, HOSTS, diagnostics};
 use crate::{ApiError, Series, Trends, TrendsView};
 use muster_model::AppName;
 
 const END: u64 = 1_800_000_000;
 
 fn missing(state: &FakeState) -> Vec<String> {
-    seeing::silent_hosts(state).into_iter().map(|silent| silent.host).collect()
+    diagnostics::silent_hosts(state).into_iter().map(|silent| silent.host).collect()
 }
 
 fn view(names: impl Iterator<Item = String>, seconds: u32, missing: Vec<String>) -> TrendsView {

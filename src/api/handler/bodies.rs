@@ -24,9 +24,9 @@ use muster_model::limits::{self, BYTES_MAX, Footprint, Limit};
 const BODY_MAX: usize = 8 * 1024 * 1024;
 
 /// Timeout for the next part of a request body.
-const READ: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn with_body<T, A, F>(body: Body, call: F) -> Response
+pub(crate) async fn with_body<T, A, F>(body: Body, call: F) -> Response
 where
     T: DeserializeOwned,
     A: Serialize,
@@ -38,7 +38,7 @@ where
     }
 }
 
-pub(super) async fn stream_with_body<T, A, F>(
+pub(crate) async fn stream_with_body<T, A, F>(
     body: Body,
     call: F,
     stop: CancellationToken,
@@ -58,7 +58,7 @@ where
     }
 }
 
-async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
+pub(crate) async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
     let bytes = collect(BODY_MAX, body).await?.ok_or_else(|| too_large(BODY_MAX))?;
     if Footprint::of_json(&bytes).check().is_err() {
         return Err(unread(&"it has too many values"));
@@ -66,7 +66,7 @@ async fn read<T: DeserializeOwned>(body: Body) -> Result<T, ApiError> {
     parse(&bytes)
 }
 
-pub(super) async fn read_up_to<T: DeserializeOwned>(
+pub(crate) async fn read_up_to<T: DeserializeOwned>(
     limit: usize,
     body: Body,
 ) -> Result<T, ApiError> {
@@ -75,7 +75,7 @@ pub(super) async fn read_up_to<T: DeserializeOwned>(
 
 /// Reads a request with a revision, which `revision_of` finds in it. Checks the limits for apps first, because a sealed
 /// revision takes several times as much memory as its JSON.
-pub(super) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
+pub(crate) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
     body: Body,
     revision_of: fn(&[u8]) -> Result<Revision, ApiError>,
 ) -> Result<T, ApiError> {
@@ -93,7 +93,7 @@ pub(super) async fn read_with_revision<T: DeserializeOwned + Send + 'static>(
 async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError> {
     let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::new());
     loop {
-        let piece = timeout(READ, pieces.next()).await;
+        let piece = timeout(READ_TIMEOUT, pieces.next()).await;
         match piece.map_err(|_| unread(&"timed out"))? {
             None => return Ok(Some(bytes)),
             Some(Ok(piece)) if bytes.len() + piece.len() <= limit => {
@@ -105,7 +105,7 @@ async fn collect(limit: usize, body: Body) -> Result<Option<BytesMut>, ApiError>
     }
 }
 
-pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(bytes)
         .map_err(|error| ApiError::user(format!("invalid request: {error}")))
 }
@@ -118,7 +118,7 @@ fn unread(why: &dyn std::fmt::Display) -> ApiError {
     ApiError::user(format!("cannot read the request: {why}"))
 }
 
-pub(super) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
+pub(crate) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
     match answer {
         Ok(answer) => axum::Json(answer).into_response(),
         Err(error) => error.into_response(),
@@ -126,7 +126,7 @@ pub(super) fn json<T: Serialize>(answer: Result<T, ApiError>) -> Response {
 }
 
 /// Converts the plain text with which axum rejects a path or a query to an error of the API.
-pub(super) async fn rejection_as_error(response: Response) -> Response {
+pub(crate) async fn rejection_as_error(response: Response) -> Response {
     if !response.status().is_client_error() || response.extensions().get::<ApiError>().is_some() {
         return response;
     }
@@ -134,7 +134,7 @@ pub(super) async fn rejection_as_error(response: Response) -> Response {
     ApiError::user(format!("invalid request: {}", String::from_utf8_lossy(&text))).into_response()
 }
 
-pub(super) fn stream<T: Serialize + Send + 'static>(
+pub(crate) fn stream<T: Serialize + Send + 'static>(
     items: BoxStream<Result<FollowItem<T>, ApiError>>,
     stop: CancellationToken,
 ) -> Response {

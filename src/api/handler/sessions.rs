@@ -6,9 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::{Body, BodyDataStream};
-use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
@@ -19,13 +17,10 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::members::{Needed, while_allowed};
+use super::revocation::{Needed, while_allowed};
+use super::{ApiState, RequestContext};
 use crate::console::{CONSOLE_HEADER, Frame, Frames, decode_frames, from_header};
-use crate::shared::{ApiState, PermissionsExt, PrincipalExt, SharedState};
-use crate::{
-    ApiError, AttachRequest, Backend, CopyRequest, ExecRequest, FillVolume, ForwardRequest,
-    Principal,
-};
+use crate::{ApiError, Backend, Principal};
 use muster_model::{AppName, ProjectRole};
 
 /// Maximum time to read the rest of the input after a program has ended.
@@ -39,45 +34,23 @@ type Open<T> = for<'a> fn(
     Frames,
 ) -> BoxFuture<'a, Result<Frames, ApiError>>;
 
-/// A request for a session, which requires the role `deployer` in its app.
-pub(super) trait OfApp {
-    fn app(&self) -> &AppName;
-}
-
-macro_rules! of_app {
-    ($($request:ty),*) => {
-        $(impl OfApp for $request {
-            fn app(&self) -> &AppName {
-                &self.app
-            }
-        })*
-    };
-}
-
-of_app!(ExecRequest, AttachRequest, CopyRequest, ForwardRequest, FillVolume);
-
-/// Returns the handler for one kind of session.
-pub(super) fn session<T: OfApp + DeserializeOwned + Send + 'static>(
+/// Returns the handler for one kind of session, which requires the role `deployer` in the app of its request.
+pub(crate) fn session<T: DeserializeOwned + Send + 'static>(
+    app_of: fn(&T) -> &AppName,
     open: Open<T>,
 ) -> MethodRouter<ApiState> {
-    post(
-        move |State(shared): SharedState,
-              Extension(asker): PrincipalExt,
-              Extension(me): PermissionsExt,
-              headers: HeaderMap,
-              body: Body| async move {
-            let (input, rest) = typed(body);
-            let open = async |request: T| {
-                me.require(request.app(), ProjectRole::Deployer)?;
-                let needed = Needed::from([(request.app().clone(), ProjectRole::Deployer)]);
-                // Both directions, because a client that reads nothing could still type.
-                let input = while_allowed(&shared, &asker, needed.clone(), input);
-                let output = open(&*shared.backend, &asker, request, input).await?;
-                Ok(while_allowed(&shared, &asker, needed, output))
-            };
-            answer(question(&headers), open, rest, shared.stop.clone()).await
-        },
-    )
+    post(move |cx: RequestContext, headers: HeaderMap, body: Body| async move {
+        let (input, rest) = typed(body);
+        let open = async |request: T| {
+            cx.me.require(app_of(&request), ProjectRole::Deployer)?;
+            let needed = Needed::from([(app_of(&request).clone(), ProjectRole::Deployer)]);
+            // Both directions, because a client that reads nothing could still type.
+            let input = while_allowed(&cx, needed.clone(), input);
+            let output = open(&*cx.backend, &cx.asker, request, input).await?;
+            Ok(while_allowed(&cx, needed, output))
+        };
+        answer(question(&headers), open, rest, cx.stop.clone()).await
+    })
 }
 
 fn question<T: DeserializeOwned>(headers: &HeaderMap) -> Result<T, ApiError> {

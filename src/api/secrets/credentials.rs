@@ -90,7 +90,7 @@ fn is_in_label(key: &str, value: &str) -> bool {
 }
 
 /// Returns true if the value of a [`Difference`](crate::Difference) may contain a credential.
-pub(super) fn is_in_setting(key: &str, value: &str) -> bool {
+pub(crate) fn is_in_setting(key: &str, value: &str) -> bool {
     match key.split('.').collect::<Vec<_>>()[..] {
         ["routes", _, "filters", filter, ..] => !PUBLIC_FILTERS.contains(&filter),
         ["routes", _, field, ..] => !PUBLIC_FIELDS.contains(&field),
@@ -100,7 +100,7 @@ pub(super) fn is_in_setting(key: &str, value: &str) -> bool {
 
 /// Returns the first line of a message, since the others are excerpts of files. Cuts it after the name of a setting that
 /// can have credentials.
-pub(super) fn redacted_message(text: &str) -> String {
+pub(crate) fn redacted_message(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     let settings = ["routes.", "labels", "x-ingress", "traefik.", "caddy"];
     let Some(start) = settings.iter().filter_map(|word| line.find(word)).min() else {

@@ -1,31 +1,40 @@
 //! API for the dashboard's settings and sessions, used by `muster dashboard`.
 
-use async_trait::async_trait;
+use std::io;
+
+use axum::body::Body;
+use axum::response::Response;
+use http_body_util::BodyExt;
+use hyper::Request;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{ApiError, StoredChanged};
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::{NameRequest, Principal, StoredChanged};
 use muster_model::Role;
 
-/// The dashboard that agents serve over HTTPS.
-#[async_trait]
-pub trait Dashboard: Send + Sync + 'static {
-    /// Returns the settings, and all links and sessions that are valid.
-    async fn dashboard(&self) -> Result<DashboardView, ApiError>;
-    /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
-    async fn set_dashboard(
-        &self,
-        asker: &Principal,
-        settings: Option<DashboardSettings>,
-    ) -> Result<StoredChanged, ApiError>;
-    /// Creates a link that signs in one browser.
-    async fn create_link(&self, asker: &Principal, request: LinkRequest) -> Result<Link, ApiError>;
-    /// Ends the sessions and links of a person.
-    async fn revoke_sessions(
-        &self,
-        asker: &Principal,
-        name: &str,
-    ) -> Result<StoredChanged, ApiError>;
+endpoints! {
+    /// The dashboard that agents serve over HTTPS.
+    pub trait Dashboard {
+        /// Returns the settings, and all links and sessions that are valid.
+        fn dashboard() -> DashboardView {
+            GET "/v1/dashboard", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
+        fn set_dashboard(asker: &Principal, settings: Option<DashboardSettings>) -> StoredChanged {
+            POST "/v1/dashboard/enable", Change, handler: enable;
+            POST "/v1/dashboard/disable", Change, handler: disable;
+        }
+        /// Creates a link that signs in one browser.
+        fn create_link(asker: &Principal, request: LinkRequest) -> Link {
+            POST "/v1/dashboard/link", Any, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Ends the sessions and links of a person.
+        fn revoke_sessions(asker: &Principal, name: &str) -> StoredChanged {
+            POST "/v1/dashboard/revoke", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
+        }
+    }
 }
 
 /// Where agents serve the dashboard.
@@ -105,4 +114,32 @@ pub struct SignedIn {
     pub token: String,
     /// When the session ends, in seconds since 1970.
     pub expires: u64,
+}
+
+async fn enable(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |settings| cx.backend.set_dashboard(&cx.asker, Some(settings)).await)
+        .await
+}
+
+async fn disable(cx: RequestContext) -> Response {
+    json(cx.backend.set_dashboard(&cx.asker, None).await)
+}
+
+impl Client {
+    /// [`crate::Dashboard::set_dashboard`].
+    pub async fn set_dashboard(
+        &self,
+        settings: Option<&DashboardSettings>,
+    ) -> Result<StoredChanged, ClientError> {
+        match settings {
+            Some(settings) => self.post("/v1/dashboard/enable", settings, CLUSTER_TIMEOUT).await,
+            None => self.post("/v1/dashboard/disable", &(), CLUSTER_TIMEOUT).await,
+        }
+    }
+
+    /// Sends a request of another client as it is. Both bodies are streamed.
+    pub async fn relay(&self, request: Request<Body>) -> Result<Response<Body>, ClientError> {
+        let request = request.map(|body| body.map_err(io::Error::other).boxed_unsync());
+        Ok(self.send(request, Some(CLUSTER_TIMEOUT)).await?.map(Body::new))
+    }
 }

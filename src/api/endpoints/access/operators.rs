@@ -1,11 +1,39 @@
-//! API types for remote operators.
+//! API for remote operators.
 
 use std::net::SocketAddr;
 
+use axum::body::Body;
+use axum::extract::Query;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::{ApiError, Principal};
 use muster_model::{HostId, Role};
 use muster_swarm::Grant;
+
+endpoints! {
+    impl Backend {
+        /// Returns all remote operators.
+        fn operators() -> Vec<OperatorView> {
+            GET "/v1/operators", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: operators;
+        }
+        /// Creates an invitation for an operator.
+        fn create_operator(asker: &Principal, request: OperatorRequest) -> OperatorToken {
+            POST "/v1/operators/create", Change, timeout: LOCAL_TIMEOUT;
+        }
+        /// Removes an operator, whose certificate is then rejected by all hosts.
+        fn remove_operator(asker: &Principal, request: RemoveOperatorRequest) -> OperatorRemoved {
+            POST "/v1/operators/remove", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Renews an operator's certificate for the same key, and returns the members' addresses.
+        fn renew(caller: &Caller, request: RenewRequest) -> Renewal {
+            POST "/v1/operators/renew", Own, handler: renew;
+        }
+    }
+}
 
 /// `muster operator create`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -90,4 +118,34 @@ pub struct Renewal {
 pub struct Greeting {
     /// All members with the addresses of their agents.
     pub members: Vec<(HostId, SocketAddr)>,
+}
+
+async fn operators(cx: RequestContext, Query(query): Query<OperatorsQuery>) -> Response {
+    json(cx.backend.operators().await.map(|mut operators| {
+        operators.retain(|one| query.all || one.role != Role::Member);
+        operators
+    }))
+}
+
+async fn renew(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request| match &cx.asker {
+        Principal::Operator(caller) => cx.backend.renew(caller, request).await,
+        // The access check has already rejected it.
+        Principal::Local => Err(ApiError::cluster("bug: the request has no client")),
+    })
+    .await
+}
+
+#[derive(Deserialize)]
+struct OperatorsQuery {
+    /// Whether to include members, whose role older clients cannot read.
+    #[serde(default)]
+    all: bool,
+}
+
+impl Client {
+    /// [`crate::Backend::renew`].
+    pub async fn renew(&self, request: &RenewRequest) -> Result<Renewal, ClientError> {
+        self.post("/v1/operators/renew", request, LOCAL_TIMEOUT).await
+    }
 }

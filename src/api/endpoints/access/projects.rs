@@ -2,37 +2,44 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{Advice, ApiError, StoredChanged};
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, with_body};
+use crate::{Advice, NameRequest, Principal, StoredChanged};
 use muster_model::{AppName, ProjectAmounts, ProjectResource, ProjectRole};
 
-/// Roles and limits of projects.
-#[async_trait]
-pub trait Projects: Send + Sync + 'static {
-    /// Returns the roles that were granted to a name.
-    async fn roles_of(&self, name: &str) -> Result<BTreeMap<AppName, ProjectRole>, ApiError>;
-    /// Returns every project that has an app, a member or a limit.
-    async fn projects(&self) -> Result<Vec<ProjectView>, ApiError>;
-    /// Returns a project, and measures its volumes.
-    async fn project(&self, app: &AppName) -> Result<ProjectView, ApiError>;
-    /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
-    async fn set_role(
-        &self,
-        asker: &Principal,
-        app: &AppName,
-        name: &str,
-        role: Option<ProjectRole>,
-    ) -> Result<ProjectChanged, ApiError>;
-    /// Changes limits, and stores them durably on min(2, live) hosts.
-    async fn set_limits(
-        &self,
-        asker: &Principal,
-        app: &AppName,
-        request: SetLimits,
-    ) -> Result<ProjectChanged, ApiError>;
+endpoints! {
+    /// Roles and limits of projects.
+    pub trait Projects {
+        /// Returns the roles that were granted to a name.
+        fn roles_of(name: &str) -> BTreeMap<AppName, ProjectRole> {}
+        /// Returns every project that has an app, a member or a limit.
+        fn projects() -> Vec<ProjectView> {
+            GET "/v1/projects", Any, timeout: CLUSTER_TIMEOUT, handler: projects;
+        }
+        /// Returns a project, and measures its volumes.
+        fn project(app: &AppName) -> ProjectView {
+            GET "/v1/projects/{app}", LookApp, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
+        fn set_role(asker: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>) -> ProjectChanged {
+            POST "/v1/projects/{app}/grant", ManageApp, handler: grant;
+            POST "/v1/projects/{app}/revoke", ManageApp, handler: revoke;
+        }
+        /// Changes limits, and stores them durably on min(2, live) hosts.
+        fn set_limits(asker: &Principal, app: &AppName, request: SetLimits) -> ProjectChanged {
+            POST "/v1/projects/{app}/limits", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+
+    routes {
+        GET "/v1/me", Any, handler: async |cx: RequestContext| json(Ok(cx.me));
+    }
 }
 
 /// A project in `muster project ls` and `show`.
@@ -78,4 +85,45 @@ pub struct ProjectChanged {
     pub stored: StoredChanged,
     /// Consequences that the user may not expect.
     pub notes: Vec<Advice>,
+}
+
+async fn projects(cx: RequestContext) -> Response {
+    json(cx.backend.projects().await.map(|mut all| {
+        all.retain(|project| cx.me.sees(&project.app));
+        all
+    }))
+}
+
+async fn grant(cx: RequestContext, Path(app): Path<AppName>, body: Body) -> Response {
+    with_body(body, async |GrantRole { name, role }| {
+        cx.backend.set_role(&cx.asker, &app, &name, Some(role)).await
+    })
+    .await
+}
+
+async fn revoke(cx: RequestContext, Path(app): Path<AppName>, body: Body) -> Response {
+    with_body(body, async |NameRequest { name }| {
+        cx.backend.set_role(&cx.asker, &app, &name, None).await
+    })
+    .await
+}
+
+impl Client {
+    /// Grants a role with [`crate::Projects::set_role`].
+    pub async fn grant_role(
+        &self,
+        app: &AppName,
+        request: &GrantRole,
+    ) -> Result<ProjectChanged, ClientError> {
+        self.post(&format!("/v1/projects/{app}/grant"), request, CLUSTER_TIMEOUT).await
+    }
+
+    /// Revokes a role with [`crate::Projects::set_role`].
+    pub async fn revoke_role(
+        &self,
+        app: &AppName,
+        request: &NameRequest,
+    ) -> Result<ProjectChanged, ClientError> {
+        self.post(&format!("/v1/projects/{app}/revoke"), request, CLUSTER_TIMEOUT).await
+    }
 }

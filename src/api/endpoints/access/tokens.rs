@@ -1,19 +1,56 @@
-//! API for the join tokens and invitations that have been handed out, used by `muster token`.
+//! API for join tokens and invitations, used by `muster token`.
 
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{ApiError, SilentHost};
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::{Principal, SilentHost};
 use muster_model::Role;
 
-/// Join tokens and invitations that can still be used.
-#[async_trait]
-pub trait IssuedTokens: Send + Sync + 'static {
-    /// Returns those of all hosts that respond.
-    async fn tokens(&self) -> Result<ClusterTokens, ApiError>;
-    /// Revokes one, on the disk of the host that issued it.
-    async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError>;
+endpoints! {
+    /// Join tokens and invitations that can still be used.
+    pub trait IssuedTokens {
+        /// Returns the tokens of all hosts that respond.
+        fn tokens() -> ClusterTokens {
+            GET "/v1/tokens/all", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Revokes a token, on the disk of the host that issued it.
+        fn remove_token(asker: &Principal, id: &str) -> TokenView {
+            POST "/v1/tokens/remove", Change, timeout: CLUSTER_TIMEOUT, body: RemoveToken;
+        }
+    }
+
+    impl Backend {
+        /// Creates a join token.
+        fn create_token(asker: &Principal, request: TokenRequest) -> Token {
+            POST "/v1/tokens", Change, timeout: LOCAL_TIMEOUT;
+        }
+    }
+}
+
+/// `muster token create`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TokenRequest {
+    /// Lifetime in seconds.
+    pub ttl_seconds: u64,
+    /// Number of hosts that may join with it.
+    #[serde(default = "one")]
+    pub uses: u32,
+}
+
+fn one() -> u32 {
+    1
+}
+
+/// A join token.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Token {
+    /// The text to pass to `muster join`.
+    pub token: String,
+    /// Lifetime in seconds.
+    pub ttl_seconds: u64,
+    /// Number of hosts that may join with it.
+    #[serde(default = "one")]
+    pub uses: u32,
 }
 
 /// `muster token ls`.

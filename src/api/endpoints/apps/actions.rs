@@ -2,10 +2,24 @@
 
 mod editor;
 
+use axum::body::Body;
+use axum::extract::Path;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::{Action, ApiError, Backend, Change, PlanPreview, SubmitRequest, edits};
-use muster_model::{AppName, Revision, RevisionId, SealedRevision, WallSeconds};
+use crate::handler::RequestContext;
+use crate::handler::bodies::with_body;
+use crate::{
+    Action, ApiError, Backend, Change, ErrorKind, PlanPreview, PlanQuery, SubmitRequest, edits,
+};
+use muster_model::{AppName, Intent, Revision, RevisionId, SealedRevision, WallSeconds};
+
+endpoints! {
+    routes {
+        POST "/v1/apps/{app}/preview", ChangeApp, handler: preview;
+        POST "/v1/apps/{app}/apply", ChangeApp, handler: apply;
+    }
+}
 
 /// A change of an app.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,21 +101,17 @@ pub enum ProblemSeverity {
 }
 
 /// The result of an action, before it is planned or submitted.
-pub(super) struct Draft {
-    pub(super) problems: Vec<FileProblem>,
+struct Draft {
+    problems: Vec<FileProblem>,
     /// `None` if a problem is an error.
-    pub(super) request: Option<SubmitRequest>,
+    request: Option<SubmitRequest>,
     /// Changes that a plan does not list, because no container is replaced.
-    pub(super) restarts: Vec<Change>,
+    restarts: Vec<Change>,
 }
 
 impl AppAction {
     /// Builds the revision. Changes nothing.
-    pub(super) async fn draft(
-        self,
-        backend: &dyn Backend,
-        app: &AppName,
-    ) -> Result<Draft, ApiError> {
+    async fn draft(self, backend: &dyn Backend, app: &AppName) -> Result<Draft, ApiError> {
         let mut restarts = Vec::new();
         let request = match self {
             Self::Deploy { compose, env } => {
@@ -144,7 +154,7 @@ impl AppAction {
 
 impl Draft {
     /// Returns the request, or the first error in the Compose file.
-    pub(super) fn into_request(self) -> Result<SubmitRequest, ApiError> {
+    fn into_request(self) -> Result<SubmitRequest, ApiError> {
         self.request.ok_or_else(|| {
             let Some(FileProblem { message, hint, line, .. }) = self.problems.first() else {
                 return ApiError::user("invalid Compose file");
@@ -159,4 +169,37 @@ fn request(revision: Revision, base: Option<&SealedRevision>, command: &str) -> 
     let now = WallSeconds(jiff::Timestamp::now().as_second().unsigned_abs());
     let expected = base.map(|base| base.id().clone());
     SubmitRequest::new(edits::with_origin(revision, command, now), expected, command)
+}
+
+async fn preview(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
+    with_body(body, async |action: AppAction| {
+        let draft = action.draft(&*cx.backend, &AppName::new(app)).await?;
+        let Draft { problems, request, restarts } = draft;
+        let Some(SubmitRequest { revision, retry, .. }) = request else {
+            return Ok(ActionPreview { problems, plan: None });
+        };
+        let mut plan =
+            cx.backend.plan(&cx.asker, revision, PlanQuery { retry, folder: None }).await?;
+        plan.changes.extend(restarts);
+        Ok(ActionPreview { problems, plan: Some(plan) })
+    })
+    .await
+}
+
+async fn apply(cx: RequestContext, Path(app): Path<String>, body: Body) -> Response {
+    with_body(body, async |ApplyAction { action, expected }| {
+        let app = AppName::new(app);
+        let request = action.draft(&*cx.backend, &app).await?.into_request()?;
+        cx.me.require_submit(&request.revision)?;
+        // A submit without `expected` replaces any revision, but this plan was for a new app.
+        let exists =
+            async || cx.backend.revision(&app).await.is_ok_and(|r| r.intent == Intent::Run);
+        if expected.is_none() && exists().await {
+            let message = format!("app `{app}` has changed since its plan was shown");
+            let hint = Some("request a new plan, and pass its `from` as `expected`".to_owned());
+            return Err(ApiError { kind: ErrorKind::Conflict, message, hint });
+        }
+        cx.backend.submit(&cx.asker, SubmitRequest { expected, ..request }).await
+    })
+    .await
 }

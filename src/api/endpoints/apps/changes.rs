@@ -1,9 +1,31 @@
-//! API types for changes of an app, and their effects.
+//! API for changes of an app, and their effects.
 
+use axum::body::Body;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::RolloutDecision;
-use muster_model::{AppName, HostId, RevisionId, SealedRevision};
+use crate::RolloutDecision;
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, escape};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, parse, read_with_revision};
+use crate::secrets::{alias, are_hidden_from, without_guesses};
+use muster_model::{AppName, HostId, ProjectRole, Revision, RevisionId, SealedRevision};
+
+endpoints! {
+    impl Backend {
+        /// Returns what submitting this revision would change, without applying it.
+        fn plan(asker: &Principal, revision: SealedRevision, query: PlanQuery) -> PlanPreview {
+            POST "/v1/plan", Any, handler: plan;
+        }
+        /// Makes this the app's current revision: sets its parents and sequence, plans, and stores it durably on min(2,
+        /// live) hosts.
+        fn submit(asker: &Principal, request: SubmitRequest) -> Submitted {
+            POST "/v1/submit", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: submit;
+        }
+    }
+}
 
 /// `muster up`, `down`, `scale`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -160,4 +182,73 @@ pub struct Refusal {
     /// The missing image, if that is the reason.
     #[serde(default)]
     pub image: Option<String>,
+}
+
+async fn plan(
+    cx: RequestContext,
+    query: Result<Query<PlanQuery>, QueryRejection>,
+    body: Body,
+) -> Response {
+    let query = query.map(|Query(query)| query).unwrap_or_default();
+    let plan = async {
+        let revision: SealedRevision = read_with_revision(body, parse).await?;
+        cx.me.require(&revision.app, ProjectRole::Viewer)?;
+        if !are_hidden_from(&cx.me, &revision.app) {
+            return cx.backend.plan(&cx.asker, revision, query).await;
+        }
+        let current = cx.backend.revision(&revision.app).await.ok();
+        let revision = without_guesses(&revision, current.as_ref());
+        let plan = cx.backend.plan(&cx.asker, revision, query).await?;
+        Ok(redact_plan(plan, current.as_ref()))
+    };
+    json(plan.await)
+}
+
+async fn submit(cx: RequestContext, body: Body) -> Response {
+    let submit = async {
+        let revision_of = |bytes: &[u8]| Ok(parse::<Unsealed>(bytes)?.revision);
+        let request: SubmitRequest = read_with_revision(body, revision_of).await?;
+        cx.me.require_submit(&request.revision)?;
+        cx.backend.submit(&cx.asker, request).await
+    };
+    json(submit.await)
+}
+
+/// The part of a [`SubmitRequest`] that has limits.
+#[derive(Deserialize)]
+struct Unsealed {
+    revision: Revision,
+}
+
+/// Returns the plan of [`without_guesses`] for its viewer.
+fn redact_plan(mut plan: PlanPreview, current: Option<&SealedRevision>) -> PlanPreview {
+    let sequence = current.map_or(0, SealedRevision::sequence);
+    plan.from = plan.from.map(|_| alias(&plan.app, sequence));
+    if current.is_some_and(|current| current.files().any(|file| file.secret)) {
+        let message = "secrets and project files are not compared for viewers".to_owned();
+        plan.notes.push(Advice { message, hint: None });
+    }
+    plan
+}
+
+impl Client {
+    /// [`crate::Backend::plan`].
+    pub async fn plan(
+        &self,
+        revision: &SealedRevision,
+        retry: bool,
+    ) -> Result<PlanPreview, ClientError> {
+        let path = if retry { "/v1/plan?retry=true" } else { "/v1/plan" };
+        self.post(path, revision, CLUSTER_TIMEOUT).await
+    }
+
+    /// Like [`Self::plan`], for a project in a local folder, and with a retry of rollouts that were rolled back.
+    pub async fn plan_project(
+        &self,
+        revision: &SealedRevision,
+        folder: &str,
+    ) -> Result<PlanPreview, ClientError> {
+        let path = format!("/v1/plan?retry=true&folder={}", escape(folder));
+        self.post(&path, revision, CLUSTER_TIMEOUT).await
+    }
 }

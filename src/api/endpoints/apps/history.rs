@@ -1,10 +1,42 @@
-//! API types for the history of apps and their updates.
+//! API for the history of apps and their updates.
 
 use std::fmt;
 
+use axum::extract::Path;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use muster_model::{Intent, RevisionId, RolloutOrder, ServiceName, Stage};
+use crate::client::LOCAL_TIMEOUT;
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
+use crate::secrets::{REDACTED, alias, are_hidden_from, credentials};
+use crate::{ApiError, Backend, ErrorKind, Permissions};
+use muster_model::{AppName, Intent, RevisionId, RolloutOrder, SealedRevision, ServiceName, Stage};
+
+/// Minimum number of digits by which users can name a revision.
+const ID_DIGITS_MIN: usize = 4;
+
+endpoints! {
+    impl Backend {
+        /// Returns the current revision of an app.
+        fn revision(app: &AppName) -> SealedRevision {
+            GET "/v1/apps/{app}/revision", LookApp, timeout: LOCAL_TIMEOUT, handler: revision;
+        }
+        /// Returns all stored revisions of an app, newest first.
+        fn history(app: &AppName) -> Vec<RevisionView> {
+            GET "/v1/apps/{app}/history", LookApp, timeout: LOCAL_TIMEOUT, handler: history;
+        }
+        /// Returns a revision by its sequence, by a prefix of its id, or as `previous` for the target of `muster
+        /// rollback`.
+        fn revision_at(app: &AppName, which: &str) -> SealedRevision {
+            GET "/v1/apps/{app}/revisions/{which}", LookApp, timeout: LOCAL_TIMEOUT, handler: revision_at;
+        }
+        /// Returns the differences between two revisions, specified as for [`Self::revision_at`].
+        fn diff(app: &AppName, from: &str, to: &str) -> Vec<Difference> {
+            GET "/v1/apps/{app}/diff/{from}/{to}", LookApp, timeout: LOCAL_TIMEOUT, handler: diff;
+        }
+    }
+}
 
 /// Progress of a service's update.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,4 +123,85 @@ impl fmt::Display for Difference {
             (None, None) => write!(f, "{key}"),
         }
     }
+}
+
+async fn revision(cx: RequestContext, Path(app): Path<String>) -> Response {
+    json(cx.backend.revision(&AppName::new(app)).await.map(|revision| cx.me.redact(revision)))
+}
+
+async fn history(cx: RequestContext, Path(app): Path<String>) -> Response {
+    let app = AppName::new(app);
+    json(cx.backend.history(&app).await.map(|mut history| {
+        redact_history(&cx.me, &app, &mut history);
+        history
+    }))
+}
+
+async fn revision_at(cx: RequestContext, Path((app, which)): Path<(String, String)>) -> Response {
+    let app = AppName::new(app);
+    let revision = async {
+        let which = resolve(&cx.me, &*cx.backend, &app, which).await?;
+        Ok(cx.me.redact(cx.backend.revision_at(&app, &which).await?))
+    };
+    json(revision.await)
+}
+
+async fn diff(
+    cx: RequestContext,
+    Path((app, from, to)): Path<(String, String, String)>,
+) -> Response {
+    let app = AppName::new(app);
+    let differences = async {
+        let from = resolve(&cx.me, &*cx.backend, &app, from).await?;
+        let to = resolve(&cx.me, &*cx.backend, &app, to).await?;
+        let mut differences = cx.backend.diff(&app, &from, &to).await?;
+        redact_differences(&cx.me, &app, &mut differences);
+        Ok(differences)
+    };
+    json(differences.await)
+}
+
+fn redact_history(me: &Permissions, app: &AppName, history: &mut [RevisionView]) {
+    for one in history.iter_mut().filter(|_| are_hidden_from(me, app)) {
+        one.revision = alias(app, one.sequence);
+        redact_differences(me, app, &mut one.changes);
+    }
+}
+
+/// The content of secret files is already hidden from everybody.
+fn redact_differences(me: &Permissions, app: &AppName, all: &mut [Difference]) {
+    for Difference { key, before, after, .. } in all.iter_mut().filter(|_| are_hidden_from(me, app))
+    {
+        let values = before.iter_mut().chain(after);
+        let hidden = values.filter(|value| credentials::is_in_setting(key, value));
+        hidden.for_each(|value| REDACTED.clone_into(value));
+    }
+}
+
+/// Returns the backend's name for the revision that a client calls `which`. Viewers cannot use the start of a real id,
+/// or they could find it digit by digit.
+///
+/// # Errors
+///
+/// If a viewer names a revision that does not exist.
+async fn resolve(
+    me: &Permissions,
+    backend: &dyn Backend,
+    app: &AppName,
+    which: String,
+) -> Result<String, ApiError> {
+    if !are_hidden_from(me, app) || which == "previous" {
+        return Ok(which);
+    }
+    let is_meant = |one: &RevisionView| {
+        let alias = alias(app, one.sequence);
+        which.parse() == Ok(one.sequence)
+            || which.len() >= ID_DIGITS_MIN && alias.as_str().starts_with(&which)
+    };
+    let found = backend.history(app).await?.into_iter().find(is_meant);
+    found.map(|one| one.revision.to_string()).ok_or_else(|| ApiError {
+        kind: ErrorKind::NotFound,
+        message: format!("app `{app}` has no revision `{which}`"),
+        hint: Some(format!("run `muster history -p {app}` to see the stored revisions")),
+    })
 }

@@ -1,10 +1,37 @@
-//! API types for jobs and their runs.
+//! API for jobs and their runs.
 
 use std::collections::BTreeMap;
 
+use axum::body::Body;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use muster_model::{AppName, Attended, Extras, RunState, ServiceName};
+use crate::Principal;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, read_up_to, with_body};
+use muster_model::{AppName, Attended, Extras, ProjectRole, RunState, ServiceName};
+
+/// Maximum size of a request for a run in bytes. Its options become part of the plan, which every host stores.
+const RUN_MAX: usize = 1024 * 1024;
+
+endpoints! {
+    /// API for jobs.
+    pub trait Jobs {
+        /// Returns every job of an app with its runs, and one-off runs of its services.
+        fn jobs(app: &AppName) -> Vec<JobView> {
+            GET "/v1/apps/{app}/jobs", LookApp, timeout: LOCAL_TIMEOUT;
+        }
+        /// Starts a run of a job, or a one-off container of a service. Returns once the coordinator has created it.
+        fn start_run(asker: &Principal, request: StartRun) -> RunName {
+            POST "/v1/runs/start", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: start_run;
+        }
+        /// Stops a run if necessary, and deletes it with its logs.
+        fn forget_run(asker: &Principal, request: ForgetRun) -> RunName {
+            POST "/v1/runs/forget", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: forget_run;
+        }
+    }
+}
 
 /// A job in `muster job ls`, or the one-off runs of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,4 +154,21 @@ pub struct RunName {
     pub name: ServiceName,
     /// Number of the run.
     pub run: u32,
+}
+
+async fn start_run(cx: RequestContext, body: Body) -> Response {
+    let start = async {
+        let request: StartRun = read_up_to(RUN_MAX, body).await?;
+        cx.me.require(&request.app, ProjectRole::Deployer)?;
+        cx.backend.start_run(&cx.asker, request).await
+    };
+    json(start.await)
+}
+
+async fn forget_run(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request: ForgetRun| {
+        cx.me.require(&request.app, ProjectRole::Deployer)?;
+        cx.backend.forget_run(&cx.asker, request).await
+    })
+    .await
 }

@@ -3,9 +3,37 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use axum::extract::Query;
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use muster_model::{AppName, StoredKind, StoredName};
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
+use crate::{Permissions, Principal};
+use muster_model::{AppName, Role, StoredKind, StoredName};
+
+endpoints! {
+    /// Configs and secrets that the cluster stores for Compose files with `external: true`.
+    pub trait StoredFiles {
+        /// Returns all stored configs and secrets, without their contents.
+        fn stored() -> Vec<StoredView> {
+            GET "/v1/stored", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: stored;
+        }
+        /// Returns the content of a config.
+        fn config_content(name: &str) -> ConfigContent {
+            GET "/v1/stored/configs/{name}", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Creates a config or secret, or changes its content. Stores it durably on min(2, live) hosts.
+        fn store(asker: &Principal, request: StoreRequest) -> StoredChanged {
+            POST "/v1/stored/store", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Deletes configs or secrets that no app uses.
+        fn unstore(asker: &Principal, request: UnstoreRequest) -> StoredChanged {
+            POST "/v1/stored/remove", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
 
 /// A stored config or secret, without its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,4 +101,27 @@ pub struct StoredChanged {
 pub struct ConfigContent {
     /// In base64.
     pub content: String,
+}
+
+async fn stored(cx: RequestContext, Query(which): Query<StoredQuery>) -> Response {
+    let stored = cx.backend.stored().await;
+    json(stored.map(|mut stored| {
+        stored.retain(|one| which.all || one.name.kind != StoredKind::Login);
+        stored.iter_mut().for_each(|one| redact_stored(&cx.me, one));
+        stored
+    }))
+}
+
+#[derive(Deserialize)]
+struct StoredQuery {
+    /// Whether to include logins, which older clients cannot read.
+    #[serde(default)]
+    all: bool,
+}
+
+/// The size of a secret is the length of a password.
+fn redact_stored(me: &Permissions, stored: &mut StoredView) {
+    if me.role != Role::Operator && stored.name.kind != StoredKind::Config {
+        stored.size = 0;
+    }
 }

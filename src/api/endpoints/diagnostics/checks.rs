@@ -1,18 +1,22 @@
 //! API for checks of all hosts, used by `muster doctor`.
 
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::ApiError;
-use super::access::Principal;
+use crate::Principal;
+use crate::client::CLUSTER_TIMEOUT;
 
-/// Checks of the machines in a cluster.
-#[async_trait]
-pub trait Checks: Send + Sync + 'static {
-    /// Lets every live host check itself.
-    async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError>;
-    /// Lets every live host repair what is [`Finding::fixable`]. Returns the result of each repair.
-    async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError>;
+endpoints! {
+    /// Checks of the machines in a cluster.
+    pub trait Checks {
+        /// Lets every live host check itself.
+        fn check_hosts() -> Vec<Finding> {
+            GET "/v1/doctor", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Lets every live host repair what is [`Finding::fixable`]. Returns the result of each repair.
+        fn fix_hosts(asker: &Principal) -> Vec<Finding> {
+            POST "/v1/doctor/fix", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
 }
 
 /// Result of a check.

@@ -1,11 +1,73 @@
-//! API types for network paths between hosts, used by `muster doctor --network`.
+//! API for network paths between hosts, used by `muster doctor --network`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::TunnelReport;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use muster_model::{Liveness, Overlay};
+
+endpoints! {
+    impl Backend {
+        /// Contacts every other host and returns the results.
+        fn peers() -> Vec<PeerReport> {
+            GET "/v1/peers", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Lets every live host test its network paths to the others, and returns the results.
+        fn network_report() -> NetworkReport {
+            GET "/v1/paths", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Tests this host's DNS resolver.
+        fn resolver() -> ResolverReport {
+            GET "/v1/resolver", Look, timeout: LOCAL_TIMEOUT;
+        }
+    }
+}
+
+/// What an agent found out about another host, for `muster doctor`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// Name of the host.
+    pub name: String,
+    /// Address of its agent.
+    pub address: SocketAddr,
+    /// Its liveness according to this agent.
+    pub liveness: Liveness,
+    /// Round-trip time in microseconds; `None` without a response.
+    pub round_trip_us: Option<u64>,
+    /// Difference of its clock to ours in milliseconds; positive if it is ahead.
+    pub skew_ms: Option<i64>,
+    /// Largest packet known to reach it, in bytes of UDP payload.
+    pub mtu: Option<u16>,
+    /// Why there was no response.
+    pub error: Option<String>,
+    /// The tunnel for container packets; `None` with the direct overlay.
+    #[serde(default)]
+    pub tunnel: Option<TunnelReport>,
+}
+
+/// The tunnel to another host, as seen by this one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TunnelReport {
+    /// Whether it is currently open.
+    pub open: bool,
+    /// Maximum size of a container packet in bytes.
+    pub packet_max: u64,
+    /// Smoothed round-trip time in microseconds.
+    pub round_trip_us: Option<u64>,
+    /// Packets sent through this tunnel.
+    pub sent: u64,
+    /// Packets lost on the way.
+    pub lost: u64,
+    /// Container packets and bytes sent since the agent started.
+    pub carried_out: (u64, u64),
+    /// Container packets and bytes received since the agent started.
+    pub carried_in: (u64, u64),
+    /// Packets that were not sent, because there was no tunnel, its buffer was full, or they were too large.
+    pub dropped: u64,
+    /// Received packets that were rejected, because they were not from the host's containers to ours.
+    pub refused: u64,
+}
 
 /// All hosts with their network test results.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

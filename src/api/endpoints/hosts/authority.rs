@@ -1,8 +1,22 @@
-//! API types for the cluster's certificate authority.
+//! API for the cluster's certificate authority.
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use muster_model::{HostId, Liveness};
+
+endpoints! {
+    impl Backend {
+        /// Returns the cluster's certificate authority, and which hosts use it.
+        fn authority() -> Authority {
+            GET "/v1/ca", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Creates a new authority and sends it to all members.
+        fn rotate_authority(asker: &Principal) -> Authority {
+            POST "/v1/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
 
 /// Response to `muster ca` and `muster ca rotate`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

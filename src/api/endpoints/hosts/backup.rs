@@ -1,14 +1,34 @@
-//! Request to restore a cluster. Contains the backup in the format of the decrypted file.
+//! Backup and restore of a cluster. Both carry the backup in the format of the decrypted file.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
+use crate::Status;
+use crate::client::CLUSTER_TIMEOUT;
+use crate::handler::RequestContext;
+use crate::handler::bodies::{json, read_up_to};
 use muster_model::Backup;
 
 /// Maximum size of a backup in bytes. Agents keep the whole state in memory, and small hosts have less than this.
 pub const BACKUP_MAX: usize = 1024 * 1024 * 1024;
+
+endpoints! {
+    /// Backup and restore of the cluster's state and keys.
+    pub trait Backups {
+        /// Returns a backup of the cluster, including its keys and secrets.
+        fn backup() -> Backup {
+            GET "/v1/backup", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Restores a cluster from a backup, with this host as its first member.
+        fn restore(request: RestoreRequest) -> Status {
+            POST "/v1/restore", Here, timeout: CLUSTER_TIMEOUT, handler: restore;
+        }
+    }
+}
 
 /// `muster cluster restore`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,4 +47,11 @@ pub struct RestoreRequest {
     pub without: Vec<String>,
     /// The backup.
     pub backup: Backup,
+}
+
+async fn restore(cx: RequestContext, body: Body) -> Response {
+    match read_up_to(BACKUP_MAX, body).await {
+        Ok(request) => json(cx.backend.restore(request).await),
+        Err(error) => error.into_response(),
+    }
 }

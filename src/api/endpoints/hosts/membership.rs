@@ -1,34 +1,138 @@
-//! API types for adding and removing hosts, and for the audit log.
+//! The status of an agent, and how hosts create, join and leave a cluster.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::body::Body;
+use axum::response::Response;
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-use super::Change;
-use muster_model::{HostId, Liveness};
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
+use crate::handler::RequestContext;
+use crate::handler::bodies::with_body;
+use crate::{Change, Principal};
+use muster_model::{AppName, HostId, Liveness, Overlay};
+use muster_runtime::version::Version;
 
-/// `muster token create`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct TokenRequest {
-    /// Lifetime in seconds.
-    pub ttl_seconds: u64,
-    /// Number of hosts that may join with it.
-    #[serde(default = "one")]
-    pub uses: u32,
+endpoints! {
+    impl Backend {
+        /// Returns the agent's identity, and its cluster if it belongs to one.
+        fn status() -> Status {
+            GET "/v1/status", Any, timeout: LOCAL_TIMEOUT;
+        }
+        /// Creates a cluster with this host as its first member.
+        fn init(request: InitRequest) -> Status {
+            POST "/v1/init", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Joins this host to the cluster of the token.
+        fn join(request: JoinRequest) -> Status {
+            POST "/v1/join", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Deletes the cluster if this host is its only member, so that the host can join another one.
+        fn leave(request: LeaveRequest) -> LeaveResponse {
+            POST "/v1/leave", Here, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Permanently removes a host from the cluster, or returns what that would change.
+        fn remove_node(asker: &Principal, request: RemoveRequest) -> Removal {
+            POST "/v1/nodes/remove/plan", Look, handler: plan_removal;
+            POST "/v1/nodes/remove", Change;
+        }
+    }
 }
 
-fn one() -> u32 {
-    1
+/// State of an agent.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Status {
+    /// Version of the agent.
+    pub version: String,
+    /// Git commit that the agent was built from, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
+    /// Name of the host.
+    pub name: String,
+    /// Id of the host; `None` before `init` or `join`.
+    pub host: Option<HostId>,
+    /// Id of the cluster; `None` before `init` or `join`.
+    pub cluster: Option<String>,
+    /// Address for other agents.
+    pub address: Option<SocketAddr>,
+    /// Its subnet of the pool.
+    #[serde(rename = "slice")]
+    pub subnet: Option<Ipv4Net>,
+    /// The cluster's address pool.
+    #[serde(default)]
+    pub pool: Option<Ipv4Net>,
+    /// How packets between containers on different hosts are transported; `None` before `init` or `join`.
+    #[serde(default)]
+    pub overlay: Option<Overlay>,
+    /// Docker's version; empty if Docker does not respond.
+    pub engine_version: String,
+    /// Number of live hosts, including this one.
+    pub hosts_alive: u32,
+    /// The cluster from which this host was removed, unless it has joined another one.
+    #[serde(default)]
+    pub removed_from: Option<String>,
 }
 
-/// A join token.
+impl Status {
+    /// Returns the version and commit of the agent.
+    pub fn build(&self) -> Version {
+        Version { version: self.version.clone(), commit: self.commit.clone() }
+    }
+}
+
+/// `muster init`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Token {
-    /// The text to pass to `muster join`.
+pub struct InitRequest {
+    /// Name of the host; `None` uses its hostname.
+    pub name: Option<String>,
+    /// Address for other agents; `None` uses the address of the default route, or else loopback.
+    pub advertise: Option<SocketAddr>,
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advertise_more: Vec<String>,
+    /// The cluster's address pool; `None` means 10.208.0.0/12.
+    pub pool: Option<Ipv4Net>,
+    /// How packets between containers on different hosts are transported; `None` means through tunnels.
+    #[serde(default)]
+    pub overlay: Option<Overlay>,
+    /// Labels for placement.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// `muster join`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct JoinRequest {
+    /// The token as it was printed.
     pub token: String,
-    /// Lifetime in seconds.
-    pub ttl_seconds: u64,
-    /// Number of hosts that may join with it.
-    #[serde(default = "one")]
-    pub uses: u32,
+    /// Name of the host; `None` uses its hostname.
+    pub name: Option<String>,
+    /// Address for other agents; `None` uses the local address of the connection to the token's issuer.
+    pub advertise: Option<SocketAddr>,
+    /// Further addresses or DNS names, each with an optional port. Without `advertise`, the first is the main one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advertise_more: Vec<String>,
+    /// Labels for placement.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// `muster leave`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct LeaveRequest {
+    /// Whether to remove the containers of apps that are still running.
+    pub force: bool,
+}
+
+/// Response to a [`LeaveRequest`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct LeaveResponse {
+    /// Id of the deleted cluster.
+    pub cluster: String,
+    /// Apps whose containers were removed.
+    pub apps: Vec<AppName>,
 }
 
 /// `muster node rm`.
@@ -63,34 +167,19 @@ pub struct Removal {
     pub alive: u32,
 }
 
-/// Response to `muster audit`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditLog {
-    /// The latest lines, oldest first.
-    pub entries: Vec<AuditEntry>,
-    /// Hash of the latest line.
-    pub head: String,
-    /// Describes where the log was modified.
-    pub broken: Option<String>,
+async fn plan_removal(cx: RequestContext, body: Body) -> Response {
+    with_body(body, async |request| {
+        let request = RemoveRequest { dry_run: true, ..request };
+        // Nothing is changed, so the client does not matter.
+        cx.backend.remove_node(&Principal::Local, request).await
+    })
+    .await
 }
 
-/// A line of the audit log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditEntry {
-    /// Line number, from 1.
-    pub number: u64,
-    /// Time in seconds since 1970, by the host's clock.
-    pub at: u64,
-    /// The requester: `local`, a host id, or an operator's name with the id of its key.
-    pub who: String,
-    /// Source address of the request.
-    pub from: String,
-    /// The operation.
-    pub what: String,
-    /// The state before.
-    pub old: String,
-    /// The state after.
-    pub new: String,
-    /// `done`, or the error.
-    pub result: String,
+impl Client {
+    /// [`crate::Backend::remove_node`].
+    pub async fn remove_node(&self, request: &RemoveRequest) -> Result<Removal, ClientError> {
+        let path = if request.dry_run { "/v1/nodes/remove/plan" } else { "/v1/nodes/remove" };
+        self.post(path, request, CLUSTER_TIMEOUT).await
+    }
 }

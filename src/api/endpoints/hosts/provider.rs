@@ -1,8 +1,24 @@
-//! API types for the provider, the program that adds and removes hosts.
+//! API for the provider, the program that adds and removes hosts.
 
 use serde::{Deserialize, Serialize};
 
+use crate::Principal;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
 use muster_model::FleetStage;
+
+endpoints! {
+    /// API for the provider, the program that adds and removes hosts.
+    pub trait Machines {
+        /// Returns the provider's settings, its current operation and recent decisions.
+        fn provider() -> ProviderView {
+            GET "/v1/provider", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Changes the provider's settings, and stores them durably on min(2, live) hosts.
+        fn set_provider(asker: &Principal, change: ProviderChange) -> ProviderView {
+            POST "/v1/provider/set", Here, timeout: CLUSTER_TIMEOUT;
+        }
+    }
+}
 
 /// `muster node provider set` and `off`. Fields that are `None` stay unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,31 +1,31 @@
 //! API for alerts, used by `muster notify`.
 
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{ApiError, StoredChanged};
+use crate::client::CLUSTER_TIMEOUT;
+use crate::{NameRequest, Principal, StoredChanged};
 use muster_model::{Channel, OpenAlert};
 
-/// Channels for alerts.
-#[async_trait]
-pub trait Alerts: Send + Sync + 'static {
-    /// Returns the channels, and the alerts that are not resolved.
-    async fn alerts(&self) -> Result<AlertsView, ApiError>;
-    /// Adds or replaces a channel. Stores it durably on min(2, live) hosts.
-    async fn add_channel(
-        &self,
-        asker: &Principal,
-        request: AddChannel,
-    ) -> Result<StoredChanged, ApiError>;
-    /// Removes a channel.
-    async fn remove_channel(
-        &self,
-        asker: &Principal,
-        name: &str,
-    ) -> Result<StoredChanged, ApiError>;
-    /// Sends a test message from the host that sends alerts.
-    async fn test_channel(&self, name: &str) -> Result<ChannelTested, ApiError>;
+endpoints! {
+    /// Channels for alerts.
+    pub trait Alerts {
+        /// Returns the channels, and the alerts that are not resolved.
+        fn alerts() -> AlertsView {
+            GET "/v1/alerts", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Adds or replaces a channel. Stores it durably on min(2, live) hosts.
+        fn add_channel(asker: &Principal, request: AddChannel) -> StoredChanged {
+            POST "/v1/alerts/channels/add", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes a channel.
+        fn remove_channel(asker: &Principal, name: &str) -> StoredChanged {
+            POST "/v1/alerts/channels/remove", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
+        }
+        /// Sends a test message from the host that sends alerts.
+        fn test_channel(name: &str) -> ChannelTested {
+            POST "/v1/alerts/channels/test", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
+        }
+    }
 }
 
 /// Response to `muster notify ls`.
@@ -80,11 +80,4 @@ pub struct AddChannel {
 pub struct ChannelTested {
     /// Name of the host that has sent the message.
     pub host: String,
-}
-
-/// A request about a channel or a log sink.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameRequest {
-    /// Its name.
-    pub name: String,
 }

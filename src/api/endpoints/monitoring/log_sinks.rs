@@ -3,30 +3,28 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use super::access::Principal;
-use super::{ApiError, DeliveryFailure, StoredChanged};
+use crate::client::CLUSTER_TIMEOUT;
+use crate::{DeliveryFailure, NameRequest, Principal, StoredChanged};
 use muster_model::AppName;
 
-/// Destinations for container logs.
-#[async_trait]
-pub trait LogSinks: Send + Sync + 'static {
-    /// Returns all sinks by name.
-    async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ApiError>;
-    /// Adds or replaces a sink. Stores it durably on min(2, live) hosts.
-    async fn add_log_sink(
-        &self,
-        asker: &Principal,
-        request: AddLogSink,
-    ) -> Result<StoredChanged, ApiError>;
-    /// Removes a sink.
-    async fn remove_log_sink(
-        &self,
-        asker: &Principal,
-        name: &str,
-    ) -> Result<StoredChanged, ApiError>;
+endpoints! {
+    /// Destinations for container logs.
+    pub trait LogSinks {
+        /// Returns all sinks by name.
+        fn log_sinks() -> Vec<LogSinkView> {
+            GET "/v1/logs/sinks", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Adds or replaces a sink. Stores it durably on min(2, live) hosts.
+        fn add_log_sink(asker: &Principal, request: AddLogSink) -> StoredChanged {
+            POST "/v1/logs/sinks/add", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes a sink.
+        fn remove_log_sink(asker: &Principal, name: &str) -> StoredChanged {
+            POST "/v1/logs/sinks/remove", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
+        }
+    }
 }
 
 /// A sink, without credentials.

@@ -1,12 +1,31 @@
-//! API types for container logs.
+//! API for container logs.
 
 use std::collections::BTreeMap;
 
+use axum::body::Body;
+use axum::response::Response;
 use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 
-use muster_docker::leading_time;
-use muster_model::{AppName, ReplicaId, ServiceName};
+use crate::access::with_similar_app;
+use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces, post_json};
+use crate::handler::RequestContext;
+use crate::handler::bodies::stream_with_body;
+use crate::handler::revocation::{Needed, while_allowed};
+use crate::wire::{decode_items, lines};
+use crate::{ApiError, FollowItem};
+use muster_docker::{BoxStream, leading_time};
+use muster_model::{AppName, ProjectRole, ReplicaId, ServiceName};
+
+endpoints! {
+    impl Backend {
+        /// Returns the container output of an app, merged from all hosts. With `follow`, includes hosts that come back
+        /// or join later.
+        fn logs(query: LogsQuery) -> BoxStream<Result<FollowItem<LogLine>, ApiError>> {
+            POST "/v1/logs", Any, handler: logs;
+        }
+    }
+}
 
 /// Selects a part of an app's logs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -140,4 +159,36 @@ pub struct LogLine {
     /// Short id of the container; only if requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container: Option<String>,
+}
+
+async fn logs(cx: RequestContext, body: Body) -> Response {
+    let lines = async |query: LogsQuery| {
+        cx.me.require(&query.app, ProjectRole::Viewer)?;
+        let needed = Needed::from([(query.app.clone(), ProjectRole::Viewer)]);
+        let app = query.app.clone();
+        match cx.backend.logs(query).await {
+            Ok(lines) => Ok(while_allowed(&cx, needed, lines)),
+            Err(error) => Err(with_similar_app(error, &app, &cx.me, &*cx.backend).await),
+        }
+    };
+    stream_with_body(body, lines, cx.stop.clone()).await
+}
+
+impl Client {
+    /// [`crate::Backend::logs`]. An error is the last item.
+    pub async fn logs(
+        &self,
+        query: &LogsQuery,
+    ) -> Result<BoxStream<Result<LogLine, ApiError>>, ClientError> {
+        Ok(lines(self.all_logs(query).await?))
+    }
+
+    /// Like [`Client::logs`], and also returns which hosts are missing or back if the query asks for it.
+    pub async fn all_logs(
+        &self,
+        query: &LogsQuery,
+    ) -> Result<BoxStream<Result<FollowItem<LogLine>, ApiError>>, ClientError> {
+        let response = self.send(post_json("/v1/logs", query), Some(CLUSTER_TIMEOUT)).await?;
+        Ok(decode_items(pieces(response)))
+    }
 }

@@ -1,8 +1,18 @@
-//! API types for resource usage and connection counts.
+//! API for resource usage and connection counts.
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::LOCAL_TIMEOUT;
 use muster_model::{AppName, ReplicaId, ServiceName, Usage};
+
+endpoints! {
+    impl Backend {
+        /// Returns the resource usage and connections of an app on all hosts.
+        fn stats(app: &AppName) -> AppStats {
+            GET "/v1/apps/{app}/stats", LookApp, timeout: LOCAL_TIMEOUT;
+        }
+    }
+}
 
 /// Resource usage of an app on all hosts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

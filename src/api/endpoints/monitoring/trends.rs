@@ -1,21 +1,30 @@
 //! Resource usage over the last day, for graphs.
 
-use async_trait::async_trait;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query};
+use axum::response::Response;
 use serde::{Deserialize, Serialize};
 
-use super::ApiError;
+use crate::ApiError;
+use crate::handler::RequestContext;
+use crate::handler::bodies::json;
 use muster_model::AppName;
 
 /// Retention period of the history, in seconds.
 pub const TREND_SECONDS_MAX: u32 = 86_400;
 
-/// Resource usage over the last day. `seconds` is between 1 and [`TREND_SECONDS_MAX`].
-#[async_trait]
-pub trait Trends: Send + Sync + 'static {
-    /// Returns a series for each service of an app, summed over all hosts.
-    async fn app_trends(&self, app: &AppName, seconds: u32) -> Result<TrendsView, ApiError>;
-    /// Returns a series for each host, summed over its replicas.
-    async fn host_trends(&self, seconds: u32) -> Result<TrendsView, ApiError>;
+endpoints! {
+    /// Resource usage over the last day. `seconds` is between 1 and [`TREND_SECONDS_MAX`].
+    pub trait Trends {
+        /// Returns a series for each service of an app, summed over all hosts.
+        fn app_trends(app: &AppName, seconds: u32) -> TrendsView {
+            GET "/v1/apps/{app}/trends", LookApp, handler: app_trends;
+        }
+        /// Returns a series for each host, summed over its replicas.
+        fn host_trends(seconds: u32) -> TrendsView {
+            GET "/v1/trends", Look, handler: host_trends;
+        }
+    }
 }
 
 /// The period of a request for trends.
@@ -70,5 +79,46 @@ impl Series {
     pub fn lists(&mut self) -> [&mut Vec<Option<f64>>; 4] {
         let Self { name: _, cpu, memory, requests, connections } = self;
         [cpu, memory, requests, connections]
+    }
+}
+
+async fn app_trends(
+    cx: RequestContext,
+    Path(app): Path<String>,
+    period: Period,
+) -> Result<Response, ApiError> {
+    Ok(json(cx.backend.app_trends(&AppName::new(app), seconds(period)?).await))
+}
+
+async fn host_trends(cx: RequestContext, period: Period) -> Result<Response, ApiError> {
+    Ok(json(cx.backend.host_trends(seconds(period)?).await))
+}
+
+type Period = Result<Query<TrendsQuery>, QueryRejection>;
+
+fn seconds(period: Period) -> Result<u32, ApiError> {
+    let seconds = period.ok().map(|Query(query)| query.seconds);
+    seconds.filter(|seconds| (1..=TREND_SECONDS_MAX).contains(seconds)).ok_or_else(|| {
+        ApiError::user("invalid query parameter `seconds`")
+            .hint(format!("use a whole number from 1 to {TREND_SECONDS_MAX}, which is one day"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn period_must_be_between_a_second_and_a_day() {
+        let read = |query: &str| {
+            let uri = format!("/v1/trends?{query}").parse().unwrap();
+            seconds(Query::try_from_uri(&uri)).ok()
+        };
+        assert_eq!(read(""), Some(3600));
+        assert_eq!(read("seconds=1"), Some(1));
+        assert_eq!(read("seconds=86400"), Some(86_400));
+        for invalid in ["0", "86401", "-1", "1h", "", "99999999999"] {
+            assert_eq!(read(&format!("seconds={invalid}")), None, "{invalid}");
+        }
     }
 }

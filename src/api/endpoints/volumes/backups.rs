@@ -5,8 +5,44 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::SilentHost;
+use super::COPY_TIMEOUT;
+use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
+use crate::{Principal, SilentHost, StoredChanged};
 use muster_model::{AppName, NotBackedUp, Retention, Schedule, Snapshot};
+
+endpoints! {
+    /// Backups of volumes in a restic repository.
+    pub trait VolumeBackups {
+        /// Returns the settings, and the last backups of all hosts.
+        fn volume_backups() -> ClusterBackups {
+            GET "/v1/volumes/backups", Look, timeout: LOCAL_TIMEOUT;
+        }
+        /// Returns all snapshots in the repository, oldest first.
+        fn snapshots() -> Vec<Snapshot> {
+            GET "/v1/volumes/backups/snapshots", Look, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Changes the settings, and creates the repository if it does not exist.
+        fn set_backups(asker: &Principal, request: SetBackups) -> BackupSettingsView {
+            POST "/v1/volumes/backups/set", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Removes the settings. The repository is kept.
+        fn unset_backups(asker: &Principal) -> StoredChanged {
+            POST "/v1/volumes/backups/unset", Change, timeout: CLUSTER_TIMEOUT;
+        }
+        /// Backs up volumes on all hosts, and returns when they have finished.
+        fn back_up(asker: &Principal, request: BackUp) -> BackedUp {
+            POST "/v1/volumes/backups/run", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Checks the repository, and restores one snapshot as a test.
+        fn check_backups(asker: &Principal) -> BackupsChecked {
+            POST "/v1/volumes/backups/check", Change, timeout: COPY_TIMEOUT;
+        }
+        /// Restores volumes of an app, and returns when the services run with them.
+        fn restore_volumes(asker: &Principal, request: RestoreVolumes) -> VolumesRestored {
+            POST "/v1/volumes/backups/restore", Change, timeout: COPY_TIMEOUT;
+        }
+    }
+}
 
 /// `muster backup set`. Fields that are `None` keep their values, unless the repository changes.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
