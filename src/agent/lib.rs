@@ -36,6 +36,7 @@ pub mod containers;
 mod deprecated;
 mod diagnostics;
 mod dns;
+mod embedded;
 mod event_loop;
 mod exec;
 pub mod fuzzing;
@@ -63,7 +64,7 @@ use futures_util::future::LocalBoxFuture;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use self::handle::Agent;
+pub use self::embedded::Agent;
 pub use crate::deprecated::root::*;
 
 use self::event_loop::panics::Panics;
@@ -195,7 +196,7 @@ async fn run_once(
     let supervisor = Supervisor::new();
     let engine = Arc::new(DockerApi::connect(&config.docker)?);
     let (socket, metrics) = (config.socket.clone(), config.metrics);
-    let mut agent = Agent::new(config, engine, supervisor.clone());
+    let mut agent = handle::Agent::new(config, engine, supervisor.clone());
     agent.panics = panics;
     let listener = Listener::bind(&socket).await?;
     let scraped = match metrics {
