@@ -10,8 +10,8 @@ use std::fs;
 use regex_lite::Regex;
 use serde_json::{Map, Value, json};
 
-use self::schemas::{Schemas, wrapped};
-use self::source::{Source, without_links};
+use self::schemas::{Schemas, schema_name, wrapped};
+use self::source::{Source, rust_files, without_links};
 use crate::markdown::root;
 use crate::reference::compare;
 
@@ -185,19 +185,17 @@ fn reference_page_openapi_json_matches_the_types() {
 #[test]
 fn every_type_of_a_backend_method_is_described() {
     let (document, source) = (document(), Source::read(&root().join("src")));
-    let signature = Regex::new(r"\n    async fn [^;{]+;").unwrap();
+    let signature = Regex::new(r"\n {8}fn [^{]+").unwrap();
     let name = Regex::new(r"\b[A-Z]\w+").unwrap();
     let (mut n_types, mut absent) = (0, Vec::new());
-    for entry in fs::read_dir(root().join("src/api")).unwrap() {
-        let path = entry.unwrap().path();
-        let file = format!("api/{}", path.file_name().unwrap().display());
-        let text = if path.is_file() { fs::read_to_string(&path).unwrap() } else { continue };
+    for (file, text) in rust_files(&root().join("src"), "api/endpoints") {
         for name in signature.find_iter(&text).flat_map(|one| name.find_iter(one.as_str())) {
             let found = source.find(&file, &[name.as_str().to_owned()]);
             let Some((name, definition)) = found else { continue };
             let is_data = !matches!(definition.item, syn::Item::Type(_));
             if is_data && definition.file.starts_with("api/") {
                 n_types += 1;
+                let name = schema_name(name);
                 absent.extend(document["components"]["schemas"][name].is_null().then_some(name));
             }
         }

@@ -46,12 +46,8 @@ fn metrics_page_lists_every_metric() {
     lists_all("metrics.md", &files, "process_");
 }
 
+/// A test in src/api/endpoints/openapi.rs checks the routes of the agent.
 #[test]
-fn api_page_lists_every_route() {
-    let files =
-        fs::read_dir(root().join("src/api/router")).unwrap().map(|file| file.unwrap().path());
-    let files: Vec<_> = files.filter(|path| path.is_file()).collect();
-    let others = ["src/api/router.rs", "src/dashboard/routes.rs"];
-    let files = files.iter().map(|path| path.to_str().unwrap()).chain(others);
-    lists_all("api.md", &files.collect::<Vec<_>>(), "/v1/");
+fn api_page_lists_every_route_of_the_dashboard() {
+    lists_all("api.md", &["src/dashboard/routes.rs"], "/v1/");
 }

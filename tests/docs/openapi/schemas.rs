@@ -13,8 +13,25 @@ const OPAQUE: [(&str, &str); 2] = [
     ("Backup", "The state and keys of a cluster. Its content is internal: pass it on unchanged."),
 ];
 
-/// Names for types that have the name of another one: file, name in Rust, name in the description.
-const RENAMED: &[(&str, &str, &str)] = &[];
+/// Types that were renamed after their schema was published: name in Rust, name in the description and in api.md.
+const RENAMED: &[(&str, &str)] = &[
+    ("BuildInput", "Wanted"),
+    ("BuildKitOptions", "KitOptions"),
+    ("ClusterEvent", "Happening"),
+    ("ClusterEventKind", "HappeningKind"),
+    ("LeaveResponse", "Left"),
+    ("NameRequest", "Named"),
+    ("PathResults", "Found"),
+    ("Permissions", "Me"),
+    ("PinnedReplica", "Stays"),
+    ("RolloutDecision", "Decided"),
+    ("SkippedRunView", "LeftOutView"),
+];
+
+/// Returns the name of a type in the description.
+pub(super) fn schema_name(rust: &str) -> &str {
+    RENAMED.iter().find(|(name, _)| *name == rust).map_or(rust, |(_, schema)| schema)
+}
 
 /// Collects the named schemas that are referred to.
 pub(super) struct Schemas {
@@ -42,7 +59,10 @@ impl Schemas {
         }
         match text {
             "string" | "integer" | "boolean" | "object" | "null" => json!({"type": text}),
-            _ => self.reference("api", &[text.to_owned()]),
+            _ => {
+                let renamed = RENAMED.iter().find(|(_, schema)| *schema == text);
+                self.reference("api", &[renamed.map_or(text, |(rust, _)| rust).to_owned()])
+            }
         }
     }
 
@@ -117,10 +137,9 @@ impl Schemas {
             panic!("src/{file}: `{last}` is not a type that derives `Serialize` or `Deserialize`")
         });
         let (file, item) = (definition.file.clone(), definition.item.clone());
-        let renamed = RENAMED.iter().find(|(of, rust, _)| *of == file && *rust == name);
-        let name = renamed.map_or(name, |(.., renamed)| renamed).to_owned();
+        let name = schema_name(name).to_owned();
         if let Some((other, _)) = self.named.get(&name) {
-            assert_eq!(*other, file, "two types are named `{name}`: add one to `RENAMED`");
+            assert_eq!(*other, file, "two types are named `{name}`: rename one");
         } else {
             // A type may contain itself.
             self.named.insert(name.clone(), (file.clone(), Value::Null));

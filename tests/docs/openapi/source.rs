@@ -9,7 +9,8 @@ use syn::parse::{ParseStream, Parser};
 use syn::{Attribute, Expr, Ident, Item, Lit, LitStr, Meta, UseTree};
 
 /// Folders with types that requests and responses may contain.
-const FOLDERS: [&str; 7] = ["api", "core", "dashboard", "doctor", "docker", "network", "swarm"];
+const FOLDERS: [&str; 8] =
+    ["api", "dashboard", "docker", "doctor", "logic", "model", "network", "swarm"];
 
 /// A struct, an enum or an alias.
 pub(super) struct Definition {
@@ -30,17 +31,10 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn read(src: &Path) -> Self {
         let mut source = Self::default();
-        let mut paths: Vec<_> = FOLDERS.iter().map(|folder| src.join(folder)).collect();
-        while let Some(path) = paths.pop() {
-            if path.is_dir() {
-                paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let text = fs::read_to_string(&path).unwrap();
-                if text.contains("use serde::") {
-                    let file = path.strip_prefix(src).unwrap().to_str().unwrap();
-                    let items = syn::parse_file(&text).unwrap().items;
-                    items.into_iter().for_each(|item| source.add(file, item));
-                }
+        for (file, text) in FOLDERS.iter().flat_map(|folder| rust_files(src, folder)) {
+            if text.contains("use serde::") {
+                let items = syn::parse_file(&text).unwrap().items;
+                items.into_iter().for_each(|item| source.add(&file, item));
             }
         }
         source
@@ -87,7 +81,11 @@ impl Source {
         let (name, candidates) = self.definitions.get_key_value(name)?;
         let score = |one: &Definition| {
             let parts = || one.file.trim_end_matches(".rs").split('/');
-            let n_named = parts().filter(|part| modules.iter().any(|name| name == part)).count();
+            let n_named = parts()
+                .filter(|part| {
+                    modules.iter().any(|name| name.trim_start_matches("muster_") == *part)
+                })
+                .count();
             let shared = parts().zip(file.trim_end_matches(".rs").split('/'));
             (n_named, shared.take_while(|(a, b)| a == b).count())
         };
@@ -96,6 +94,20 @@ impl Source {
         assert_eq!(n_best, 1, "src/{file}: `{name}` is ambiguous; rename one of these types");
         Some((name, best))
     }
+}
+
+/// Returns the path relative to `src` and the text of each Rust file below a folder.
+pub(super) fn rust_files(src: &Path, folder: &str) -> Vec<(String, String)> {
+    let (mut paths, mut files) = (vec![src.join(folder)], Vec::new());
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let file = path.strip_prefix(src).unwrap().to_str().unwrap().to_owned();
+            files.push((file, fs::read_to_string(&path).unwrap()));
+        }
+    }
+    files
 }
 
 fn derives_serde(attributes: &[Attribute]) -> bool {
