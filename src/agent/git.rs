@@ -29,7 +29,7 @@ use self::records::{Approval, Part, Requests, Source, TrackedApp};
 use self::repository::Repository;
 use super::cluster::Cluster;
 use super::handle::Agent;
-use super::rpc::{Request, Response};
+use super::rpc::calls;
 use crate::access::audit::AuditChange;
 use crate::event_loop::clock::wall_millis;
 use muster_api::{
@@ -245,10 +245,8 @@ impl Agent {
             if host == cluster.host {
                 return (host, self.git.checks());
             }
-            match self.call(cluster, &host, &Request::GitChecks, STATUS_TIMEOUT).await {
-                Ok(Response::GitChecks(checks)) => (host, checks),
-                Ok(_) | Err(_) => (host, BTreeMap::new()),
-            }
+            let checks = self.call(cluster, &host, &calls::GitChecks, STATUS_TIMEOUT).await;
+            (host, checks.unwrap_or_default())
         };
         let checks: BTreeMap<_, _> =
             join_all(pollers.into_iter().map(ask)).await.into_iter().collect();

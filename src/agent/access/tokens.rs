@@ -11,8 +11,9 @@ use futures_util::future::join_all;
 use super::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
-use crate::rpc::{Request, Response};
+use crate::rpc::peer_call::PeerCall;
 use muster_api::{
     ApiError, ClusterTokens, ErrorKind, IssuedTokens, Principal, TokenKind, TokenView,
 };
@@ -31,7 +32,7 @@ impl IssuedTokens for Agent {
     async fn tokens(&self) -> Result<ClusterTokens, ApiError> {
         let cluster = self.cluster()?;
         cluster.await_members().await;
-        self.collect_tokens(&cluster, list_local(&cluster), &Request::Tokens).await
+        self.collect_tokens(&cluster, list_local(&cluster), &calls::Tokens).await
     }
 
     async fn remove_token(&self, asker: &Principal, id: &str) -> Result<TokenView, ApiError> {
@@ -42,7 +43,7 @@ impl IssuedTokens for Agent {
                 .hint("use an id from `muster token ls`, or pass the token to `muster token rm`"));
         }
         cluster.await_members().await;
-        let request = Request::RevokeToken(id.to_owned());
+        let request = calls::RevokeToken(id.to_owned());
         let revoked = self.collect_tokens(&cluster, revoke_local(&cluster, id), &request).await;
         let result = revoked.and_then(|revoked| revoked_token(revoked, id));
         let changed = AuditChange { what: format!("token rm {id}"), ..AuditChange::default() };
@@ -75,13 +76,9 @@ impl Agent {
         &self,
         cluster: &Cluster,
         here: impl Future<Output = Result<Vec<TokenView>, ApiError>>,
-        request: &Request,
+        request: &impl PeerCall<Response = Vec<TokenView>>,
     ) -> Result<ClusterTokens, ApiError> {
-        let read = |answer| match answer {
-            Response::Tokens(tokens) => Some(tokens),
-            _ => None,
-        };
-        let (hosts, silent) = self.call_all(cluster, here, request, RPC_TIMEOUT, read).await?;
+        let (hosts, silent) = self.call_all(cluster, here, request, RPC_TIMEOUT).await?;
         let tokens = hosts.into_iter().flat_map(|(_, tokens)| tokens).collect();
         Ok(ClusterTokens { tokens, silent })
     }
@@ -126,16 +123,16 @@ impl Agent {
         cluster.await_members().await;
         let look = |core: &Core| (live_members(core), core.membership().members().is_empty());
         let (alive, is_alone) = cluster.core.query(look).await?;
-        let request = Request::CheckToken(Box::new(token));
+        let request = calls::CheckToken(Box::new(token));
         let others = alive.iter().filter(|host| **host != cluster.host).take(N_WITNESSES);
         let answers =
             join_all(others.map(|host| self.call(cluster, host, &request, RPC_TIMEOUT))).await;
         let mut is_connected = false;
         for answer in answers {
             match answer {
-                Ok(Response::TokenEnded(Some(error))) => return Err(error),
+                Ok(Some(error)) => return Err(error),
                 // An older version rejects the request, but it would not respond to a removed host at all.
-                Ok(_) | Err(RpcError::Refused(_)) => is_connected = true,
+                Ok(None) | Err(RpcError::Refused(_)) => is_connected = true,
                 Err(RpcError::Silent(_)) => {}
             }
         }

@@ -26,8 +26,8 @@ use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::event_loop::changes::Draft;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
-use crate::rpc::{Request, Response};
 use crate::volumes::locate::PathOrigin;
 use crate::volumes::standby;
 use muster_api::{
@@ -211,16 +211,15 @@ impl Agent {
             return Ok(self.submit_local(cluster, &asker.by(), request.clone()).await?);
         }
         let request = Box::new(request.clone());
-        let request = match asker {
-            Principal::Local => Request::Submit(request),
-            Principal::Operator(_) => Request::SubmitFor(asker.by(), request),
-        };
-        let answer = self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await?;
-        let Response::Submitted(submitted) = answer else {
-            let message = "unexpected response from the app's coordinator";
-            return Err(ApiError::cluster(message).into());
-        };
-        Ok(submitted)
+        match asker {
+            Principal::Local => {
+                self.call(cluster, &coordinator, &calls::Submit(request), ATTEMPT_TIMEOUT).await
+            }
+            Principal::Operator(_) => {
+                let request = calls::SubmitFor(asker.by(), request);
+                self.call(cluster, &coordinator, &request, ATTEMPT_TIMEOUT).await
+            }
+        }
     }
 
     /// Accepts, at the coordinator, a submit that another host forwarded. Locates the data first if that host did not.
@@ -296,7 +295,7 @@ impl Agent {
         let peers = cluster.core.query(live_members).await?;
         let live = peers.len() as u32;
         let mut stored = 1;
-        let request = &Request::Store(Box::new(delta));
+        let request = &calls::Store(Box::new(delta));
         let others: Vec<_> = peers.into_iter().filter(|peer| *peer != cluster.host).collect();
         // Two at a time, so that a hanging host does not block the rest.
         let mut answers = stream::iter(others)

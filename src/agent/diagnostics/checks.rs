@@ -14,7 +14,8 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::hosts::boot;
 use crate::monitoring::alerts::problems::describe;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
+use crate::rpc::peer_call::PeerCall;
 use muster_api::{ApiError, Checks, Finding, Principal, SilentHost, Verdict};
 use muster_doctor::{AgentState, Port, Subject};
 use muster_logic::alerts::standbys::{Overdue, overdue, without_failover};
@@ -30,7 +31,7 @@ impl Checks for Agent {
     async fn check_hosts(&self) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
         let mut all =
-            self.check_all_hosts(&cluster, self.check_local(&cluster), &Request::Check).await?;
+            self.check_all_hosts(&cluster, self.check_local(&cluster), &calls::Check).await?;
         let now = cluster.core.now().wall;
         let late = cluster.core.query(move |core| overdue(&core.view(), now)).await?;
         all.extend(late.iter().map(unprotected));
@@ -48,7 +49,7 @@ impl Checks for Agent {
 
     async fn fix_hosts(&self, asker: &Principal) -> Result<Vec<Finding>, ApiError> {
         let cluster = self.cluster()?;
-        let result = self.check_all_hosts(&cluster, self.fix_local(&cluster), &Request::Fix).await;
+        let result = self.check_all_hosts(&cluster, self.fix_local(&cluster), &calls::Fix).await;
         let fixed = result.iter().flatten().filter(|one| one.verdict == Verdict::Ok);
         let fixed =
             fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
@@ -69,14 +70,10 @@ impl Agent {
         &self,
         cluster: &Cluster,
         here: impl Future<Output = Vec<Finding>>,
-        request: &Request,
+        request: &impl PeerCall<Response = Vec<Finding>>,
     ) -> Result<Vec<Finding>, ApiError> {
-        let read = |answer| match answer {
-            Response::Findings(findings) => Some(findings),
-            _ => None,
-        };
         let here = async { Ok(here.await) };
-        let (hosts, silent) = self.call_all(cluster, here, request, CHECK_TIMEOUT, read).await?;
+        let (hosts, silent) = self.call_all(cluster, here, request, CHECK_TIMEOUT).await?;
         let found = hosts.into_iter().flat_map(|(host, findings)| {
             findings.into_iter().map(move |finding| finding.on(&host))
         });

@@ -9,7 +9,7 @@ use super::dns_check;
 use super::peers::{micros, routes, tunnel};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{
     ApiError, HostPaths, NetworkReport, PathReport, PathResults, ResolverReport, RoundTrips,
     RouteReport, RouterReport,
@@ -55,11 +55,8 @@ impl Agent {
             if report.liveness == Liveness::Dead {
                 return Err("it is considered dead and was not contacted".to_owned());
             }
-            match self.call(cluster, id, &Request::Paths, PEER_TIMEOUT).await {
-                Ok(Response::Paths(found)) => Ok(*found),
-                Ok(_) => Err("unexpected type of response".to_owned()),
-                Err(error) => Err(ApiError::from(error).message),
-            }
+            let found = self.call(cluster, id, &calls::Paths, PEER_TIMEOUT).await;
+            found.map_err(|error| ApiError::from(error).message)
         });
         let found = futures_util::future::join_all(asked).await;
         for ((_, report), found) in hosts.iter_mut().zip(found) {
@@ -129,7 +126,7 @@ impl Agent {
         let mut times = Vec::new();
         for _ in 0..N_PINGS {
             let begun = Instant::now();
-            match self.call(cluster, host, &Request::Clock, PING_TIMEOUT).await {
+            match self.call(cluster, host, &calls::Clock, PING_TIMEOUT).await {
                 Ok(_) => times.push(begun.elapsed()),
                 // Further requests would also time out.
                 Err(error) => {

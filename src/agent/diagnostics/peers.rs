@@ -7,8 +7,8 @@ use crate::apps::views;
 use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, Node, PeerReport, RouteReport, TunnelReport};
 use muster_logic::core::Core;
 use muster_model::HostId;
@@ -37,17 +37,16 @@ impl Agent {
 
     async fn report(&self, cluster: &Cluster, host: HostId, mut report: PeerReport) -> PeerReport {
         // The first response may include the time to connect.
-        let _ = self.call(cluster, &host, &Request::Clock, RPC_TIMEOUT).await;
+        let _ = self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await;
         let (sent, begun) = (wall_millis(), Instant::now());
-        match self.call(cluster, &host, &Request::Clock, RPC_TIMEOUT).await {
-            Ok(Response::Clock(theirs)) => {
+        match self.call(cluster, &host, &calls::Clock, RPC_TIMEOUT).await {
+            Ok(theirs) => {
                 let took = begun.elapsed();
                 let ours = sent + u64::try_from(took.as_millis() / 2).unwrap_or_default();
                 report.skew_ms = Some(theirs.cast_signed().saturating_sub(ours.cast_signed()));
                 report.round_trip_us = u64::try_from(took.as_micros()).ok();
                 report.mtu = cluster.transport.mtu(&host);
             }
-            Ok(_) => report.error = Some("unexpected type of response".to_owned()),
             Err(error) => report.error = Some(ApiError::from(error).message),
         }
         report

@@ -9,8 +9,8 @@ use std::time::Duration;
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, Authority, AuthorityHost};
 use muster_logic::core::Core;
 use muster_model::{AuthorityId, HostId, Liveness};
@@ -102,7 +102,7 @@ impl Agent {
         let behind = hosts.filter(|(id, _, liveness, says)| {
             *id != cluster.host && *liveness == Liveness::Alive && says.as_ref() < Some(&mine)
         });
-        let request = Request::Authority(Box::new(identity.succession()));
+        let request = calls::Authority(Box::new(identity.succession()));
         let asked = behind.map(|(id, name, ..)| {
             let request = &request;
             async move {
@@ -128,11 +128,8 @@ impl Agent {
         cluster: &Cluster,
         from: &HostId,
         succession: Succession,
-    ) -> Response {
-        let known = match cluster.core.query(known_keys).await {
-            Ok(known) => known,
-            Err(error) => return Response::Refused(error),
-        };
+    ) -> Result<(), ApiError> {
+        let known = cluster.core.query(known_keys).await?;
         let now = WallClock::system().now();
         let old = cluster.transport.identity().authority_id();
         let change =
@@ -144,15 +141,11 @@ impl Agent {
             let changed = AuditChange { what, old: old.fingerprint, new };
             self.audit_change(&Actor::host(from), changed, &adopted).await;
         }
-        match adopted {
-            Ok((_, is_new)) => {
-                if is_new {
-                    tracing::warn!(%from, "adopted a new authority");
-                }
-                Response::Stored
-            }
-            Err(error) => Response::Refused(error),
+        let (_, is_new) = adopted?;
+        if is_new {
+            tracing::warn!(%from, "adopted a new authority");
         }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::hosts;
-use crate::rpc::Request;
+use crate::rpc::calls;
 use muster_api::{Action, ApiError, Change, RebootPlan, RebootRequest};
 use muster_logic::placement::shutdown::{Outcome, outcomes};
 use muster_logic::view::ClusterView;
@@ -30,8 +30,8 @@ impl Agent {
         let result = if plan.id == cluster.host {
             cluster.reboot(&boot_id).await
         } else {
-            let answer = self.call(cluster, &plan.id, &Request::Reboot(boot_id), TIMEOUT).await;
-            answer.map(drop).map_err(ApiError::from)
+            let answer = self.call(cluster, &plan.id, &calls::Reboot(boot_id), TIMEOUT).await;
+            answer.map_err(ApiError::from)
         };
         let what = format!("node reboot {}", plan.host);
         self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;

@@ -9,8 +9,9 @@ use super::unknown_host_hint;
 use crate::apps::preview;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::live_members;
-use crate::rpc::{Request, Response, decode, encode};
+use crate::rpc::peer_call::PeerCall;
 use muster_api::{ApiError, Change, ErrorKind, Liveness, Removal, RemoveRequest};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
@@ -240,15 +241,11 @@ pub(crate) async fn notify_removed(cluster: Arc<Cluster>) {
 
 async fn notify(cluster: &Cluster, host: &HostId, address: SocketAddr) -> Result<(), ApiError> {
     let removal = cluster.changes.apply(Event::Removed(host.clone())).await?;
-    let request = Request::Store(Box::new(removal));
+    let request = calls::Store(Box::new(removal));
     let identity = cluster.transport.identity();
-    let answer = muster_swarm::ask_removed(&identity, host, address, encode(&request)).await;
+    let answer = muster_swarm::ask_removed(&identity, host, address, request.encode()).await;
     let answer = answer.map_err(|error| ApiError::cluster(error.to_string()))?;
-    match decode(&answer) {
-        Ok(Response::Refused(error)) => Err(error),
-        Ok(_) => Ok(()),
-        Err(error) => Err(ApiError::cluster(error.to_string())),
-    }
+    calls::Store::decode_response(&answer).map_err(|error| ApiError::cluster(error.to_string()))?
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::apps::submit::not_in_registry;
 use crate::cluster::Cluster;
 use crate::event_loop::progress::Progress;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{
     ApiError, ClusterImages, HostImages, ImageView, Images, ImagesRemoved, Principal, PullImage,
     PulledImage, PushImage, RemoveImages, RemovedImage, Unused,
@@ -33,13 +33,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 impl Images for Agent {
     async fn images(&self) -> Result<ClusterImages, ApiError> {
         let cluster = self.cluster()?;
-        let read = |answer| match answer {
-            Response::Images(images) => Some(images),
-            _ => None,
-        };
         let here = self.local_images(&cluster);
-        let (all, silent) =
-            self.call_all(&cluster, here, &Request::Images, RPC_TIMEOUT, read).await?;
+        let (all, silent) = self.call_all(&cluster, here, &calls::Images, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, images)| HostImages { host, images });
         Ok(ClusterImages { hosts: hosts.collect(), silent })
     }
@@ -54,13 +49,9 @@ impl Images for Agent {
             Some(_) => "image prune".to_owned(),
             None => format!("image rm {}", request.names.join(" ")),
         };
-        let ask = Request::RemoveImages(request.clone());
-        let read = |answer| match answer {
-            Response::ImagesRemoved(removed) => Some(removed),
-            _ => None,
-        };
+        let ask = calls::RemoveImages(request.clone());
         let here = self.remove_local_images(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT, read).await?;
+        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
         let images = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
             self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))

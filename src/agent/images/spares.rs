@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 use super::logins::login;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::ApiError;
 use muster_logic::host::spare_images::{Schedule, Single, unreplicated};
 use muster_model::PullPolicy;
@@ -44,7 +44,7 @@ impl Agent {
                 return;
             }
         }
-        let request = Request::KeepImage(image.clone());
+        let request = calls::KeepImage(image.clone());
         for host in hosts {
             match self.call(cluster, &host, &request, COPY_TIMEOUT).await {
                 Ok(_) => return tracing::info!(image, %host, "copied an image to a second host"),
@@ -56,11 +56,9 @@ impl Agent {
 
 impl Cluster {
     /// Copies an image from another host. Cleanup keeps it for as long as a revision needs it.
-    pub(crate) async fn keep_image(&self, image: &str) -> Response {
-        if let Err(reason) = self.fetch_image(image, PullPolicy::Never).await {
-            return Response::Refused(ApiError::cluster(reason));
-        }
+    pub(crate) async fn keep_image(&self, image: &str) -> Result<(), ApiError> {
+        self.fetch_image(image, PullPolicy::Never).await.map_err(ApiError::cluster)?;
         self.observer.refresh().await;
-        Response::ImageHere(true)
+        Ok(())
     }
 }

@@ -17,7 +17,7 @@ use crate::apps::stored::not_found;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::http_client::DELIVERY_TIMEOUT;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{
     AddChannel, Alerts, AlertsView, ApiError, ChannelTested, ChannelView, Principal, StoredChanged,
 };
@@ -98,12 +98,8 @@ impl Agent {
         if sender == cluster.host {
             send_test_local(cluster, &receiver).await?;
         } else {
-            let request = Request::TestChannel(Box::new(receiver));
-            let Response::Sent =
-                self.call(cluster, &sender, &request, 2 * DELIVERY_TIMEOUT).await?
-            else {
-                return Err(ApiError::cluster("unexpected type of response"));
-            };
+            let request = calls::TestChannel(Box::new(receiver));
+            self.call(cluster, &sender, &request, 2 * DELIVERY_TIMEOUT).await?;
         }
         Ok(ChannelTested { host })
     }

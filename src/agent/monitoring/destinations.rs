@@ -6,8 +6,8 @@ use crate::access::audit::AuditChange;
 use crate::apps::stored::{check_name, not_found};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, DeliveryFailure, Principal, StoredChanged};
 use muster_logic::core::Core;
 use muster_model::StoredName;
@@ -61,13 +61,8 @@ impl Agent {
         cluster: &Cluster,
     ) -> Result<impl Fn(&StoredName) -> Vec<DeliveryFailure> + use<>, ApiError> {
         let here = async { Ok(cluster.failures.all()) };
-        let read = |answer| match answer {
-            Response::Failures(failures) => Some(failures),
-            _ => None,
-        };
         // Hosts that do not respond deliver nothing, which `muster nodes` shows.
-        let (hosts, _) =
-            self.call_all(cluster, here, &Request::Failures, RPC_TIMEOUT, read).await?;
+        let (hosts, _) = self.call_all(cluster, here, &calls::Failures, RPC_TIMEOUT).await?;
         Ok(move |name: &StoredName| {
             let of_hosts = hosts.iter().filter_map(|(host, failures)| {
                 let (_, reason) = failures.iter().find(|(one, _)| one == name)?;

@@ -7,5 +7,6 @@ pub(crate) mod events;
 pub(crate) mod log_sinks;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+pub(crate) mod spans;
 pub(crate) mod stats;
 pub(crate) mod trends;

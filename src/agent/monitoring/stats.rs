@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::apps::views;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{
     ApiError, AppDetail, AppStats, HostStats, ReplicaStats, ServiceStats, SilentHost,
 };
@@ -25,13 +25,9 @@ impl Agent {
     ) -> Result<AppStats, ApiError> {
         let (name, wall) = (app.clone(), cluster.core.now().wall);
         let detail = cluster.core.query(move |core| views::app(core, &name, wall)).await??;
-        let request = Request::Stats(app.clone());
-        let read = |answer| match answer {
-            Response::Stats(stats) => Some(*stats),
-            _ => None,
-        };
+        let request = calls::Stats(app.clone());
         let here = async { Ok(self.local_stats(cluster, Some(app)).await) };
-        let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT, read).await?;
+        let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT).await?;
         Ok(merge(detail, told.into_iter().map(|(_, stats)| stats).collect(), silent))
     }
 

@@ -15,8 +15,8 @@ use self::history::{Window, accumulate};
 use self::ring::rounded;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, Series, Trends, TrendsView};
 use muster_logic::core::Core;
 use muster_model::AppName;
@@ -47,13 +47,9 @@ impl Agent {
         // Fetch the full window at this resolution, so that one cached answer serves every period.
         let window = Window::covering(seconds, cluster.core.now().wall);
         let ask = || async move {
-            let request = Request::Trends { app: app.cloned(), window };
-            let read = |answer| match answer {
-                Response::Trends(series) => Some(series),
-                _ => None,
-            };
+            let request = calls::Trends { app: app.cloned(), window };
             let here = async { Ok(cluster.trends.read(app, window, &cluster.settings.name)) };
-            let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT, read).await?;
+            let (told, silent) = self.call_all(cluster, here, &request, RPC_TIMEOUT).await?;
             let series = told.into_iter().flat_map(|(_, series)| series);
             let missing = silent.into_iter().map(|silent| silent.host).collect();
             Ok::<_, ApiError>(merge(window, expected, series, missing))

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tracing::Instrument;
 
 use super::large_requests;
-use super::{Request, Response, decode, encode};
+use super::peer_call::PeerCall;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::monitoring::spans;
 use muster_api::{ApiError, SilentHost};
 use muster_logic::core::Core;
 use muster_logic::membership::Member;
@@ -38,13 +40,13 @@ impl From<RpcError> for ApiError {
 
 impl Agent {
     /// Sends a request to a member. Returns an error if the member rejects it.
-    pub(crate) async fn call(
+    pub(crate) async fn call<C: PeerCall>(
         &self,
         cluster: &Cluster,
         to: &HostId,
-        request: &Request,
+        request: &C,
         limit: Duration,
-    ) -> Result<Response, RpcError> {
+    ) -> Result<C::Response, RpcError> {
         let host = to.clone();
         let found = cluster
             .core
@@ -59,50 +61,44 @@ impl Agent {
                  dead",
             ))
         };
-        let answer =
-            large_requests::request(&cluster.transport, to, address, encode(request), limit);
-        let answer = answer.await.map_err(unreachable)?;
-        let answer = decode(&answer).map_err(|error| {
+        let span = spans::rpc(C::TAG, C::LEVEL, &cluster.host, to);
+        let sent =
+            large_requests::request(&cluster.transport, to, address, request.encode(), limit);
+        let response = Box::pin(sent).instrument(span).await.map_err(unreachable)?;
+        let response = C::decode_response(&response).map_err(|error| {
             ApiError::cluster(format!(
                 "host `{name}` sent a response that this version does not support: {error}"
             ))
         })?;
-        if let Response::Refused(error) = answer {
-            return Err(error.into());
-        }
-        Ok(answer)
+        Ok(response?)
     }
-}
 
-impl Agent {
     /// Sends a request to all other members. Returns their responses and that of this host, `here`, sorted by host name,
-    /// and the hosts without a response that `read` accepts.
+    /// and the hosts that failed or did not respond.
     ///
     /// # Errors
     ///
     /// If `here` fails, or the agent is stopping.
-    pub(crate) async fn call_all<T>(
+    pub(crate) async fn call_all<C: PeerCall>(
         &self,
         cluster: &Cluster,
-        here: impl Future<Output = Result<T, ApiError>>,
-        request: &Request,
+        here: impl Future<Output = Result<C::Response, ApiError>>,
+        request: &C,
         limit: Duration,
-        read: impl Fn(Response) -> Option<T>,
-    ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
-        let there = self.call_others(cluster, request, limit, read);
+    ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
+        let there = self.call_others(cluster, request, limit);
         let (here, (mut told, silent)) = tokio::try_join!(here, there)?;
         told.push((cluster.settings.name.clone(), here));
         told.sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok((told, silent))
     }
 
-    async fn call_others<T>(
+    async fn call_others<C: PeerCall>(
         &self,
         cluster: &Cluster,
-        request: &Request,
+        request: &C,
         limit: Duration,
-        read: impl Fn(Response) -> Option<T>,
-    ) -> Result<(Vec<(String, T)>, Vec<SilentHost>), ApiError> {
+    ) -> Result<(Vec<(String, C::Response)>, Vec<SilentHost>), ApiError> {
         let others = cluster.core.query(|core| {
             let (view, members) = (core.view(), core.membership().members().iter());
             let other = |(host, member): (&HostId, &Member)| {
@@ -119,8 +115,7 @@ impl Agent {
         });
         let (mut told, mut silent) = (Vec::new(), Vec::new());
         for (host, answer) in join_all(asked).await {
-            let unexpected = || "unexpected type of response".to_owned();
-            match answer.and_then(|answer| read(answer).ok_or_else(unexpected)) {
+            match answer {
                 Ok(answer) => told.push((host, answer)),
                 Err(reason) => silent.push(SilentHost { host, reason }),
             }

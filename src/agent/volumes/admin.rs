@@ -12,7 +12,7 @@ use super::{COPY_TIMEOUT, aside};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{
     ApiError, ClusterVolumes, CopyVolume, HostVolumes, Principal, PromoteVolume, RemoveVolumes,
     RemovedVolume, VolumeCopied, VolumePromoted, VolumeView, Volumes, VolumesRemoved,
@@ -33,13 +33,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(60);
 impl Volumes for Agent {
     async fn volumes(&self) -> Result<ClusterVolumes, ApiError> {
         let cluster = self.cluster()?;
-        let read = |answer| match answer {
-            Response::Volumes(volumes) => Some(volumes),
-            _ => None,
-        };
         let here = self.local_volumes(&cluster);
-        let (all, silent) =
-            self.call_all(&cluster, here, &Request::Volumes, RPC_TIMEOUT, read).await?;
+        let (all, silent) = self.call_all(&cluster, here, &calls::Volumes, RPC_TIMEOUT).await?;
         let hosts = all.into_iter().map(|(host, volumes)| HostVolumes { host, volumes });
         Ok(ClusterVolumes { hosts: hosts.collect(), silent })
     }
@@ -54,13 +49,9 @@ impl Volumes for Agent {
             true => "volume prune".to_owned(),
             false => format!("volume rm {}", request.names.join(" ")),
         };
-        let ask = Request::RemoveVolumes(request.clone());
-        let read = |answer| match answer {
-            Response::VolumesRemoved(removed) => Some(removed),
-            _ => None,
-        };
+        let ask = calls::RemoveVolumes(request.clone());
         let here = self.remove_local_volumes(&cluster, &request);
-        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT, read).await?;
+        let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
         let volumes = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
             self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
@@ -115,12 +106,8 @@ impl Volumes for Agent {
             self.fetch_volume(&cluster, &request).await
         } else {
             let to = request.to.clone();
-            let ask = Request::CopyVolume(Box::new(request));
-            match self.call(&cluster, &to, &ask, COPY_TIMEOUT).await {
-                Ok(Response::VolumeCopied(copied)) => Ok(copied),
-                Ok(_) => Err(ApiError::cluster("unexpected type of response")),
-                Err(error) => Err(error.into()),
-            }
+            let ask = calls::CopyVolume(Box::new(request));
+            self.call(&cluster, &to, &ask, COPY_TIMEOUT).await.map_err(ApiError::from)
         };
         self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
             .await;

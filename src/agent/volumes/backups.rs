@@ -34,7 +34,7 @@ use crate::apps::jobs::running;
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{
     ApiError, BackUp, BackedUp, BackupSettingsView, BackupsChecked, ClusterBackups, HostBackedUp,
     HostBackupsView, Principal, RestoreVolumes, SetBackups, StoredChanged, VolumeBackupView,
@@ -160,13 +160,9 @@ impl Agent {
         let settings = cluster.core.query(look).await??;
         // One error instead of one for each volume.
         Restic::with_settings(self, cluster, settings.clone()).open().await?;
-        let read = |answer| match answer {
-            Response::BackedUp(saved) => Some(saved),
-            _ => None,
-        };
         let here = self.back_up_local(cluster, &request, false);
-        let ask = Request::BackUp(request.clone());
-        let (all, silent) = self.call_all(cluster, here, &ask, COPY_TIMEOUT, read).await?;
+        let ask = calls::BackUp(request.clone());
+        let (all, silent) = self.call_all(cluster, here, &ask, COPY_TIMEOUT).await?;
         // Otherwise, this follows the next scheduled backup.
         if settings.schedule.is_none() && request.apps.is_empty() {
             self.remove_old_backups(cluster, cluster.core.now().wall).await?;

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
-use crate::rpc::{Request, Response};
 use muster_api::{Action, Advice, ApiError, Change, PlanPreview, Principal, Refusal};
 use muster_docker::VolumeInfo;
 use muster_logic::core::Core;
@@ -169,16 +169,12 @@ impl Agent {
         names: BTreeSet<String>,
     ) -> Result<BTreeMap<HostId, DataCopies>, ApiError> {
         let peers = cluster.core.query(live_members).await?;
-        let request = Request::FindData(names.clone());
+        let request = calls::FindData(names.clone());
         let asked = peers.into_iter().map(|peer| async {
             let copies = if peer == cluster.host {
                 self.local_data(&names).await
             } else {
-                match self.call(cluster, &peer, &request, RPC_TIMEOUT).await {
-                    Ok(Response::Data(copies)) => Ok(copies),
-                    Ok(_) => Err(ApiError::cluster("unexpected type of response")),
-                    Err(error) => Err(ApiError::from(error)),
-                }
+                self.call(cluster, &peer, &request, RPC_TIMEOUT).await.map_err(ApiError::from)
             };
             match copies {
                 Ok(copies) => Some((peer, copies)),

@@ -14,7 +14,7 @@ use super::aside::{self, Reason};
 use super::{COPY_TIMEOUT, await_release, blocking, find, rename, sync_parents};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{ApiError, ClusterVolumes, PromoteVolume, VolumePromoted, VolumeView, Volumes};
 use muster_logic::core::{Core, Freeze};
 use muster_logic::host::operation::Failure;
@@ -51,11 +51,8 @@ impl Agent {
             cluster.recover(&name, from).await?;
             return Ok(Some(found.clone()));
         }
-        match self.call(cluster, &to, &Request::RecoverVolume { name, from }, COPY_TIMEOUT).await {
-            Ok(Response::Promoted) => Ok(Some(found.clone())),
-            Ok(_) => Err(ApiError::cluster("unexpected type of response")),
-            Err(error) => Err(error.into()),
-        }
+        self.call(cluster, &to, &calls::RecoverVolume { name, from }, COPY_TIMEOUT).await?;
+        Ok(Some(found.clone()))
     }
 }
 

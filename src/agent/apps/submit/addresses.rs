@@ -4,8 +4,8 @@ use super::asking::query_all;
 use super::ports;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_model::{HostId, PublishedPort};
 
 impl Agent {
@@ -23,16 +23,16 @@ impl Agent {
         if left.is_empty() {
             return Vec::new();
         }
-        let request = &Request::CheckAddresses(left.clone());
+        let request = &calls::CheckAddresses(left.clone());
         let others = peers.iter().filter(|peer| **peer != cluster.host);
         let ask = |peer| self.call(cluster, peer, request, RPC_TIMEOUT);
         let mut is_known = true;
         for answer in query_all(others, RPC_TIMEOUT, ask).await {
             match answer {
-                Some(Ok(Response::AddressesHeld(held))) => {
+                Some(Ok(held)) => {
                     left.retain(|address| !held.contains(address));
                 }
-                Some(Ok(_) | Err(_)) | None => is_known = false,
+                Some(Err(_)) | None => is_known = false,
             }
         }
         let is_left = |port: &&PublishedPort| {

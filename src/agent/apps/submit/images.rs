@@ -9,8 +9,8 @@ use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::{Agent, with_short_timeout};
 use crate::images::logins::login;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, Refusal};
 use muster_docker::EngineError;
 use muster_model::{
@@ -145,11 +145,11 @@ impl Agent {
             live.map(|(id, host)| (HostId::clone(id), host.facts.platform.clone()))
                 .collect::<Vec<_>>()
         });
-        let request = &Request::CheckImage(image.to_owned());
+        let request = &calls::CheckImage(image.to_owned());
         let others =
             others.await.unwrap_or_default().into_iter().map(|(host, platform)| async move {
                 let answer = self.call(cluster, &host, request, RPC_TIMEOUT).await;
-                matches!(answer, Ok(Response::ImageHere(true))).then_some(platform)
+                matches!(answer, Ok(true)).then_some(platform)
             });
         let there = join_all(others).await.into_iter().flatten();
         here.into_iter().map(|image| image.platform).chain(there).collect()
@@ -157,12 +157,12 @@ impl Agent {
 
     /// Returns true if another live host has received the image so recently that this one does not know it yet.
     async fn is_on_peer(&self, cluster: &Cluster, image: &str) -> Result<bool, ApiError> {
-        let request = Request::CheckImage(image.to_owned());
+        let request = calls::CheckImage(image.to_owned());
         let peers = cluster.core.query(live_members).await?;
         let others = peers.iter().filter(|peer| **peer != cluster.host);
         let answers = others.map(|peer| self.call(cluster, peer, &request, RPC_TIMEOUT));
         let answers = join_all(answers).await;
-        Ok(answers.iter().any(|answer| matches!(answer, Ok(Response::ImageHere(true)))))
+        Ok(answers.iter().any(|answer| matches!(answer, Ok(true))))
     }
 
     /// Returns true if this host's engine has the image now.

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 use super::asking::query_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
-use crate::rpc::{Request, Response};
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::ingress::proxies::has_label_routes;
@@ -38,10 +38,7 @@ impl Agent {
         let has_proxy = async |host: HostId| {
             let has = match host == cluster.host {
                 true => cluster.has_proxy().await,
-                false => match self.call(cluster, &host, &Request::CheckProxy, RPC_TIMEOUT).await {
-                    Ok(Response::HasProxy(has)) => has,
-                    Ok(_) | Err(_) => return None,
-                },
+                false => self.call(cluster, &host, &calls::CheckProxy, RPC_TIMEOUT).await.ok()?,
             };
             Some((host, has))
         };

@@ -6,8 +6,8 @@ use super::asking::query_all;
 use super::ports::{port_conflicts, ports_of, unknown_address, without_sctp};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, live_members};
-use crate::rpc::{Request, Response};
 use muster_api::{ApiError, Refusal};
 use muster_model::{AppName, HostId, PortMode, PublishedPort, Revision};
 
@@ -115,9 +115,8 @@ impl Agent {
         if *host == cluster.host {
             return cluster.ports_in_use(ports);
         }
-        match self.call(cluster, host, &Request::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await {
-            Ok(Response::PortsTaken(taken)) => taken,
-            Ok(_) => Vec::new(),
+        match self.call(cluster, host, &calls::CheckPorts(ports.to_vec()), RPC_TIMEOUT).await {
+            Ok(taken) => taken,
             Err(error) => {
                 tracing::warn!(%error, "cannot check the ports of a host");
                 Vec::new()

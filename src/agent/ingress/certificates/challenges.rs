@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use super::acme::{ChallengeResponse, ChallengeSolver};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::Request;
+use crate::rpc::calls;
 use crate::subprocess::{call, check_executable};
 use muster_api::ApiError;
 use muster_logic::core::Core;
@@ -59,7 +59,7 @@ impl ClusterSolver<'_> {
     async fn serve(&self, challenge: &Challenge, is_over: bool) -> Option<String> {
         let Self { agent, cluster, program: _ } = self;
         let others = cluster.core.query(ingress_peers).await.unwrap_or_default();
-        let request = &Request::Challenge { challenge: challenge.clone(), is_over };
+        let request = &calls::Challenge { challenge: challenge.clone(), is_over };
         let there = others.into_iter().map(|(host, name)| async move {
             let answer = agent.call(cluster, &host, request, HOST_TIMEOUT).await;
             answer.err().map(|error| (name, ApiError::from(error).message))

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 use crate::handle::Agent;
+use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError};
-use crate::rpc::{Request, Response};
 use crate::volumes::STOP_TIMEOUT;
 use muster_api::ApiError;
 use muster_logic::core::Core;
@@ -88,9 +88,8 @@ impl Agent {
             let mut meetings = cluster.together.barriers();
             return Ok(meetings.complete((app, service), (&cluster.host, step), &hosts));
         }
-        let ask = Request::BackingUp { app, service, step, hosts };
-        let answer = self.call(cluster, &coordinator, &ask, RPC_TIMEOUT).await?;
-        Ok(matches!(answer, Response::GoOn(true)))
+        let ask = calls::BackingUp { app, service, step, hosts };
+        Ok(self.call(cluster, &coordinator, &ask, RPC_TIMEOUT).await?)
     }
 
     /// Reports a step of a restore, and waits until all other hosts have completed it.
@@ -109,14 +108,14 @@ impl Agent {
         loop {
             let answer = if *starter == cluster.host {
                 let all = cluster.together.complete(*restore, &cluster.host, step);
-                all.map(Response::GoOn).map_err(RpcError::from)
+                all.map_err(RpcError::from)
             } else {
-                let ask = Request::Restoring { restore: *restore, step };
+                let ask = calls::Restoring { restore: *restore, step };
                 self.call(cluster, starter, &ask, RPC_TIMEOUT).await
             };
             match answer {
-                Ok(Response::GoOn(true)) => return Ok(()),
-                Ok(_) => heard = Instant::now(),
+                Ok(true) => return Ok(()),
+                Ok(false) => heard = Instant::now(),
                 Err(RpcError::Refused(error)) => return Err(error.message),
                 Err(RpcError::Silent(error)) if heard.elapsed() > COORDINATOR_TIMEOUT => {
                     return Err(error.message);

@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
 use crate::event_loop::core_handle::stopping;
 use crate::handle::Agent;
+use crate::rpc::calls::{self, HostRestore};
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{HostRestore, Request, Response};
 use crate::volumes::STOP_TIMEOUT;
 use crate::volumes::starts::await_all;
 use muster_api::{ApiError, BackupsChecked, RestoreVolumes, RestoredVolume, VolumesRestored};
@@ -71,12 +71,8 @@ impl Agent {
             let result = if host == cluster.host {
                 self.restore_local(cluster, &order).await
             } else {
-                let ask = Request::RestoreVolumes(Box::new(order.clone()));
-                match self.call(cluster, &host, &ask, super::COPY_TIMEOUT).await {
-                    Ok(Response::Restored) => Ok(()),
-                    Ok(_) => Err(ApiError::cluster("unexpected type of response")),
-                    Err(error) => Err(error.into()),
-                }
+                let ask = calls::RestoreVolumes(Box::new(order.clone()));
+                self.call(cluster, &host, &ask, super::COPY_TIMEOUT).await.map_err(ApiError::from)
             };
             let failed = |error: &ApiError| format!("host `{}`: {}", order.host, error.message);
             cluster.together.finish_host(number, &host, result.as_ref().err().map(failed));
@@ -109,7 +105,7 @@ impl Agent {
         };
         let delta = Delta { records: cluster.core.query(own).await?, revisions: Vec::new() };
         if let Err(error) =
-            self.call(cluster, peer, &Request::Store(Box::new(delta)), RPC_TIMEOUT).await
+            self.call(cluster, peer, &calls::Store(Box::new(delta)), RPC_TIMEOUT).await
         {
             tracing::info!(%peer, %error, "cannot report the replicas after a restore");
         }

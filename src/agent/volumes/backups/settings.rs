@@ -7,7 +7,7 @@ use data_encoding::BASE64;
 use super::restic::Restic;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::rpc::{Request, Response};
+use crate::rpc::calls;
 use muster_api::{ApiError, BackupSettingsView, SetBackups, StoredChanged};
 use muster_logic::state::State;
 use muster_model::cron::Times;
@@ -70,10 +70,9 @@ impl Agent {
         let info = StoredInfo { created, updated: now, size, ..StoredInfo::default() };
         let file = Some((info, BASE64.encode(&content)));
         self.change_stored(cluster, vec![StoredChange { name: self::name(), file }]).await?;
-        let read = |answer| matches!(answer, Response::GoOn(true)).then_some(());
-        let here = async { Ok(()) };
+        let here = async { Ok(true) };
         let (_, unreachable_from) =
-            self.call_all(cluster, here, &Request::TryRepository, CHECK_TIMEOUT, read).await?;
+            self.call_all(cluster, here, &calls::TryRepository, CHECK_TIMEOUT).await?;
         Ok(BackupSettingsView { unreachable_from, ..view(&settings) })
     }
 

@@ -8,8 +8,8 @@ use super::age::format_age;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::hosts::unknown_host_hint;
+use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use crate::rpc::{Request, Response};
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
 use muster_logic::core::{Core, Event};
 use muster_logic::view::ClusterView;
@@ -46,12 +46,9 @@ impl Agent {
             self.plan_promotion(cluster, &app, volume, host).await?;
             return Ok(found);
         }
-        let ask = Request::Promote { app, volume, host };
-        match self.call(cluster, &coordinator, &ask, PLAN_TIMEOUT + RPC_TIMEOUT).await {
-            Ok(Response::Promoted) => Ok(found),
-            Ok(_) => Err(ApiError::cluster("unexpected type of response")),
-            Err(error) => Err(error.into()),
-        }
+        let ask = calls::Promote { app, volume, host };
+        self.call(cluster, &coordinator, &ask, PLAN_TIMEOUT + RPC_TIMEOUT).await?;
+        Ok(found)
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.

@@ -1,0 +1,148 @@
+//! All requests between hosts, each with its response. To add one, declare it here and handle it in `server.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use serde::de::Error;
+use serde::{Deserialize, Serialize};
+use tracing::Level;
+
+use super::peer_call::{PeerCall, peer_calls, split_tag};
+use crate::monitoring::trends::history::Window;
+use muster_api::{
+    ApiError, Finding, HostBackedUp, HostStats, ImageView, PathResults, RemovedImage,
+    RemovedVolume, Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
+};
+use muster_logic::Delta;
+use muster_logic::volumes::backups::together::Step;
+use muster_model::{
+    AppName, DataCopies, HostId, PublishedPort, Receiver, ServiceName, Snapshot, StoredName,
+    WallSeconds,
+};
+use muster_swarm::{Actor, IssuedToken, Succession};
+
+// Log level, JSON tag and type of the request => JSON tag and type of the response.
+// Released versions depend on the tags and field names.
+peer_calls! {
+    /// Makes this the app's revision. Sent to the app's coordinator.
+    INFO "submit" Submit(Box<SubmitRequest>) => "submitted" Submitted;
+    /// Like `Submit`, on behalf of a remote operator of the requesting host.
+    INFO "submit_for" SubmitFor(Actor, Box<SubmitRequest>) => "submitted" Submitted;
+    /// Stores these records and revisions on disk before responding.
+    INFO "store" Store(Box<Delta>) => "stored" ();
+    /// Returns which of these ports are unavailable, each with a description of the program that uses it.
+    DEBUG "check_ports" CheckPorts(Vec<PublishedPort>) => "ports_taken" Vec<(PublishedPort, String)>;
+    /// Returns whether a program outside of muster listens on port 80 or 443, after updating the host's facts.
+    DEBUG "check_proxy" CheckProxy => "has_proxy" bool;
+    /// Returns which of these addresses the host has.
+    DEBUG "check_addresses" CheckAddresses(BTreeSet<IpAddr>) => "addresses_held" BTreeSet<IpAddr>;
+    /// Returns whether the host has this image. Checks the engine, as the image may be new.
+    DEBUG "check_image" CheckImage(String) => "image_here" bool;
+    /// Copies an image that only the requester has.
+    INFO "keep_image" KeepImage(String) => "image_here" bool;
+    /// Returns the host's clock in milliseconds since 1970.
+    DEBUG "clock" Clock => "clock" u64;
+    /// Sends a new authority, which the host adopts unless its own takes precedence.
+    INFO "authority" Authority(Box<Succession>) => "stored" ();
+    /// Returns the resource usage of an app on the host.
+    DEBUG "stats" Stats(AppName) => "stats" HostStats;
+    /// Returns the resource usage history of the services of `app`, or of the whole host.
+    DEBUG "trends" Trends { app: Option<AppName>, window: Window } => "trends" Vec<Series>;
+    /// Tests the host's network paths to the others.
+    DEBUG "paths" Paths => "paths" PathResults;
+    /// Returns which of these volumes and paths the host has.
+    DEBUG "find_data" FindData(BTreeSet<String>) => "data" DataCopies;
+    /// Returns the host's images.
+    DEBUG "images" Images => "images" Vec<ImageView>;
+    /// Removes images from the host.
+    INFO "remove_images" RemoveImages(muster_api::RemoveImages) => "images_removed" Vec<RemovedImage>;
+    /// Returns the host's volumes.
+    DEBUG "volumes" Volumes => "volumes" Vec<VolumeView>;
+    /// Removes volumes from the host.
+    INFO "remove_volumes" RemoveVolumes(muster_api::RemoveVolumes) => "volumes_removed" Vec<RemovedVolume>;
+    /// Copies a volume to the host while containers use it.
+    INFO "copy_volume" CopyVolume(Box<muster_api::CopyVolume>) => "volume_copied" VolumeCopied;
+    /// Backs up the host's volumes.
+    INFO "back_up" BackUp(muster_api::BackUp) => "backed_up" HostBackedUp;
+    /// Checks that the host can use the repository for backups.
+    DEBUG "try_repository" TryRepository => "go_on" bool;
+    /// Reports a step in the backup of a service (`None` after a failure), and returns whether all `hosts` with its
+    /// replicas have completed it. Sent to the app's coordinator.
+    DEBUG "backing_up" BackingUp { app: AppName, service: ServiceName, step: Option<Step>, hosts: BTreeSet<HostId> }
+        => "go_on" bool;
+    /// Replaces the content of volumes on the host.
+    INFO "restore_volumes" RestoreVolumes(Box<HostRestore>) => "restored" ();
+    /// Reports a step of a restore, and asks whether all hosts have completed it. Sent to the host that started the
+    /// restore.
+    DEBUG "restoring" Restoring { restore: u64, step: Step } => "go_on" bool;
+    /// Promotes the standby copy on `host` of the Docker volume `volume`. Sent to the app's coordinator.
+    INFO "promote" Promote { app: AppName, volume: String, host: HostId } => "promoted" ();
+    /// Restores a volume on the receiver from the data that host `from` set aside as the Docker volume `name`.
+    INFO "recover_volume" RecoverVolume { name: String, from: HostId } => "promoted" ();
+    /// Starts serving an ACME challenge, or stops if it `is_over`. Responds once the ingress has applied this.
+    INFO "challenge" Challenge { challenge: muster_model::Challenge, is_over: bool } => "challenged" ();
+    /// Sends a test message for alerts.
+    INFO "test_channel" TestChannel(Box<Receiver>) => "sent" ();
+    /// Returns why the host cannot deliver alerts or logs.
+    DEBUG "failures" Failures => "failures" Vec<(StoredName, String)>;
+    /// Returns when the host last checked the Git repository of each app.
+    DEBUG "git_checks" GitChecks => "git_checks" BTreeMap<AppName, WallSeconds>;
+    /// Lets the host check itself.
+    DEBUG "check" Check => "findings" Vec<Finding>;
+    /// Lets the host repair what is safe to repair.
+    INFO "fix" Fix => "findings" Vec<Finding>;
+    /// Reboots the host, if this is the id of its current boot.
+    INFO "reboot" Reboot(String) => "rebooting" ();
+    /// Returns the host's tokens that can still be used.
+    DEBUG "tokens" Tokens => "tokens" Vec<TokenView>;
+    /// Revokes the token with this id, if the host has issued it.
+    INFO "revoke_token" RevokeToken(String) => "tokens" Vec<TokenView>;
+    /// Returns the reason if a token of the requesting host was invalidated by a removal.
+    DEBUG "check_token" CheckToken(Box<IssuedToken>) => "token_ended" Option<ApiError>;
+}
+
+/// Volumes of an app to restore on a host.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct HostRestore {
+    /// The app.
+    pub(crate) app: AppName,
+    /// Name of the host.
+    pub(crate) host: String,
+    /// The snapshots by the volume's name in Docker, each with its key in the Compose file.
+    pub(crate) volumes: BTreeMap<String, (String, Snapshot)>,
+    /// If other hosts also restore volumes of the app: the host that has started this, and the number of the restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) together: Option<(HostId, u64)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check<C: PeerCall>(call: &C, request: &str, response: &str) {
+        assert_eq!(call.encode(), request);
+        assert_eq!(Request::decode(request.as_bytes()).unwrap().1, C::TAG);
+        assert_eq!(C::encode_response(C::decode_response(response.as_bytes()).unwrap()), response);
+    }
+
+    #[test]
+    fn calls_use_the_wire_format_of_the_releases() {
+        check(&Clock, r#""clock""#, r#"{"clock":7}"#);
+        check(&Reboot("b".into()), r#"{"reboot":"b"}"#, r#""rebooting""#);
+        let recover = RecoverVolume { name: "v".into(), from: "h1".into() };
+        check(&recover, r#"{"recover_volume":{"name":"v","from":"h1"}}"#, r#""promoted""#);
+        assert_eq!(CheckToken::encode_response(Ok(None)), r#"{"token_ended":null}"#);
+        let refused = Clock::encode_response(Err(ApiError::user("no")));
+        assert!(refused.starts_with(br#"{"refused":{"#));
+        assert_eq!(Clock::decode_response(&refused).unwrap(), Err(ApiError::user("no")));
+    }
+
+    #[test]
+    fn unknown_or_malformed_messages_are_rejected() {
+        for text in ["", "{}", r#""new""#, r#""reboot""#, r#"{"clock":null,"fix":null}"#] {
+            assert!(Request::decode(text.as_bytes()).is_err(), "{text}");
+        }
+        assert!(CheckProxy::decode_response(br#"{"image_here":true}"#).is_err());
+    }
+}
