@@ -129,12 +129,14 @@ impl Mover {
     ///
     /// If this host already has a volume with this name, or the copy fails. The next attempt continues where this one
     /// stopped.
+    #[tracing::instrument(name = "volume", skip_all, fields(id = %volume.spec.name))]
     pub(super) async fn prepare(
         &self,
         volume: &CreateVolume,
         from: &(HostId, SocketAddr),
         replace: Option<WallSeconds>,
     ) -> Result<Arc<Copied>, Failure> {
+        tracing::info!(host = %from.0, "copying a volume to this host");
         let name = &volume.spec.name;
         // A standby copy of the volume may be in the middle of an update.
         let _turn = self.lock(name, LOCK_TIMEOUT).await?;
@@ -185,6 +187,7 @@ impl Mover {
     /// # Errors
     ///
     /// If the copy fails. The next attempt continues where this one stopped.
+    #[tracing::instrument(name = "volume", skip_all, fields(id = %volume.spec.name))]
     pub(super) async fn complete(
         &self,
         volume: &CreateVolume,

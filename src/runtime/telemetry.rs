@@ -44,7 +44,7 @@ pub enum TelemetryError {
 /// If the filter is invalid or logging is already set up.
 pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), TelemetryError> {
     let filter = filter.unwrap_or(DEFAULT_FILTER);
-    let filter = EnvFilter::from_str(filter)
+    let filter = EnvFilter::from_str(&with_crate_targets(filter))
         .map_err(|cause| TelemetryError::Filter { filter: filter.to_owned(), cause })?;
     let base = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let set = match format {
@@ -52,6 +52,13 @@ pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), TelemetryErro
         LogFormat::Human { colours } => base.with_ansi(colours).try_init(),
     };
     set.map_err(|_| TelemetryError::Twice)
+}
+
+/// Rewrites targets such as `muster::agent`, the public path of a crate, to the name that it logs under.
+fn with_crate_targets(filter: &str) -> String {
+    ["agent", "api", "cli", "dashboard", "doctor"].iter().fold(filter.to_owned(), |filter, name| {
+        filter.replace(&format!("muster::{name}"), &format!("muster_{name}"))
+    })
 }
 
 /// Returns the filter in `MUSTER_LOG`, if it is set.
@@ -82,6 +89,12 @@ mod tests {
     #[derive(Debug, thiserror::Error)]
     #[error("cannot write the store")]
     struct Outer(#[source] std::io::Error);
+
+    #[test]
+    fn filter_accepts_public_paths_as_targets() {
+        let filter = with_crate_targets("muster=warn,muster::agent=debug,muster::api::server");
+        assert_eq!(filter, "muster=warn,muster_agent=debug,muster_api::server");
+    }
 
     #[test]
     fn error_chain_lists_each_cause_once() {

@@ -18,6 +18,7 @@ pub(crate) use self::runs::check_extras;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
+use tracing::Instrument;
 
 use super::preview::{self, SubmitOptions, next_revision, unseal};
 use super::views;
@@ -26,6 +27,7 @@ use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::event_loop::changes::Draft;
 use crate::handle::Agent;
+use crate::monitoring::spans;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
 use crate::volumes::locate::PathOrigin;
@@ -124,7 +126,13 @@ impl Agent {
                     tracing::info!(%error, "no response from the app's coordinator; trying again");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                answer => return answer.map_err(ApiError::from),
+                Err(error) => return Err(error.into()),
+                Ok(submitted) => {
+                    let _span =
+                        spans::rollout(&request.revision.app, &submitted.revision).entered();
+                    tracing::info!("submitted the revision");
+                    return Ok(submitted);
+                }
             }
         }
     }
@@ -280,7 +288,9 @@ impl Agent {
         let revision =
             cluster.core.query(move |core| views::revision(core.state(), &name)).await??;
         let delta = Delta { records: Vec::new(), revisions: vec![revision.clone()] };
-        let (stored, alive) = self.replicate(cluster, delta).await?;
+        let span = spans::rollout(&app, revision.id());
+        span.in_scope(|| tracing::info!(changed, "accepted the revision as coordinator"));
+        let (stored, alive) = self.replicate(cluster, delta).instrument(span).await?;
         let (id, sequence) = (revision.id().clone(), revision.sequence);
         Ok(Submitted { revision: id, sequence, changed, stored, alive })
     }

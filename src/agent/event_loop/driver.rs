@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, watch};
+use tracing::{Instrument, Span};
 
 use super::clock::Clock;
 use super::core_handle::{Command, CoreHandle};
@@ -19,6 +20,7 @@ use crate::containers::executor::Executor;
 use crate::containers::observer::ObserverHandle;
 use crate::containers::probes::Prober;
 use crate::monitoring::events::Reporter;
+use crate::monitoring::spans;
 use crate::rpc::encode;
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply};
 use muster_logic::core::{Core, Effect, Event};
@@ -237,12 +239,19 @@ impl EffectHandlers {
         tracing::debug!(?operation, "operation");
         self.supervisor.spawn_until_stop("operation", async move {
             let progress = Progress { id, core: core.clone() };
+            let span = if let Operation::Run(run) = &operation {
+                let span = spans::rollout(&run.replica.app, &run.revision);
+                span.in_scope(|| tracing::info!(replica = %run.replica, "starting a container"));
+                span
+            } else {
+                Span::none()
+            };
             let result = match await_firewall(has_firewall, &operation).await {
-                Ok(()) => executor.execute(operation, &progress).await,
+                Ok(()) => executor.execute(operation, &progress).instrument(span.clone()).await,
                 Err(failure) => Err(failure),
             };
             if let Err(failure) = &result {
-                tracing::warn!(reason = failure.reason, "operation failed");
+                span.in_scope(|| tracing::warn!(reason = failure.reason, "operation failed"));
             }
             // Report the engine's current state first; otherwise the core would repeat the operation.
             match &result {

@@ -11,8 +11,9 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::time::Instant;
 
 use self::watcher::Watcher;
+use super::spans;
 use crate::rpc::write_line;
-use muster_api::{ApiError, ClusterEvent, EventsQuery, FollowItem, HostNote};
+use muster_api::{ApiError, ClusterEvent, ClusterEventKind, EventsQuery, FollowItem, HostNote};
 use muster_logic::core::Core;
 use muster_model::WallSeconds;
 
@@ -116,7 +117,30 @@ impl Events {
 impl Reporter {
     /// Records the changes after the core has processed an event.
     pub(crate) fn record(&mut self, core: &Core, wall: WallSeconds) {
-        self.events.add(self.watcher.diff(core, wall));
+        let events = self.watcher.diff(core, wall);
+        events.iter().for_each(|event| log_rollout_step(core, event));
+        self.events.add(events);
+    }
+}
+
+/// Logs the main steps of a rollout under the app's current revision. Omits the message, which may quote a container.
+fn log_rollout_step(core: &Core, event: &ClusterEvent) {
+    use ClusterEventKind as Kind;
+    let is_step = matches!(
+        event.kind,
+        Kind::RolloutBegan
+            | Kind::RolloutWaits
+            | Kind::RolloutPaused
+            | Kind::RolloutDone
+            | Kind::RollbackBegan
+            | Kind::RolledBack
+            | Kind::ReplicaReady
+            | Kind::ReplicaFailed
+            | Kind::ReplicaGone
+    );
+    if is_step && let Some(revision) = event.app.as_ref().and_then(|app| core.state().winner(app)) {
+        let _span = spans::rollout(&revision.app, revision.id()).entered();
+        tracing::info!(event = ?event.kind, subject = event.subject);
     }
 }
 

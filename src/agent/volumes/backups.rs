@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::oneshot;
+use tracing::Instrument;
 
 use self::restic::Restic;
 use self::settings::read;
@@ -137,7 +138,7 @@ where
     F: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
     let (reply, answer) = oneshot::channel();
-    let work = work(Arc::clone(cluster));
+    let work = work(Arc::clone(cluster)).in_current_span();
     cluster.supervisor.spawn_until_stop("backup", async move {
         // The client may have disconnected.
         let _ = reply.send(work.await);

@@ -114,7 +114,9 @@ fn prepare(
 
 impl Cluster {
     /// Puts the data in the volume `name` of host `from` back into its original on this host.
+    #[tracing::instrument(name = "volume", skip_all, fields(id = %name))]
     pub(crate) async fn recover(&self, name: &str, from: HostId) -> Result<(), ApiError> {
+        tracing::info!(%from, "recovering data that was set aside");
         let (original, _) =
             split(name).ok_or_else(|| ApiError::user(format!("`{name}` was not set aside")))?;
         let _permit = self.backing_up.try_acquire().map_err(|_| {

@@ -16,6 +16,7 @@ use muster_model::HostId;
 use muster_swarm::{RecvStream, SendStream};
 
 /// Sends a volume to another host. If `last` is set, first hands it over.
+#[tracing::instrument(name = "volume", skip_all, fields(id = %name))]
 pub(crate) async fn serve(
     cluster: &Cluster,
     peer: HostId,
@@ -81,6 +82,7 @@ async fn folder(cluster: &Cluster, name: &str, to: Option<HostId>) -> Result<Pat
     if let Some(other) = cluster.core.query(other).await.map_err(|error| error.message)? {
         return Err(format!("the host has handed it over to `{other}`"));
     }
+    tracing::info!(%to, "handing a volume over");
     commit(&cluster.core, StandbyEvent::HandedOver(name.to_owned(), to)).await?;
     let deadline = Instant::now() + STOP_TIMEOUT;
     loop {

@@ -52,6 +52,12 @@ fn update_drops_no_requests() {
             cluster.page(host, 8081).as_deref() == Some("2\n")
         });
     }
+    let current = history(&cluster).into_iter().find(|one| one.counts).expect("one is current");
+    for host in HOSTS {
+        let (log, id) = (cluster.output_of(host, "agent"), current.revision.short());
+        let is_start = |line: &str| line.contains(id) && line.contains("starting a container");
+        assert!(log.lines().any(is_start), "{host} logs no start for rollout {id}: {log}");
+    }
     cluster.muster_in("h2", &folder, &["scale", "page=5"]).success();
     wait_for("five replicas run", LONG_TIMEOUT, || {
         cluster.spread(&HOSTS, "page").values().sum::<usize>() == 5

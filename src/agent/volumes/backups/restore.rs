@@ -113,7 +113,9 @@ impl Agent {
     }
 
     /// Restores volumes on this host: all of them, or none.
+    #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes.keys()))]
     async fn restore_local(&self, cluster: &Cluster, order: &HostRestore) -> Result<(), ApiError> {
+        tracing::info!("restoring volumes");
         let _turn = cluster.backing_up.try_acquire().map_err(|_| {
             ApiError::user("the host is already backing up or restoring volumes")
                 .hint("run `muster backup ls` to see its progress, and try again afterwards")

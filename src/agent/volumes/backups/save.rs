@@ -153,12 +153,16 @@ fn record_results(report: &mut HostBackups, results: &[(Source, Outcome)], now: 
 
 impl Agent {
     /// Backs up volumes that belong together. Returns a result for each.
+    #[tracing::instrument(name = "volume", skip_all, fields(
+        id = ?Vec::from_iter(group.volumes.iter().map(|source| &source.name))
+    ))]
     async fn back_up_group(
         &self,
         cluster: &Cluster,
         restic: &Restic<'_>,
         group: &Group,
     ) -> BTreeMap<String, Outcome> {
+        tracing::info!("backing up volumes");
         if let Some(Source { name, .. }) = group.volumes.iter().find(|source| source.in_transit) {
             let reason = format!("`{name}` is moving between hosts; try again once it has arrived");
             return all_failed(&group.volumes, &reason).collect();

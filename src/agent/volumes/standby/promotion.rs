@@ -52,6 +52,7 @@ impl Agent {
     }
 
     /// Plans at the app's coordinator that a volume continues from a copy. Returns once this is on disk.
+    #[tracing::instrument(name = "volume", skip_all, fields(id = %volume))]
     pub(crate) async fn plan_promotion(
         &self,
         cluster: &Cluster,
@@ -59,6 +60,7 @@ impl Agent {
         volume: String,
         host: HostId,
     ) -> Result<(), ApiError> {
+        tracing::info!(%host, "promoting a standby copy");
         cluster.core.commit(Event::Promoted(volume.clone(), host.clone())).await?;
         let deadline = Instant::now() + PLAN_TIMEOUT;
         loop {

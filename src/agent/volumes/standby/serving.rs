@@ -21,6 +21,7 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Pauses services until the other host closes its half of the stream.
+#[tracing::instrument(name = "volume", skip_all, fields(id = ?volumes))]
 pub(crate) async fn serve(
     cluster: Arc<Cluster>,
     volumes: BTreeSet<String>,

@@ -19,6 +19,9 @@ use muster_model::AppName;
 /// # Errors
 ///
 /// If the copy is missing or incomplete, a container uses a volume with the same name, or the store cannot be written.
+#[tracing::instrument(name = "volume", skip_all, fields(
+    id = ?Vec::from_iter(one.volumes.values().map(|spec| &spec.name))
+))]
 pub(crate) async fn complete(
     engine: &dyn Engine,
     (mover, core, observer): (&Mover, &CoreHandle, &ObserverHandle),

@@ -191,6 +191,7 @@ impl Cluster {
         Ok(())
     }
 
+    #[tracing::instrument(name = "volume", skip_all, fields(id = ?order.volumes))]
     async fn update_copy(&self, order: &Order) -> Result<(), String> {
         let _turn = self.mover.try_lock(&order.name).map_err(|failure| failure.reason)?;
         let place = CopyLocation::create(&*self.engine, order.app.as_str(), &order.name).await?;
