@@ -1,4 +1,4 @@
-//! Connections to servers that users have chosen for alerts and logs. Error messages contain no credentials.
+//! The agent's HTTP client, and deliveries of alerts and logs with it. Error messages contain no credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Body;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use hyper::{Request, StatusCode};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -92,16 +93,41 @@ pub(super) fn credentials(url: &Url) -> Option<(String, String)> {
     (!user.is_empty() || !password.is_empty()).then(|| (decode(user), decode(password)))
 }
 
-/// Returns a TLS config with the system's root certificates, or with none if TLS is not used.
-fn tls(is_used: bool) -> Result<ClientConfig, SendError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider);
-    let builder = builder.with_safe_default_protocol_versions().map_err(SendError::from_error)?;
-    let builder = match is_used {
-        true => builder.with_platform_verifier().map_err(SendError::from_error)?,
-        false => builder.with_root_certificates(RootCertStore::empty()),
-    };
-    Ok(builder.with_no_client_auth())
+/// An HTTP/1.1 client that follows no redirects and uses no proxy. Callers set their own time and size limits.
+pub(super) type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
+
+/// Which servers a client connects to.
+pub(super) enum TlsPolicy {
+    /// Plain HTTP: no certificate is trusted.
+    Plain,
+    /// HTTPS only, with the system's root certificates.
+    SystemRoots,
+    /// HTTPS only, with these root certificates.
+    Roots(RootCertStore),
+}
+
+impl TlsPolicy {
+    fn config(self) -> Result<ClientConfig, rustls::Error> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        let builder = match self {
+            Self::Plain => builder.with_root_certificates(RootCertStore::empty()),
+            Self::SystemRoots => builder.with_platform_verifier()?,
+            Self::Roots(roots) => builder.with_root_certificates(roots),
+        };
+        Ok(builder.with_no_client_auth())
+    }
+}
+
+/// Creates a client. Fails if it needs the system's root certificates and cannot load them.
+pub(super) fn new<B: Body<Data: Send> + Send>(
+    tls: TlsPolicy,
+) -> Result<HttpClient<B>, rustls::Error> {
+    let is_plain = matches!(tls, TlsPolicy::Plain);
+    let connector = HttpsConnectorBuilder::new().with_tls_config(tls.config()?);
+    let connector = if is_plain { connector.https_or_http() } else { connector.https_only() };
+    Ok(Client::builder(TokioExecutor::new()).build(connector.enable_http1().build()))
 }
 
 /// Starts TLS on a connection to `host`.
@@ -110,25 +136,22 @@ pub(super) async fn start_tls(
     stream: TcpStream,
 ) -> Result<TlsStream<TcpStream>, SendError> {
     let name = ServerName::try_from(host).map_err(SendError::from_error)?;
-    TlsConnector::from(Arc::new(tls(true)?))
-        .connect(name, stream)
-        .await
-        .map_err(SendError::from_error)
+    let config = TlsPolicy::SystemRoots.config().map_err(SendError::from_error)?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(SendError::from_error)
 }
 
 /// Sends requests to one URL, with its credentials as basic authentication.
 #[derive(Debug)]
 pub(super) struct Endpoint {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpClient<Full<Bytes>>,
     url: Url,
 }
 
 impl Endpoint {
     /// Does not connect yet.
     pub(super) fn new(url: Url) -> Result<Self, SendError> {
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls(url.scheme() == "https")?);
-        let connector = connector.https_or_http().enable_http1().build();
-        Ok(Self { client: Client::builder(TokioExecutor::new()).build(connector), url })
+        let tls = if url.scheme() == "https" { TlsPolicy::SystemRoots } else { TlsPolicy::Plain };
+        Ok(Self { client: new(tls).map_err(SendError::from_error)?, url })
     }
 
     /// Sends a body. Follows no redirects, which could pass the credentials to others.

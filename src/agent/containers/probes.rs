@@ -5,7 +5,6 @@
 //! stays small, because each check has at most one request in flight.
 
 mod http;
-mod tls;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -65,8 +64,7 @@ impl Prober {
             (ProbeAction::Http { port, path, tls, status, headers }, Some(address)) => {
                 let to = SocketAddr::new(address, port);
                 let get = GetRequest { to, path, headers };
-                let asked =
-                    async { if tls { tls::status(&get).await } else { http::status(&get).await } };
+                let asked = http::status(&get, tls);
                 let said =
                     timeout(limit, asked).await.unwrap_or_else(|_| Err(timeout_message(limit)));
                 let about = |why: String| format!("GET {} on port {port}: {why}", get.path);
@@ -116,6 +114,9 @@ fn error_message(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         std::io::ErrorKind::ConnectionReset => "connection reset".to_owned(),
+        std::io::ErrorKind::UnexpectedEof => {
+            "the connection was closed without a response".to_owned()
+        }
         _ => error.to_string(),
     }
 }

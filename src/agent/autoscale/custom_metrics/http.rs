@@ -1,14 +1,13 @@
-//! Minimal HTTP/1.1 client for one page. Does not follow redirects or reuse connections.
+//! Fetches a page of metrics. Does not follow redirects or reuse connections.
 
+use std::error::Error;
 use std::net::SocketAddr;
-use std::pin::pin;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 
+use crate::http_client::{self, TlsPolicy};
 use muster_model::HttpUrl;
 use muster_runtime::telemetry::chain;
 
@@ -21,36 +20,25 @@ const PAGE_MAX: usize = 4 << 20;
 ///
 /// The error message for users.
 pub(super) async fn get(url: &HttpUrl, address: SocketAddr) -> Result<Bytes, String> {
-    let failed = |words: &dyn std::error::Error| format!("`{}`: {}", url.host, chain(words));
-    let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| failed(&error))?;
-    let exchange = async {
-        let request = Request::get(&url.path)
-            .header(header::HOST, host(url))
-            .header(header::USER_AGENT, concat!("muster/", env!("CARGO_PKG_VERSION")))
-            .header(header::ACCEPT, "text/plain, application/json, */*")
-            .header(header::CONNECTION, "close")
-            .body(Empty::<Bytes>::new())
-            .map_err(|error| failed(&error))?;
-        let answer = sender.send_request(request).await.map_err(|error| failed(&error))?;
-        if answer.status() != StatusCode::OK {
-            return Err(format!("`{}` returned HTTP status {}", url.host, answer.status()));
-        }
-        let page = Limited::new(answer.into_body(), PAGE_MAX).collect().await;
-        let page = page.map_err(|error| failed(&*error))?;
-        Ok(page.to_bytes())
-    };
-    let (mut exchange, mut connection) = (pin!(exchange), pin!(connection));
-    let mut ended = false;
-    loop {
-        // Errors of one task appear in the other. A closed connection may still have delivered the whole page.
-        tokio::select! {
-            biased;
-            page = &mut exchange => return page,
-            _ = &mut connection, if !ended => ended = true,
-        }
+    let failed = |error: &dyn Error| format!("`{}`: {}", url.host, chain(error));
+    let client = http_client::new(TlsPolicy::Plain).map_err(|error| failed(&error))?;
+    // The caller has chosen the address, so the host name must not be resolved again.
+    let request = Request::get(format!("http://{address}{}", url.path))
+        .header(header::HOST, host(url))
+        .header(header::USER_AGENT, concat!("muster/", env!("CARGO_PKG_VERSION")))
+        .header(header::ACCEPT, "text/plain, application/json, */*")
+        .header(header::CONNECTION, "close")
+        .body(Empty::<Bytes>::new())
+        .map_err(|error| failed(&error))?;
+    let answer = client.request(request).await;
+    // The outer error only says "client error".
+    let answer = answer.map_err(|error| failed(error.source().unwrap_or(&error)))?;
+    if answer.status() != StatusCode::OK {
+        return Err(format!("`{}` returned HTTP status {}", url.host, answer.status()));
     }
+    let page = Limited::new(answer.into_body(), PAGE_MAX).collect().await;
+    let page = page.map_err(|error| failed(&*error))?;
+    Ok(page.to_bytes())
 }
 
 fn host(url: &HttpUrl) -> String {

@@ -1,12 +1,17 @@
-//! Sends an HTTP request and reads only the status.
+//! Sends an HTTP request and reads only the status line. Unlike `http_client`, accepts a response whose headers are
+//! invalid or never end, as minimal health endpoints send them.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 use super::error_message;
+use muster_ingress::insecure_tls;
 
 /// Maximum length of the status line in bytes.
 const LINE_MAX: usize = 1024;
@@ -41,23 +46,39 @@ impl GetRequest {
 }
 
 /// Returns the HTTP status. Has no timeout; the caller sets one.
-pub(super) async fn status(get: &GetRequest) -> Result<u16, String> {
-    let mut stream = TcpStream::connect(get.to).await.map_err(|error| error_message(&error))?;
-    stream.write_all(get.text().as_bytes()).await.map_err(|error| error_message(&error))?;
+pub(super) async fn status(get: &GetRequest, tls: bool) -> Result<u16, String> {
+    let status = async {
+        let stream = TcpStream::connect(get.to).await?;
+        if !tls {
+            return exchange(get, stream).await;
+        }
+        // Any certificate is accepted: the request goes to an address of this host and contains no secrets.
+        let connector = TlsConnector::from(insecure_tls::config().map_err(io::Error::other)?);
+        let name = ServerName::IpAddress(get.to.ip().into());
+        exchange(get, connector.connect(name, stream).await?).await
+    };
+    status.await.map_err(|error| error_message(&error))
+}
+
+async fn exchange(
+    get: &GetRequest,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+) -> io::Result<u16> {
+    stream.write_all(get.text().as_bytes()).await?;
+    stream.flush().await?;
     let mut read = Vec::with_capacity(LINE_MAX);
     loop {
-        if let Some(status) = final_status(&read)? {
+        if let Some(status) = final_status(&read).map_err(io::Error::other)? {
             return Ok(status);
         }
-        let n = stream.read_buf(&mut read).await.map_err(|error| error_message(&error))?;
-        if n == 0 {
-            return Err("the connection was closed without a response".to_owned());
+        if stream.read_buf(&mut read).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }
 
 /// Returns the status of the final response once it has arrived. Skips interim ones, such as `103 Early Hints`.
-pub(super) fn final_status(read: &[u8]) -> Result<Option<u16>, String> {
+fn final_status(read: &[u8]) -> Result<Option<u16>, String> {
     let mut rest = read;
     loop {
         let status = first_line(rest)?;

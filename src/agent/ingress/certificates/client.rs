@@ -9,18 +9,14 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use hyper::header::{HeaderMap, RETRY_AFTER};
 use hyper::{Request, StatusCode};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jiff::fmt::rfc2822::DateTimeParser;
-use rustls::crypto::ring;
+use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
+use crate::http_client::{self, TlsPolicy};
 use muster_runtime::telemetry::chain;
 
 /// Timeout for the headers of a response.
@@ -29,7 +25,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client for one authority.
 #[derive(Clone)]
 pub(super) struct AcmeHttpClient {
-    client: Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>,
+    client: http_client::HttpClient<BodyWrapper<Bytes>>,
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
 
@@ -40,22 +36,11 @@ impl AcmeHttpClient {
     ///
     /// The error message for users.
     pub(super) fn new(roots: Option<&str>) -> Result<Self, String> {
-        let (connector, provider) = (HttpsConnectorBuilder::new(), ring::default_provider());
-        let connector = match roots {
-            None => connector.with_provider_and_platform_verifier(provider).map_err(|error| {
-                format!("cannot use the trusted certificates of the system: {}", chain(&error))
-            })?,
-            Some(roots) => {
-                let config = ClientConfig::builder_with_provider(provider.into())
-                    .with_safe_default_protocol_versions()
-                    .map_err(|error| error.to_string())?;
-                let config =
-                    config.with_root_certificates(parse_roots(roots)?).with_no_client_auth();
-                connector.with_tls_config(config)
-            }
-        };
-        let connector = connector.https_only().enable_http1().build();
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let tls =
+            roots.map(parse_roots).transpose()?.map_or(TlsPolicy::SystemRoots, TlsPolicy::Roots);
+        let client = http_client::new(tls).map_err(|error| {
+            format!("cannot use the trusted certificates of the system: {}", chain(&error))
+        })?;
         Ok(Self { client, retry_after: Arc::default() })
     }
 
