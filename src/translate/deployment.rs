@@ -2,20 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::scope::{Scope, millis};
 use super::service::{is_global, is_job, replica_count};
 use super::{container, networks, placement, pods, templates};
 use crate::container::hooks;
-use crate::extensions::{autoscale, backup, gang, health, reload};
+use crate::extensions::{affinity, autoscale, backup, gang, health, reload, rollout};
 use crate::networks::{addresses, ports};
-use muster_compose::project::{
-    DependsOnCondition, Deploy, Project, Service, UpdateConfig, parse_duration,
-};
+use muster_compose::project::{DependsOnCondition, Deploy, Project, Service, UpdateConfig};
 use muster_model::{
-    Affinity, Canary, Condition, Dependency, Deployment, EndpointMode, FailureAction, Life,
-    Replicas, RestartPolicy, ServiceName, UpdatePolicy,
+    Condition, Dependency, Deployment, EndpointMode, FailureAction, Life, Replicas, RestartPolicy,
+    ServiceName, UpdatePolicy,
 };
 
 /// Converts the service in scope.
@@ -39,7 +35,7 @@ pub(super) fn convert(scope: &mut Scope<'_>) -> Deployment {
         networks,
         endpoint_mode: endpoint_mode(scope),
         name_servers: addresses::name_servers(scope),
-        affinity: affinity(scope),
+        affinity: affinity::convert(scope),
         rollback: rollback(scope),
         attempt: 0,
         checks: health::convert(scope),
@@ -204,8 +200,7 @@ fn update(scope: &mut Scope<'_>) -> UpdatePolicy {
         false => UpdatePolicy::default(),
     };
     let policy = config.map_or(default, |config| policy(scope, config, "update_config", default));
-    let (canary, drain_ms) = rollout(scope);
-    UpdatePolicy { canary, drain_ms, ..policy }
+    rollout::apply(scope, policy)
 }
 
 /// Returns the settings for rollbacks, if the file has any.
@@ -268,67 +263,6 @@ fn policy(
         failure_action,
         canary: None,
         drain_ms: None,
-    }
-}
-
-/// Extension key of muster.
-const ROLLOUT_KEY: &str = "x-rollout";
-
-/// Returns the size of the canary, and how long old replicas finish their connections.
-fn rollout(scope: &mut Scope<'_>) -> (Option<Canary>, Option<u64>) {
-    let Some(value) = scope.service.other.get(ROLLOUT_KEY) else { return (None, None) };
-    let (mut canary, mut drain) = (None, None);
-    let all = value.as_object().filter(|all| !all.is_empty());
-    let is_known = all.is_some_and(|all| {
-        all.iter().all(|(key, value)| match key.as_str() {
-            "canary" => {
-                canary = parse_canary(value);
-                canary.is_some()
-            }
-            "drain" => {
-                drain = value.as_str().and_then(parse_duration).map(millis);
-                drain.is_some()
-            }
-            _ => false,
-        })
-    });
-    if !is_known {
-        let reason = format!("`{value}` is not a valid `x-rollout`");
-        let remedy = "use for example `x-rollout: {canary: 10%, drain: 20s}`; `canary` can also \
-                      be a number";
-        scope.refused(ROLLOUT_KEY, reason, remedy);
-        return (None, None);
-    }
-    (canary, drain)
-}
-
-/// Parses a percentage such as `10%`, or a number of replicas.
-fn parse_canary(value: &Value) -> Option<Canary> {
-    let positive = |number: u64| u32::try_from(number).ok().filter(|number| *number > 0);
-    if let Some(number) = value.as_u64() {
-        return positive(number).map(Canary::Count);
-    }
-    let text = value.as_str()?.trim();
-    match text.strip_suffix('%') {
-        Some(percent) => {
-            let percent = percent.trim().parse().ok().and_then(positive);
-            percent.filter(|percent| *percent <= 100).map(Canary::Percent)
-        }
-        None => text.parse().ok().and_then(positive).map(Canary::Count),
-    }
-}
-
-/// Reads `x-affinity`, an extension key of muster.
-fn affinity(scope: &mut Scope<'_>) -> Affinity {
-    const KEY: &str = "x-affinity";
-    match scope.service.other.get(KEY).map(|value| (value, value.as_str())) {
-        None | Some((_, Some("none"))) => Affinity::None,
-        Some((_, Some("client"))) => Affinity::Client,
-        Some((other, _)) => {
-            let reason = format!("`{other}` is not an affinity");
-            scope.refused(KEY, reason, "use `client` or `none`");
-            Affinity::None
-        }
     }
 }
 

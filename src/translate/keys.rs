@@ -9,33 +9,27 @@ use muster_compose::project::Project;
 
 /// Adds a note for every key with a verdict other than "done".
 pub(super) fn add_notes(project: &Project, notes: &mut Notes) {
-    visit(project, &mut |path, row| {
-        let cell = &row.cluster;
-        if cell.verdict != Verdict::Done {
-            notes.add(path.to_owned(), cell.verdict, cell.reason, cell.remedy);
-        }
-    });
+    visit(project, &mut |path, row| add_note(path, &row.cluster, notes));
+}
+
+fn add_note(path: &str, cell: &Cell, notes: &mut Notes) {
+    if cell.verdict != Verdict::Done {
+        notes.add(path.to_owned(), cell.verdict, cell.reason, cell.remedy);
+    }
 }
 
 /// Adds notes from the Kubernetes column, except for the rows in `but_for`.
 pub fn add_kubernetes_notes(project: &Project, but_for: &[&str], notes: &mut Notes) {
-    let mut add = |path: &str, row: &'static Row| {
-        let cell = table::kubernetes(row.key).unwrap_or(&row.cluster);
-        if cell.verdict != Verdict::Done && !but_for.contains(&row.key) {
-            notes.add(path.to_owned(), cell.verdict, cell.reason, cell.remedy);
+    visit(project, &mut |path, row| {
+        if !but_for.contains(&row.key) {
+            add_note(path, table::kubernetes(row.key).unwrap_or(&row.cluster), notes);
         }
-    };
-    visit(project, &mut add);
+    });
 }
 
 /// Adds notes for the keys of a `pre_start` step.
 pub(super) fn add_step_notes(path: &str, step: &Value, notes: &mut Notes) {
-    walk("services.*", path, step, &mut |path, row| {
-        let cell = &row.cluster;
-        if cell.verdict != Verdict::Done {
-            notes.add(path.to_owned(), cell.verdict, cell.reason, cell.remedy);
-        }
-    });
+    walk("services.*", path, step, &mut |path, row| add_note(path, &row.cluster, notes));
 }
 
 /// Calls `found` with the path and the row of every key that has an effect.

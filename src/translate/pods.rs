@@ -25,6 +25,12 @@ pub(super) fn leader(project: &Project, key: &str) -> Option<ServiceName> {
     (joined != key && project.services.contains_key(joined)).then(|| ServiceName::new(joined))
 }
 
+/// Returns true if a service joins the network of another, or another joins its network.
+pub(super) fn shares_network(project: &Project, key: &str) -> bool {
+    let joins = |other: &String| leader(project, other).is_some_and(|it| it.as_str() == key);
+    leader(project, key).is_some() || project.services.keys().any(joins)
+}
+
 /// Returns the service that `network_mode` names.
 fn joined_service<'a>(project: &'a Project, key: &str) -> Option<&'a str> {
     let mode = project.services.get(key)?.network_mode.as_deref()?;

@@ -2,6 +2,7 @@
 
 mod autoscale;
 mod examples;
+mod extension_reference;
 mod ingress;
 mod page;
 mod pods;

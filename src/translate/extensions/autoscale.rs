@@ -1,54 +1,93 @@
 //! `x-autoscale`: rules for the number of replicas of a service. Parses them for the cluster and
 //! the export to Kubernetes, which both add their own checks.
-//!
-//! ```yaml
-//! x-autoscale:
-//!   min: 2
-//!   max: 10
-//!   cpu: 70 # percentage of the reservation
-//!   metrics:
-//!     - {prometheus: "http://queue:9090/metrics", name: jobs_waiting, per_replica: 10}
-//! ```
 
 mod metrics;
-mod values;
 pub mod vertical;
 
-use serde_json::{Map, Value};
+use std::sync::LazyLock;
 
-use self::values::{Problems, integer, percent};
+use serde_json::{Value, json};
+
+use self::metrics::{percent, target};
+pub use super::format::Problem;
+use super::format::{Cursor, Format, fields};
+use super::scalars::{as_u64, choice, duration, integer, scalar, schema};
 pub use crate::deprecated::autoscale_names::*;
 use crate::pods;
 use crate::scope::{Scope, millis};
 use crate::service::replica_count;
 use muster_compose::project::{Service, parse_duration};
-use muster_model::Basis;
 use muster_model::limits::{REPLICAS_MAX, SCALE_INTERVALS_MS, SCALE_RULES_MAX};
 use muster_model::{
-    Autoscale, HttpUrl, Resources, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep, ScaleTarget,
-    Select, StepSize, Vertical,
+    Autoscale, Basis, HttpUrl, Resources, ScaleBehavior, ScaleMetric, ScaleRule, ScaleStep,
+    ScaleTarget, Select, StepSize, Vertical,
 };
 
 /// Extension key of muster.
 pub const KEY: &str = "x-autoscale";
 /// Example for error messages.
 pub const EXAMPLE: &str = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
-/// Default target for CPU utilisation, in percent.
-const DEFAULT_CPU_PERCENT: f64 = 80.0;
+const BEHAVIOR_EXAMPLE: &str =
+    "use for example `behavior: {down: {window: 10m, steps: [1 per 1m]}}`";
+const STEPS_EXAMPLE: &str = "use for example `steps: [4 per 15s, 100% per 15s]`, up to `1h`";
+/// The rule for files without any.
+const DEFAULT_RULE: ScaleRule =
+    ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(80.0) };
 /// Maximum length of a window in milliseconds, the same as in Kubernetes.
 const WINDOW_MAX: u64 = *SCALE_INTERVALS_MS.end();
 /// Minimum time between two decisions in milliseconds. Hosts do not measure more often.
 const INTERVAL_MIN: u64 = *SCALE_INTERVALS_MS.start();
+pub(crate) static FORMAT: LazyLock<Format<Settings>> = LazyLock::new(|| {
+    let needs = json!([{"required": ["max"]}, {"required": ["vertical"], "maxProperties": 1}]);
+    let format = Settings::format(EXAMPLE).keyword("anyOf", needs).then(Settings::validate);
+    format.describe("adjust replicas, CPU and memory automatically")
+});
 
-/// An error in the rules.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
-    /// Key below the service, such as `x-autoscale.min`.
-    pub key: String,
-    /// What is wrong.
-    pub reason: String,
-    /// What to do; may be empty.
-    pub remedy: String,
+fields! {
+    pub(crate) struct Settings {
+        /// fewest replicas; 0 is allowed
+        min: Option<u32> = replicas(0).optional().by_default("`deploy.replicas`"),
+        /// most replicas, up to 10 000
+        max: Option<u32> = replicas(1).optional().by_default("required, unless there is only `vertical`"),
+        /// target for CPU: a percentage, or a mapping with one key
+        cpu: Option<ScaleRule> = target(ScaleMetric::Cpu).by_default("`80` if there is no metric"),
+        /// target for memory, in the same forms as `cpu`
+        memory: Option<ScaleRule> = target(ScaleMetric::Memory),
+        /// new connections per second for each replica
+        connections: Option<ScaleRule> = target(ScaleMetric::Connections),
+        /// requests per second for each replica, to the service's `x-ingress`
+        requests: Option<ScaleRule> = target(ScaleMetric::Requests),
+        /// list of further metrics, up to 16 in all
+        metrics: Vec<ScaleRule> = metrics::format().or_empty(),
+        /// time between decisions, from 1 s to 1 h
+        interval: u64 = time(INTERVAL_MIN).or("15s"),
+        /// smaller deviations from the target change nothing
+        tolerance: f64 = percent(("a percentage below 100 %", "use a value such as `10%`"), |it| it < 100.0).or("10%"),
+        /// how fast the number of replicas changes
+        behavior: Option<Behavior> = Behavior::format(BEHAVIOR_EXAMPLE).optional(),
+        /// changes the limits of running replicas
+        vertical: Option<Vertical> = vertical::format().optional(),
+    }
+
+    struct Behavior {
+        /// how fast replicas are added
+        up: Option<ScaleBehavior> =
+            direction(ScaleBehavior::up).optional().by_default("`{window: 0s, steps: [4 per 15s, 100% per 15s]}`"),
+        /// how fast replicas are removed, with the same keys as `up`
+        down: Option<ScaleBehavior> = direction(ScaleBehavior::down).optional().by_default("`{window: 5m}`"),
+    }
+
+    struct Direction {
+        /// looks back for this time, up to 1 h, and chooses the smallest change
+        window: Option<u64> = time(0).optional(),
+        /// limits of the change in a time, such as `4 per 15s` or `100% per 1m`
+        steps: Option<Vec<ScaleStep>> =
+            scalar(schema("string", ".+ per .+"), ("a step", STEPS_EXAMPLE), parse_step).list(STEPS_EXAMPLE).optional(),
+        /// chooses among several steps: `max`, `min`, or `disabled` for no change in this direction
+        select: Select =
+            choice("a valid choice", &[("max", Select::Max), ("min", Select::Min), ("disabled", Select::Disabled)])
+                .or("max"),
+    }
 }
 
 /// Autoscaling of a service.
@@ -65,155 +104,69 @@ pub struct AutoscaleConfig {
 /// Reads the autoscaling of a service.
 pub fn read(name: &str, service: &Service) -> AutoscaleConfig {
     let Some(value) = service.other.get(KEY) else { return AutoscaleConfig::default() };
-    let mut found = Problems::default();
-    let (mut number, mut size) = (None, None);
-    match value.as_object() {
-        None => found.add("", format!("`{value}` is not a mapping"), EXAMPLE),
-        Some(all) => {
-            size = all.get("vertical").and_then(|value| vertical::read(value, &mut found));
-            let is_all = all.len() == 1 && all.contains_key("vertical");
-            if !is_all {
-                let replicas = replica_count(service);
-                number = rules(name, replicas, all, &mut found);
-            }
-        }
-    }
-    AutoscaleConfig { rules: number, vertical: size, problems: found.problems }
+    let (found, problems) = FORMAT.parse(KEY, value);
+    let vertical = found.as_ref().and_then(|settings| settings.vertical);
+    let rules = found.and_then(|settings| settings.horizontal(name, replica_count(service)));
+    AutoscaleConfig { rules, vertical, problems }
 }
 
-fn rules(
-    name: &str,
-    replicas: u32,
-    all: &Map<String, Value>,
-    found: &mut Problems,
-) -> Option<Autoscale> {
-    let known = [
-        "min",
-        "max",
-        "cpu",
-        "memory",
-        "connections",
-        "requests",
-        "metrics",
-        "interval",
-        "tolerance",
-        "behavior",
-        "vertical",
-    ];
-    found.check_keys("", all, &known);
-    let max = match all.get("max").map(integer) {
-        Some(Some(max)) if (1..=REPLICAS_MAX).contains(&max) => max,
-        Some(Some(max)) if max > REPLICAS_MAX => {
-            found.add("max", format!("`{max}` is more than {REPLICAS_MAX} replicas"), "");
-            return None;
+impl Settings {
+    /// Returns all rules, the short forms first.
+    fn rules(&self) -> impl Iterator<Item = &ScaleRule> {
+        let short = [&self.cpu, &self.memory, &self.connections, &self.requests];
+        short.into_iter().flatten().chain(&self.metrics)
+    }
+
+    fn validate(mut self, value: &Value, at: &mut Cursor) -> Option<Self> {
+        if value.get("max").is_none() && value.as_object()?.keys().ne(["vertical"]) {
+            at.refuse("", "it has no `max`", EXAMPLE);
         }
-        Some(_) => {
-            found.add("max", "it is not a positive number of replicas", EXAMPLE);
-            return None;
+        if let Some((min, max)) = self.min.zip(self.max).filter(|(min, max)| min > max) {
+            let reason = format!("`min` is {min}, but `max` is only {max}");
+            self.max = at.fail("min", reason, "increase `max`");
         }
-        None => {
-            found.add("", "it has no `max`", EXAMPLE);
-            return None;
+        let count = self.rules().count();
+        if count > SCALE_RULES_MAX {
+            let reason = format!("{count} metrics are more than the maximum of {SCALE_RULES_MAX}");
+            at.refuse("metrics", reason, "use fewer metrics");
         }
-    };
-    let min = match all.get("min") {
-        None => replicas.clamp(1, max),
-        Some(value) => match integer(value) {
-            Some(min) if min <= max => min,
-            Some(min) => {
-                let reason = format!("`min` is {min}, but `max` is only {max}");
-                found.add("min", reason, "increase `max`");
-                return None;
-            }
-            None => {
-                found.add("min", format!("`{value}` is not a number of replicas"), EXAMPLE);
-                return None;
-            }
-        },
-    };
-    let rules = metrics::rules(name, all, found);
-    let time = |key: &str, least: u64, found: &mut Problems| {
-        all.get(key).and_then(|value| found.duration(key, value, least, WINDOW_MAX))
-    };
-    let interval = time("interval", INTERVAL_MIN, found);
-    let tolerance = all.get("tolerance").and_then(|value| {
-        let part = percent(value).map(|percent| percent / 100.0).filter(|part| *part < 1.0);
-        if part.is_none() {
-            found.add(
-                "tolerance",
-                format!("`{value}` is not a percentage below 100 %"),
-                "use a value such as `10%`",
-            );
-        }
-        part
-    });
-    let (up, down) = behavior(all.get("behavior"), found);
-    Some(Autoscale {
-        min,
-        max,
-        rules,
-        interval_ms: interval.unwrap_or_else(|| millis(Autoscale::INTERVAL)),
-        tolerance: tolerance.unwrap_or(Autoscale::TOLERANCE),
-        up,
-        down,
-        asked: None,
+        Some(self)
+    }
+
+    /// Returns the rules for the number of replicas, with the defaults that depend on the service.
+    fn horizontal(self, name: &str, replicas: u32) -> Option<Autoscale> {
+        let max = self.max?;
+        let rules: Vec<_> = self.rules().map(|rule| metrics::for_service(rule, name)).collect();
+        let (up, down) = self.behavior.map_or((None, None), |both| (both.up, both.down));
+        Some(Autoscale {
+            min: self.min.unwrap_or(replicas.clamp(1, max)),
+            max,
+            rules: if rules.is_empty() { vec![DEFAULT_RULE] } else { rules },
+            interval_ms: self.interval,
+            tolerance: self.tolerance / 100.0,
+            up: up.unwrap_or_else(ScaleBehavior::up),
+            down: down.unwrap_or_else(ScaleBehavior::down),
+            asked: None,
+        })
+    }
+}
+
+fn replicas(min: u64) -> Format<u32> {
+    let what = format!("a number of replicas from {min} to {REPLICAS_MAX}");
+    integer(min..=REPLICAS_MAX.into(), (&what, EXAMPLE))
+}
+
+fn time(min_ms: u64) -> Format<u64> {
+    let what = format!("a duration between {} and {} seconds", min_ms / 1000, WINDOW_MAX / 1000);
+    duration(min_ms..=WINDOW_MAX, &what)
+}
+
+fn direction(default: fn() -> ScaleBehavior) -> Format<ScaleBehavior> {
+    Direction::format(BEHAVIOR_EXAMPLE).map(move |found| ScaleBehavior {
+        window_ms: found.window.unwrap_or(default().window_ms),
+        steps: found.steps.unwrap_or(default().steps),
+        select: found.select,
     })
-}
-
-fn behavior(value: Option<&Value>, found: &mut Problems) -> (ScaleBehavior, ScaleBehavior) {
-    let (mut up, mut down) = (ScaleBehavior::up(), ScaleBehavior::down());
-    let Some(value) = value else { return (up, down) };
-    let remedy = "use for example `behavior: {down: {window: 10m, steps: [1 per 1m]}}`";
-    let Some(all) = value.as_object() else {
-        found.add("behavior", "it has neither `up` nor `down`", remedy);
-        return (up, down);
-    };
-    found.check_keys("behavior", all, &["up", "down"]);
-    for (word, side) in [("up", &mut up), ("down", &mut down)] {
-        let path = format!("behavior.{word}");
-        match all.get(word) {
-            None => {}
-            Some(Value::Object(one)) => one_behavior(&path, one, side, found),
-            Some(_) => found.add(&path, "it is not a mapping", remedy),
-        }
-    }
-    (up, down)
-}
-
-fn one_behavior(
-    path: &str,
-    all: &Map<String, Value>,
-    side: &mut ScaleBehavior,
-    found: &mut Problems,
-) {
-    found.check_keys(path, all, &["window", "steps", "select"]);
-    if let Some(value) = all.get("window") {
-        let window = found.duration(&format!("{path}.window"), value, 0, WINDOW_MAX);
-        side.window_ms = window.unwrap_or(side.window_ms);
-    }
-    let steps = format!("{path}.steps");
-    match all.get("steps") {
-        None => {}
-        Some(Value::Array(all)) => {
-            let read = all.iter().map(parse_step).collect::<Option<Vec<_>>>();
-            match read {
-                Some(read) => side.steps = read,
-                None => found.add(&steps, "it contains an invalid step", values::STEPS_EXAMPLE),
-            }
-        }
-        Some(_) => found.add(&steps, "it is not a list", values::STEPS_EXAMPLE),
-    }
-    match all.get("select").map(Value::as_str) {
-        None => {}
-        Some(Some("max")) => side.select = Select::Max,
-        Some(Some("min")) => side.select = Select::Min,
-        Some(Some("disabled")) => side.select = Select::Disabled,
-        Some(_) => found.add(
-            &format!("{path}.select"),
-            "it is not a valid choice",
-            "use `max`, `min` or `disabled`",
-        ),
-    }
 }
 
 /// Parses a step: `4 per 15s`, `100% per 1m`.
@@ -304,12 +257,7 @@ fn scales_from_zero(metric: &ScaleMetric, own: &str) -> bool {
     }
 }
 
-/// Returns the rule for files without any.
-fn default_rule() -> ScaleRule {
-    ScaleRule { metric: ScaleMetric::Cpu, target: ScaleTarget::Utilization(DEFAULT_CPU_PERCENT) }
-}
-
 /// Returns the maximum number of replicas; `None` without autoscaling.
 pub(crate) fn replicas_max(service: &Service) -> Option<u32> {
-    service.other.get(KEY)?.get("max").and_then(integer)
+    service.other.get(KEY)?.get("max").and_then(as_u64)?.try_into().ok()
 }

@@ -2,9 +2,12 @@
 //! labels of docker-volume-backup instead.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use serde_json::Value;
+use serde_json::json;
 
+use super::format::{Format, fields};
+use super::scalars::{as_command, as_words, boolean, scalar, strings_schema};
 use crate::scope::Scope;
 use crate::verdict::{Notes, Verdict};
 use muster_compose::project::Project;
@@ -16,20 +19,41 @@ const REMEDY: &str = "use for example `x-backup: {before: \"pg_dumpall -U postgr
      [cache]}`, or `x-backup: false`";
 /// Prefix of the labels that we understand.
 const LABEL_PREFIX: &str = "docker-volume-backup.";
+pub(crate) static FORMAT: LazyLock<Format<ServiceRules>> = LazyLock::new(|| {
+    let switch = Format::new(json!({"type": "boolean"}), |value, _| {
+        let volumes = VolumeRules { skip: value == false, ..VolumeRules::default() };
+        Some(ServiceRules { volumes, ..ServiceRules::default() })
+    });
+    let format = Backup::format(REMEDY).strict().map(|Backup { before, after, exclude, stop }| {
+        ServiceRules { before, after, volumes: VolumeRules { skip: false, exclude, stop } }
+    });
+    format.or_if(|value| value.is_boolean(), switch).describe("how volumes are backed up")
+});
+
+fields! {
+    struct Backup {
+        /// command in the service's container before the backup: a list, or a line for `/bin/sh`
+        before: Vec<Hook> = hook().or_empty(),
+        /// command after the backup, also if it failed
+        after: Vec<Hook> = hook().or_empty(),
+        /// a pattern of files to leave out, or a list of them. `/cache` is relative to the volume; `*.tmp` matches
+        /// everywhere
+        exclude: Vec<String> = patterns().or_empty(),
+        /// whether services that write to the volume are stopped for a moment while it is copied
+        stop: Option<bool> = boolean().optional().by_default("`true`, or `false` with `before`"),
+    }
+}
 
 /// Returns the rules of the service in scope.
 pub(crate) fn service_rules(scope: &mut Scope<'_>, is_one_shot: bool) -> ServiceRules {
-    let (key, found) = match scope.service.other.get(KEY) {
-        Some(value) => (KEY, read(value)),
-        None => ("labels", from_labels(&scope.service.labels)),
+    let (key, found) = match scope.service.other.contains_key(KEY) {
+        true => (KEY, Ok(FORMAT.of_service(KEY, scope).unwrap_or_default())),
+        false => ("labels", from_labels(&scope.service.labels)),
     };
-    let mut rules = match found {
-        Ok(rules) => rules,
-        Err(reason) => {
-            scope.refused(key, reason, if key == KEY { REMEDY } else { "correct the label" });
-            ServiceRules::default()
-        }
-    };
+    let mut rules = found.unwrap_or_else(|reason| {
+        scope.refused(key, reason, "correct the label");
+        ServiceRules::default()
+    });
     if is_one_shot && !(rules.before.is_empty() && rules.after.is_empty()) {
         let reason =
             "the service runs to its end, so its container cannot run commands for backups";
@@ -42,63 +66,28 @@ pub(crate) fn service_rules(scope: &mut Scope<'_>, is_one_shot: bool) -> Service
 /// Returns the rules of a volume.
 pub(crate) fn volume_rules(project: &Project, key: &str, notes: &mut Notes) -> VolumeRules {
     let value = project.volumes.get(key).and_then(|volume| volume.other.get(KEY));
-    let found = value.map(read).unwrap_or_else(|| Ok(ServiceRules::default()));
-    let (reason, remedy) = match found {
-        Ok(rules) if rules.before.is_empty() && rules.after.is_empty() => return rules.volumes,
-        Ok(_) => (
-            "a volume has no container that could run commands".to_owned(),
-            "set `before` and `after` at a service that mounts the volume",
-        ),
-        Err(reason) => (reason, REMEDY),
-    };
-    notes.add(format!("volumes.{key}.{KEY}"), Verdict::Refused, reason, remedy);
-    VolumeRules::default()
-}
-
-fn read(value: &Value) -> Result<ServiceRules, String> {
-    let mut rules = ServiceRules::default();
-    let all = match value {
-        Value::Bool(backs_up) => {
-            rules.volumes.skip = !backs_up;
-            return Ok(rules);
-        }
-        Value::Object(all) => all,
-        Value::Null | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-            return Err(format!("`{value}` is not a valid `{KEY}`"));
-        }
-    };
-    for (key, value) in all {
-        let is_valid = match key.as_str() {
-            "before" => command(value).map(|hook| rules.before = vec![hook]).is_some(),
-            "after" => command(value).map(|hook| rules.after = vec![hook]).is_some(),
-            "exclude" => string_list(value).map(|all| rules.volumes.exclude = all).is_some(),
-            "stop" => value.as_bool().map(|stop| rules.volumes.stop = Some(stop)).is_some(),
-            _ => return Err(format!("`{key}` is not a part of `{KEY}`")),
-        };
-        if !is_valid {
-            return Err(format!("`{value}` is not a valid value of `{key}`"));
-        }
+    let path = format!("volumes.{key}.{KEY}");
+    let rules = value.and_then(|value| FORMAT.read(&path, value, notes)).unwrap_or_default();
+    if !(rules.before.is_empty() && rules.after.is_empty()) {
+        let reason = "a volume has no container that could run commands";
+        let remedy = "set `before` and `after` at a service that mounts the volume";
+        notes.add(path, Verdict::Refused, reason, remedy);
     }
-    Ok(rules)
+    rules.volumes
 }
 
-/// Reads a text for the shell, or a program with its arguments.
-fn command(value: &Value) -> Option<Hook> {
-    let command = match value.as_str() {
-        Some(line) if line.trim().is_empty() => return None,
-        Some(line) => vec!["/bin/sh".to_owned(), "-c".to_owned(), line.to_owned()],
-        None => string_list(value)?,
-    };
-    Some(Hook { command, ..Hook::default() })
+fn hook() -> Format<Vec<Hook>> {
+    scalar(strings_schema(), ("a command", REMEDY), |value| {
+        let command = as_command(value).filter(|words| !words.iter().any(String::is_empty))?;
+        Some(vec![Hook { command, ..Hook::default() }])
+    })
 }
 
-/// Reads a text, or a list of texts, none of which may be empty.
-fn string_list(value: &Value) -> Option<Vec<String>> {
-    let one = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-    match value {
-        Value::Array(all) if !all.is_empty() => all.iter().map(one).collect(),
-        _ => Some(vec![one(value)?]),
-    }
+fn patterns() -> Format<Vec<String>> {
+    scalar(strings_schema(), ("a pattern or a list of patterns", REMEDY), |value| {
+        let all = value.as_str().map(|one| vec![one.to_owned()]).or_else(|| as_words(value));
+        all.filter(|all| !all.iter().any(String::is_empty))
+    })
 }
 
 fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String> {
@@ -122,7 +111,6 @@ fn from_labels(labels: &BTreeMap<String, String>) -> Result<ServiceRules, String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn commands(hooks: &[Hook]) -> Vec<String> {
         hooks.iter().map(|hook| hook.command.join("|")).collect()
@@ -130,6 +118,7 @@ mod tests {
 
     #[test]
     fn commands_use_the_shell_unless_given_as_lists() {
+        let read = |value: &serde_json::Value| FORMAT.parse(KEY, value).0;
         let rules = read(&json!({
             "before": "pg_dumpall > /data/dump.sql", "after": ["rm", "/data/dump.sql"],
             "exclude": "cache", "stop": false,
@@ -152,7 +141,7 @@ mod tests {
             (json!({"exclude": [1]}), "exclude"),
             (json!({"stop": "no"}), "stop"),
         ] {
-            assert!(read(&value).unwrap_err().contains(part), "{value}");
+            assert!(FORMAT.parse(KEY, &value).1[0].key.ends_with(part), "{value}");
         }
     }
 

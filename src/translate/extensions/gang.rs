@@ -1,62 +1,41 @@
 //! `x-gang`: replicas that run together or not at all. An extension key of muster.
 
-use serde_json::Value;
+use std::sync::LazyLock;
 
+use super::format::{Format, fields};
+use super::scalars::{duration, port};
 use crate::pods;
-use crate::scope::{Scope, millis};
-use muster_compose::project::parse_duration;
+use crate::scope::Scope;
 use muster_model::Gang;
 
-const KEY: &str = "x-gang";
+pub(crate) const KEY: &str = "x-gang";
+const REMEDY: &str = "use for example `x-gang: {timeout: 10m, port: 29500}`, or `x-gang: true`";
+pub(crate) static FORMAT: LazyLock<Format<Settings>> = LazyLock::new(|| {
+    Settings::format(REMEDY).strict().switchable().describe("start all replicas of a job, or none")
+});
+
+fields! {
+    pub(crate) struct Settings {
+        /// give up if there is no room for all replicas within this time
+        timeout: Option<u64> = duration(1..=u64::MAX, "a positive duration").optional().by_default("none"),
+        /// value of `MASTER_PORT`
+        port: u16 = port().or(Gang::PORT),
+    }
+}
 
 /// Returns the gang of a service, if it has one.
 pub(crate) fn convert(scope: &mut Scope<'_>) -> Option<Gang> {
-    let value = scope.service.other.get(KEY)?.clone();
-    if value == Value::Bool(false) {
-        return None;
-    }
-    let Some(gang) = read(&value) else {
-        let reason = format!("`{value}` is not a valid `x-gang`");
-        let remedy = "use for example `x-gang: {timeout: 10m, port: 29500}`, or `x-gang: true`";
-        scope.refused(KEY, reason, remedy);
-        return None;
-    };
+    let Settings { timeout, port } = FORMAT.of_service(KEY, scope)?;
     let mode = scope.service.deploy.as_ref().and_then(|deploy| deploy.mode.as_deref());
     if mode != Some("replicated-job") {
         let reason = "only the replicas of a replicated job can be a gang";
         scope.refused(KEY, reason, "add `deploy: {mode: replicated-job, replicas: N}`");
         return None;
     }
-    let leads = |other: &String| {
-        pods::leader(scope.project, other).is_some_and(|leader| leader.as_str() == scope.key)
-    };
-    let joins = pods::leader(scope.project, scope.key).is_some();
-    if joins || scope.project.services.keys().any(leads) {
+    if pods::shares_network(scope.project, scope.key) {
         let reason = "services that share a network cannot be a gang";
         scope.refused(KEY, reason, "use service names instead of a shared network");
         return None;
     }
-    Some(gang)
-}
-
-fn read(value: &Value) -> Option<Gang> {
-    let mut gang = Gang { timeout_ms: None, port: Gang::PORT };
-    if *value == Value::Bool(true) {
-        return Some(gang);
-    }
-    for (key, value) in value.as_object()? {
-        match key.as_str() {
-            "timeout" => {
-                let timeout = value.as_str().and_then(parse_duration).map(millis);
-                gang.timeout_ms = Some(timeout.filter(|timeout| *timeout > 0)?);
-            }
-            "port" => {
-                let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
-                gang.port =
-                    number.and_then(|port| u16::try_from(port).ok()).filter(|port| *port > 0)?;
-            }
-            _ => return None,
-        }
-    }
-    Some(gang)
+    Some(Gang { timeout_ms: timeout, port })
 }

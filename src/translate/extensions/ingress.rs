@@ -10,7 +10,7 @@ mod budget;
 mod caddy;
 mod cluster;
 mod conditions;
-mod extension;
+pub(crate) mod extension;
 mod filters;
 mod headers;
 mod labels;
@@ -78,8 +78,7 @@ impl<'a> Reader<'a> {
     /// that cannot be translated as ignored.
     pub fn read(&self, path: &str, service: &Service, notes: &mut Notes) -> Vec<Address> {
         if let Some(value) = extension_of(service) {
-            let mut remarks = KeyNotes { path: format!("{path}.{KEY}"), notes };
-            return extension::read(value, &self.names, &mut remarks);
+            return extension::read(&format!("{path}.{KEY}"), value, &self.names, notes);
         }
         let at = |prefix| format!("{path}.{}", labels::source_key(service, prefix));
         let mut remarks = KeyNotes { path: at("traefik."), notes };
@@ -115,11 +114,5 @@ struct KeyNotes<'a> {
 impl KeyNotes<'_> {
     fn add(&mut self, verdict: Verdict, reason: impl Into<String>, remedy: &str) {
         self.notes.add(self.path.clone(), verdict, reason, remedy);
-    }
-
-    /// Refuses a key below this one, or this one if `key` is empty.
-    fn refuse(&mut self, key: &str, reason: impl Into<String>, remedy: &str) {
-        let dot = if key.is_empty() { "" } else { "." };
-        self.notes.add(format!("{}{dot}{key}", self.path), Verdict::Refused, reason, remedy);
     }
 }

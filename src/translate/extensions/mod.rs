@@ -1,9 +1,18 @@
 //! The `x-` keys that muster adds to the Compose format, with one module for each.
+//!
+//! Each module declares its key as a `FORMAT`, which both parses and describes it. `make docs` writes the reference
+//! tables and the JSON Schema of the keys that `tests/extension_reference.rs` lists.
 
+pub(crate) mod affinity;
 pub mod autoscale;
 pub mod backup;
 pub(crate) mod gang;
 pub(crate) mod health;
 pub mod ingress;
 pub mod reload;
+pub(crate) mod rollout;
 pub mod standby;
+pub mod workload;
+
+mod format;
+mod scalars;

@@ -1,11 +1,12 @@
 //! `x-standby`: copies of a volume on other hosts. An extension key of muster.
 
 use std::ops::RangeInclusive;
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::verdict::{Notes, Verdict};
+use super::format::{Format, fields};
+use super::scalars::{DURATION, choice, integer, scalar, schema};
+use crate::verdict::Notes;
 use muster_compose::project::{Project, parse_duration};
 use muster_model::StandbyRules;
 use muster_model::limits::STANDBY_COPIES;
@@ -16,6 +17,23 @@ const REMEDY: &str = "use for example `x-standby: {copies: 1, every: 5m, failove
 /// Valid times between updates.
 const INTERVAL_RANGE: RangeInclusive<Duration> =
     Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
+pub(crate) static FORMAT: LazyLock<Format<StandbyRules>> = LazyLock::new(|| {
+    let rules =
+        |Standby { copies, every, failover }| StandbyRules { copies, every, auto: failover };
+    let format = Standby::format(REMEDY).strict().map(rules);
+    format.switchable().nullable().describe("copies of a volume on other hosts")
+});
+
+fields! {
+    struct Standby {
+        /// number of other hosts with a copy, up to 9
+        copies: u32 = integer(STANDBY_COPIES, ("a number from 1 to 9", REMEDY)).or(1),
+        /// time between updates, from 10 s to a day
+        every: u64 = seconds().or("5m"),
+        /// `auto`: a copy takes over by itself after the volume's host has failed
+        failover: bool = choice("a failover mode", &[("auto", true), ("manual", false)]).or("manual"),
+    }
+}
 
 /// Returns the rules of a volume.
 pub(crate) fn volume_rules(
@@ -23,54 +41,14 @@ pub(crate) fn volume_rules(
     key: &str,
     notes: &mut Notes,
 ) -> Option<StandbyRules> {
-    let value = project.volumes.get(key)?.other.get(KEY)?;
-    read(value).unwrap_or_else(|reason| {
-        notes.add(format!("volumes.{key}.{KEY}"), Verdict::Refused, reason, REMEDY);
-        None
-    })
+    FORMAT.read(&format!("volumes.{key}.{KEY}"), project.volumes.get(key)?.other.get(KEY)?, notes)
 }
 
-fn read(value: &Value) -> Result<Option<StandbyRules>, String> {
-    let mut rules = StandbyRules::default();
-    let all = match value {
-        Value::Null | Value::Bool(false) => return Ok(None),
-        Value::Bool(true) => return Ok(Some(rules)),
-        Value::Object(all) => all,
-        Value::Number(_) | Value::String(_) | Value::Array(_) => {
-            return Err(format!("`{value}` is not a valid `{KEY}`"));
-        }
-    };
-    for (key, value) in all {
-        let is_valid = match key.as_str() {
-            "copies" => {
-                let copies = value.as_u64().filter(|copies| STANDBY_COPIES.contains(copies));
-                copies.map(|copies| rules.copies = copies as u32).is_some()
-            }
-            "every" => {
-                let every = value.as_str().and_then(parse_duration);
-                let every = every.filter(|every| INTERVAL_RANGE.contains(every));
-                every.map(|every| rules.every = every.as_secs()).is_some()
-            }
-            "failover" => match value.as_str() {
-                Some("auto") => {
-                    rules.auto = true;
-                    true
-                }
-                Some("manual") => true,
-                _ => false,
-            },
-            _ => return Err(format!("`{key}` is not a part of `{KEY}`")),
-        };
-        if !is_valid {
-            let valid = match key.as_str() {
-                "copies" => "a number from 1 to 9",
-                "every" => "a time from 10 s to a day",
-                _ => "`auto` or `manual`",
-            };
-            return Err(format!("`{value}` is not a valid value of `{key}`: it has to be {valid}"));
-        }
-    }
-    Ok(Some(rules))
+fn seconds() -> Format<u64> {
+    scalar(schema("string", DURATION), ("a duration from 10 s to a day", REMEDY), |value| {
+        let every = parse_duration(value.as_str()?)?;
+        INTERVAL_RANGE.contains(&every).then_some(every.as_secs())
+    })
 }
 
 #[cfg(test)]
@@ -86,9 +64,9 @@ mod tests {
             (json!({"copies": 2, "every": "1m30s", "failover": "auto"}), 2, 90, true),
             (json!({"failover": "manual"}), 1, 300, false),
         ] {
-            assert_eq!(read(&value), Ok(Some(StandbyRules { copies, every, auto })), "{value}");
+            assert_eq!(FORMAT.parse(KEY, &value).0, Some(StandbyRules { copies, every, auto }));
         }
-        assert_eq!(read(&json!(false)), Ok(None));
+        assert_eq!(FORMAT.parse(KEY, &json!(false)), (None, Vec::new()));
     }
 
     #[test]
@@ -101,7 +79,7 @@ mod tests {
             (json!({"every": "1s"}), "from 10 s"),
             (json!({"failover": true}), "`auto` or `manual`"),
         ] {
-            assert!(read(&value).unwrap_err().contains(part), "{value}");
+            assert!(format!("{:?}", FORMAT.parse(KEY, &value).1).contains(part), "{value}");
         }
     }
 }

@@ -56,6 +56,7 @@ fn short_form_is_shared_with_exports() {
     assert_eq!(rules.rules, [cpu(70.0), memory]);
     assert_eq!((rules.up, rules.down), (ScaleBehavior::up(), ScaleBehavior::down()));
     assert_eq!((rules.interval_ms, rules.tolerance), (15_000, 0.1));
+    assert_eq!((Autoscale::INTERVAL.as_millis(), Autoscale::TOLERANCE), (15_000, 0.1));
     // Without a word of what to look at it is the CPU; variables are texts.
     let rules = read(json!({"min": "2", "max": " 3 "}));
     assert_eq!((rules.min, rules.max, rules.rules), (2, 3, vec![cpu(80.0)]));
@@ -148,108 +149,52 @@ fn errors_include_location_and_remedy() {
     let say = "use for example `x-autoscale: {min: 1, max: 5, cpu: 80}`";
     let behavior = |value: Value| json!({"max": 5, "behavior": value});
     let metrics = |value: Value| json!({"max": 5, "metrics": [value]});
-    let key = "x-autoscale";
+    let up = |value: Value| behavior(json!({"up": value}));
+    let fetch = |url: &str| json!({"json": url, "path": "b", "per_replica": 1});
+    let exec = |words: Value| metrics(json!({"exec": words, "service": "cache", "per_replica": 1}));
+    let p99 = json!({"prometheus": "http://a", "name": "b", "aggregate": "p99", "per_replica": 1});
+    let own_load = json!({"max": 5, "min": 0, "metrics": [fetch("http://web/load")]});
+    let not_http = "`https://a/` cannot be fetched: it does not begin with `http://`";
     let cases = [
         (json!(5), "", "is not a mapping", say),
         (json!({"min": 1}), "", "it has no `max`", say),
         (json!({"min": 7, "max": 5}), ".min", "`min` is 7, but `max` is only 5", "increase `max`"),
-        (json!({"max": 0}), ".max", "not a positive number", say),
-        (json!({"max": -1}), ".max", "not a positive number", say),
-        (json!({"max": 20_000}), ".max", "more than 10000 replicas", ""),
+        (json!({"max": 0}), ".max", "from 1 to 10000", say),
+        (json!({"max": -1}), ".max", "from 1 to 10000", say),
+        (json!({"max": 20_000}), ".max", "from 1 to 10000", say),
         (json!({"max": 5, "min": "few"}), ".min", "is not a number of replicas", say),
         (json!({"max": 5, "cpus": 70}), ".cpus", "unknown key `cpus`", "use one of min, max"),
         (json!({"max": 5, "cpu": 0}), ".cpu", "not a valid target", "such as `cpu: 70`"),
         (json!({"max": 5, "cpu": "NaN"}), ".cpu", "not a valid target", "such as `cpu: 70`"),
         (json!({"max": 5, "cpu": -5}), ".cpu", "not a valid target", "such as `cpu: 70`"),
-        (
-            json!({"max": 5, "connections": "70%"}),
-            ".connections",
-            "not a valid target",
-            "connections: 50",
-        ),
+        (json!({"max": 5, "connections": "70%"}), ".connections", "not a valid target", ": 50`"),
         (json!({"max": 5, "tolerance": 100}), ".tolerance", "not a percentage", "`10%`"),
         (json!({"max": 5, "interval": "0s"}), ".interval", "between 1 and 3600 seconds", "15s"),
         (json!({"max": 5, "interval": 15}), ".interval", "between 1 and 3600 seconds", "15s"),
-        (behavior(json!("fast")), ".behavior", "neither `up` nor `down`", "window: 10m"),
+        (behavior(json!("fast")), ".behavior", "is not a mapping", "window: 10m"),
         (behavior(json!({"sideways": {}})), ".behavior.sideways", "unknown key", "up, down"),
-        (behavior(json!({"up": {"window": "2h"}})), ".behavior.up.window", "3600", "5m"),
-        (
-            behavior(json!({"up": {"steps": ["4"]}})),
-            ".behavior.up.steps",
-            "invalid step",
-            "4 per 15s",
-        ),
-        (
-            behavior(json!({"up": {"steps": ["4 per 2h"]}})),
-            ".behavior.up.steps",
-            "invalid step",
-            "`1h`",
-        ),
-        (
-            behavior(json!({"up": {"select": "most"}})),
-            ".behavior.up.select",
-            "not a valid",
-            "`max`",
-        ),
+        (up(json!({"window": "2h"})), ".behavior.up.window", "3600", "5m"),
+        (up(json!({"steps": ["4"]})), ".behavior.up.steps[0]", "is not a step", "4 per 15s"),
+        (up(json!({"steps": ["4 per 2h"]})), ".behavior.up.steps[0]", "is not a step", "`1h`"),
+        (up(json!({"select": "most"})), ".behavior.up.select", "not a valid", "`max`"),
         (json!({"max": 5, "metrics": []}), ".metrics", "contains no metric", "prometheus"),
         (json!({"max": 5, "metrics": 3}), ".metrics", "it is not a list", "prometheus"),
-        (metrics(json!("cpu")), ".metrics[0]", "is not a metric", "use one of cpu, memory"),
+        (metrics(json!("cpu")), ".metrics[0]", "is not a metric", "one of cpu, memory"),
         (metrics(json!({"disk": 5})), ".metrics[0]", "no known metric", "one of cpu"),
         (metrics(json!({"cpu": 5, "memory": 6})), ".metrics[0]", "several metrics", "one of cpu"),
-        (
-            metrics(json!({"json": "http://a/", "path": "b"})),
-            ".metrics[0]",
-            "`per_replica`",
-            "use for example",
-        ),
-        (
-            metrics(json!({"json": "http://a/", "per_replica": 1})),
-            ".metrics[0]",
-            "is incomplete",
-            "use for example",
-        ),
-        (
-            metrics(json!({"json": "https://a/", "path": "b", "per_replica": 1})),
-            ".metrics[0]",
-            "`https://a/` cannot be fetched: it does not begin with `http://`",
-            "plain HTTP",
-        ),
-        (
-            metrics(
-                json!({"prometheus": "http://a", "name": "b", "aggregate": "p99", "per_replica": 1}),
-            ),
-            ".metrics[0]",
-            "`p99` is not an aggregate function",
-            "`sum`",
-        ),
-        (
-            metrics(json!({"exec": [], "per_replica": 1})),
-            ".metrics[0]",
-            "is incomplete",
-            "redis-cli",
-        ),
-        (
-            metrics(json!({"exec": ["a"], "service": "cache", "per_replica": 1})),
-            ".metrics",
-            "there is no service `cache`",
-            "use an enabled service",
-        ),
+        (metrics(json!({"json": "http://a", "path": "b"})), ".metrics[0]", "`per_replica`", "json"),
+        (metrics(json!({"json": "http://a", "per_replica": 1})), ".metrics[0]", "`path`", "json"),
+        (metrics(fetch("https://a/")), ".metrics[0].json", not_http, "plain HTTP"),
+        (metrics(p99), ".metrics[0].aggregate", "`p99` is not an aggregate function", "`sum`"),
+        (exec(json!([])), ".metrics[0].exec", "is not a command", "redis-cli"),
+        (exec(json!(["a"])), ".metrics", "there is no service `cache`", "use an enabled service"),
         (json!({"max": 5, "min": 0, "cpu": 50}), ".min", "would stay at 0 replicas", "`min: 1`"),
-        (
-            json!({"max": 5, "min": 0, "metrics": [
-                {"json": "http://web/load", "path": "a", "per_replica": 1}]}),
-            ".min",
-            "would stay at 0 replicas",
-            "of another service",
-        ),
+        (own_load, ".min", "would stay at 0 replicas", "of another service"),
     ];
     for (rules, path, reason, remedy) in cases {
-        check_refused(rules, json!({}), &format!("{key}{path}"), reason, remedy);
+        check_refused(rules, json!({}), &format!("x-autoscale{path}"), reason, remedy);
     }
-    let many: Vec<Value> = (0..17)
-        .map(|n| json!({"json": "http://a/", "path": n.to_string(), "per_replica": 1}))
-        .collect();
-    let many = json!({"max": 5, "metrics": many});
+    let many = json!({"max": 5, "metrics": vec![fetch("http://a/"); 17]});
     let message = "17 metrics are more than the maximum of 16";
     check_refused(many, json!({}), "x-autoscale.metrics", message, "fewer");
 }
@@ -307,6 +252,7 @@ fn vertical_bounds_add_no_horizontal_rule() {
     let cpu_millis = Some(Bounds { min: 50, max: 2_000 });
     let memory = Some(Bounds { min: 32 << 20, max: 1 << 30 });
     assert_eq!(vertical(file), Some(Vertical { cpu_millis, memory, window_ms: 300_000 }));
+    assert_eq!(Vertical::WINDOW.as_millis(), 300_000);
     let file = json!({"vertical": {"apply": "true", "window": "30s",
         "min": {"memory": 10485760}, "max": {"memory": "20M"}}});
     let memory = Some(Bounds { min: 10 << 20, max: 20 << 20 });
@@ -331,7 +277,7 @@ fn invalid_bounds_are_refused() {
     };
     check(json!(true), "", "is not a mapping", "apply: true");
     check(json!({"apply": true}), "", "it has no `max`", "max:");
-    check(json!({"apply": 1, "max": {"cpus": 1}}), ".apply", "neither `true`", "apply: true");
+    check(json!({"apply": 1, "max": {"cpus": 1}}), ".apply", "not a boolean", "`true`");
     check(json!({"apply": true, "max": {}}), ".max", "neither `cpus` nor `memory`", "max:");
     check(json!({"apply": true, "most": 1, "max": {"cpus": 1}}), ".most", "unknown key", "window");
     let max = |max: Value| json!({"apply": true, "max": max});

@@ -95,7 +95,7 @@ fn page(head: &str, cell: impl Fn(&Row) -> Cell) -> String {
 }
 
 #[track_caller]
-fn check(name: &str, page: &str) {
+pub(super) fn check(name: &str, page: &str) {
     let path =
         Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("docs/reference").join(name);
     if std::env::var_os("MUSTER_BLESS").is_some() {

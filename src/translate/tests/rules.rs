@@ -176,23 +176,20 @@ fn canary_is_a_count_or_a_percentage() {
     assert_eq!(canary(json!("3")), Some(Canary::Count(3)));
     let both = deployment(json!({"x-rollout": {"canary": 1, "drain": "1m30s"}})).update;
     assert_eq!((both.canary, both.drain_ms), (Some(Canary::Count(1)), Some(90_000)));
-    for value in [
-        json!({"drain": "soon"}),
-        json!({"drain": 20}),
-        json!({"canary": 0}),
-        json!({"canary": "0%"}),
-        json!({"canary": "101%"}),
-        json!({"canary": "some"}),
-        json!({"canary": true}),
-        json!({}),
-        json!("10%"),
-        json!({"canary": 1, "speed": 2}),
+    for (value, path) in [
+        (json!({"drain": "soon"}), ".drain"),
+        (json!({"drain": 20}), ".drain"),
+        (json!({"canary": 0}), ".canary"),
+        (json!({"canary": "0%"}), ".canary"),
+        (json!({"canary": "101%"}), ".canary"),
+        (json!({"canary": "some"}), ".canary"),
+        (json!({"canary": true}), ".canary"),
+        (json!({}), ""),
+        (json!("10%"), ""),
+        (json!({"canary": 1, "speed": 2}), ".speed"),
     ] {
-        assert_eq!(
-            verdicts(json!({"x-rollout": value})),
-            ["refused services.web.x-rollout"],
-            "{value}"
-        );
+        let expected = format!("refused services.web.x-rollout{path}");
+        assert_eq!(verdicts(json!({"x-rollout": value})), [expected], "{value}");
     }
 }
 
@@ -258,7 +255,7 @@ fn standby_copies_are_read_from_volumes() {
     };
     assert_eq!(of(json!({"copies": 2})).revision.volumes["data"].standby.unwrap().copies, 2);
     let refused = of(json!({"copies": "two"})).refusals;
-    assert_eq!(refused[0].path, "volumes.data.x-standby");
+    assert_eq!(refused[0].path, "volumes.data.x-standby.copies");
 }
 
 #[test]
@@ -1060,18 +1057,18 @@ fn gang_job_runs_its_replicas_together() {
     let said = Some(Gang { timeout_ms: Some(600_000), port: 1234 });
     assert_eq!(gang(json!({"timeout": "10m", "port": 1234})), said);
     assert_eq!(gang(json!(false)), None);
-    let of = |mode: &str, gang: Value| verdicts_of(mode, gang);
-    for wrong in [json!("yes"), json!({"timeout": "soon"}), json!({"port": 0}), json!({"size": 3})]
-    {
-        assert_eq!(of("replicated-job", wrong.clone()), ["refused services.web.x-gang"], "{wrong}");
+    let of = |mode: &str, gang: Value| verdicts(json!({"x-gang": gang, "deploy": {"mode": mode}}));
+    for (wrong, path) in [
+        (json!("yes"), ""),
+        (json!({"timeout": "soon"}), ".timeout"),
+        (json!({"port": 0}), ".port"),
+        (json!({"size": 3}), ".size"),
+    ] {
+        assert_eq!(of("replicated-job", wrong), [format!("refused services.web.x-gang{path}")]);
     }
     for mode in ["replicated", "global", "global-job"] {
         assert_eq!(of(mode, json!(true)), ["refused services.web.x-gang"], "{mode}");
     }
-}
-
-fn verdicts_of(mode: &str, gang: Value) -> Vec<String> {
-    verdicts(json!({"x-gang": gang, "deploy": {"mode": mode}}))
 }
 
 #[test]

@@ -2,232 +2,207 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
-use super::values::{Problems, number, percent};
-use super::{SCALE_RULES_MAX, default_rule};
+use crate::extensions::format::{Cursor, Format, fields};
+use crate::extensions::scalars::{
+    Expected, NUMBER, SIZE, as_f64, as_words, choice, display, scalar, schema, strings_schema, text,
+};
 use muster_compose::project::parse_bytes;
-use muster_model::{Aggregate, HttpUrl, ScaleMetric, ScaleRule, ScaleTarget, ServiceName};
+use muster_model::Aggregate::{self, Avg, Max, Min, Sum};
+use muster_model::{HttpUrl, ScaleMetric, ScaleRule, ScaleTarget};
 
-/// Known metrics, each with an example.
-const KINDS: [(&str, &str); 7] = [
-    (
-        "cpu",
-        "use a value such as `cpu: 70`, a percentage of the reservation, or `cpu: {per_replica: \
-         0.5}`",
-    ),
-    (
-        "memory",
-        "use a value such as `memory: 80`, a percentage of the reservation, or `memory: \
-         {per_replica: 200M}`",
-    ),
-    (
-        "connections",
-        "use a value such as `connections: 50`, which are new connections per second and replica",
-    ),
-    (
-        "requests",
-        "use a value such as `requests: 50`, which are requests per second and replica to the \
-         service's `x-ingress`",
-    ),
-    (
-        "prometheus",
-        "use for example `{prometheus: \"http://queue:9090/metrics\", name: jobs_waiting, \
-         per_replica: 10}`",
-    ),
-    (
-        "json",
-        "use for example `{json: \"http://api:8080/stats\", path: queue.length, per_replica: 10}`",
-    ),
-    ("exec", "use for example `{exec: [redis-cli, llen, jobs], service: redis, per_replica: 10}`"),
-];
+/// An item of `metrics` has exactly one of these keys.
+const KINDS: [&str; 7] = ["cpu", "memory", "connections", "requests", "prometheus", "json", "exec"];
+// The remedy for each of them.
+const CPU: &str =
+    "use a value such as `cpu: 70`, a percentage of the reservation, or `cpu: {per_replica: 0.5}`";
+const MEMORY: &str = "use a value such as `memory: 80`, a percentage of the reservation, or \
+                      `memory: {per_replica: 200M}`";
+const CONNECTIONS: &str =
+    "use a value such as `connections: 50`, which are new connections per second and replica";
+const REQUESTS: &str = "use a value such as `requests: 50`, which are requests per second and \
+                        replica to the service's `x-ingress`";
+const PROMETHEUS: &str = "use for example `{prometheus: \"http://queue:9090/metrics\", name: \
+                          jobs_waiting, per_replica: 10}`";
+const JSON: &str =
+    "use for example `{json: \"http://api:8080/stats\", path: queue.length, per_replica: 10}`";
+const EXEC: &str =
+    "use for example `{exec: [redis-cli, llen, jobs], service: redis, per_replica: 10}`";
 
-/// Number of metrics with a short form.
-const N_SHORT_FORMS: usize = 4;
+fields! {
+    struct Builtin {
+        /// target for CPU: a percentage, or a mapping with one key
+        cpu: Option<ScaleRule> = target(ScaleMetric::Cpu),
+        /// target for memory, in the same forms as `cpu`
+        memory: Option<ScaleRule> = target(ScaleMetric::Memory),
+        /// new connections per second for each replica
+        connections: Option<ScaleRule> = target(ScaleMetric::Connections),
+        /// requests per second for each replica, to the service's `x-ingress`
+        requests: Option<ScaleRule> = target(ScaleMetric::Requests),
+    }
 
-/// Returns all rules, the short forms first.
-pub(super) fn rules(
-    service: &str,
-    all: &Map<String, Value>,
-    found: &mut Problems,
-) -> Vec<ScaleRule> {
-    let mut rules = Vec::new();
-    for (kind, remedy) in KINDS.iter().take(N_SHORT_FORMS) {
-        let Some(value) = all.get(*kind) else { continue };
-        match builtin_target(kind, value) {
-            Some(rule) => rules.push(rule),
-            None => found.add(kind, format!("`{value}` is not a valid target"), remedy),
-        }
+    struct Usage(is_memory: bool) {
+        /// percent of what a replica reserves, else of its limit
+        utilization: Option<ScaleTarget> = utilization(if is_memory { MEMORY } else { CPU }).optional(),
+        /// amount for each replica, such as `0.5` CPUs or `200M`
+        per_replica: Option<ScaleTarget> = if is_memory { bytes() } else { amount(CPU) }.optional(),
     }
-    match all.get("metrics") {
-        None => {}
-        Some(Value::Array(metrics)) => {
-            for (index, metric) in metrics.iter().enumerate() {
-                rules.extend(rule(service, metric, &format!("metrics[{index}]"), found));
-            }
-            if metrics.is_empty() {
-                found.add("metrics", "it contains no metric", KINDS[N_SHORT_FORMS].1);
-            }
-        }
-        Some(_) => found.add("metrics", "it is not a list", KINDS[N_SHORT_FORMS].1),
-    }
-    if rules.len() > SCALE_RULES_MAX {
-        let reason =
-            format!("{} metrics are more than the maximum of {SCALE_RULES_MAX}", rules.len());
-        found.add("metrics", reason, "use fewer metrics");
-    }
-    if rules.is_empty() && found.problems.is_empty() {
-        rules.push(default_rule());
-    }
-    rules
-}
 
-/// Parses a target for a metric that is always measured: `70`, `{utilization: 70}` or
-/// `{per_replica: 0.5}`.
-fn builtin_target(kind: &str, value: &Value) -> Option<ScaleRule> {
-    let metric = match kind {
-        "cpu" => ScaleMetric::Cpu,
-        "memory" => ScaleMetric::Memory,
-        "requests" => ScaleMetric::Requests,
-        _ => ScaleMetric::Connections,
-    };
-    let is_counted = matches!(metric, ScaleMetric::Connections | ScaleMetric::Requests);
-    let amount = |value: &Value| {
-        let bytes = value.as_str().filter(|_| metric == ScaleMetric::Memory).and_then(parse_bytes);
-        let amount = bytes.map(|bytes| bytes as f64).or_else(|| number(value));
-        amount.filter(|amount| *amount > 0.0).map(ScaleTarget::PerReplica)
-    };
-    let share = |value: &Value| {
-        let percent = percent(value).filter(|percent| *percent > 0.0 && !is_counted);
-        percent.map(ScaleTarget::Utilization)
-    };
-    let target = match value {
-        Value::Object(all) => match all.iter().next() {
-            Some((key, value)) if all.len() == 1 && key == "utilization" => share(value),
-            Some((key, value)) if all.len() == 1 && key == "per_replica" => amount(value),
-            Some(_) | None => None,
-        },
-        value if is_counted => amount(value),
-        value => share(value),
-    };
-    Some(ScaleRule { metric, target: target? })
-}
-
-/// Parses an item of `metrics`.
-fn rule(service: &str, value: &Value, path: &str, found: &mut Problems) -> Option<ScaleRule> {
-    let names = || KINDS.map(|(kind, _)| kind).join(", ");
-    let Some(all) = value.as_object() else {
-        found.add(path, format!("`{value}` is not a metric"), &format!("use one of {}", names()));
-        return None;
-    };
-    let kinds = KINDS.iter().filter(|(kind, _)| all.contains_key(*kind));
-    let kinds: Vec<_> = kinds.collect();
-    let [(kind, remedy)] = kinds.as_slice() else {
-        let reason = match kinds.len() {
-            0 => "it contains no known metric",
-            _ => "it contains several metrics",
-        };
-        found.add(path, reason, &format!("use exactly one of {}", names()));
-        return None;
-    };
-    if matches!(*kind, "cpu" | "memory" | "connections" | "requests") {
-        found.check_keys(path, all, &[kind]);
-        let rule = builtin_target(kind, &all[*kind]);
-        if rule.is_none() {
-            found.add(path, format!("`{kind}` has no valid target"), remedy);
-        }
-        return rule;
+    struct Rate(example: &str) {
+        /// long form of the number, for `connections` and `requests`
+        per_replica: ScaleTarget = amount(example).by_default(""),
     }
-    let metric = match *kind {
-        "prometheus" => prometheus(all, path, found),
-        "json" => json(all, path, found),
-        _ => exec(service, all, path, found),
-    };
-    let Some(metric) = metric else {
-        let is_told = found.problems.iter().any(|one| one.key.ends_with(path));
-        if !is_told {
-            found.add(path, format!("`{kind}` is incomplete"), remedy);
-        }
-        return None;
-    };
-    let aim = all.get("per_replica").and_then(number).filter(|aim| *aim > 0.0);
-    if aim.is_none() {
-        let reason = format!("`{metric}` has no `per_replica` above 0");
-        found.add(path, reason, remedy);
-    }
-    Some(ScaleRule { metric, target: ScaleTarget::PerReplica(aim?) })
-}
 
-fn url(all: &Map<String, Value>, kind: &str, path: &str, found: &mut Problems) -> Option<String> {
-    let text = all.get(kind)?.as_str().unwrap_or_default();
-    match HttpUrl::parse(text) {
-        Ok(_) => Some(text.to_owned()),
-        Err(why) => {
-            let remedy = "use a plain HTTP address in the cluster, such as `http://queue:9090/`";
-            found.add(path, format!("`{text}` cannot be fetched: {why}"), remedy);
-            None
-        }
+    struct Prometheus {
+        /// URL of metrics in the format of Prometheus
+        prometheus: String = url(),
+        /// name of the metric
+        name: String = name(PROMETHEUS).by_default("required with `prometheus`"),
+        /// with `prometheus`: labels that a series must have
+        labels: BTreeMap<String, String> = labels().or_empty(),
+        /// with `prometheus`: combines the series by `sum`, `avg`, `max` or `min`
+        aggregate: Aggregate =
+            choice("an aggregate function", &[("sum", Sum), ("avg", Avg), ("max", Max), ("min", Min)]).or("sum"),
+        /// target for each replica
+        per_replica: ScaleTarget = amount(PROMETHEUS).by_default("required with `prometheus`, `json` and `exec`"),
+    }
+
+    struct Json {
+        /// URL of a JSON document
+        json: String = url(),
+        /// path of the number in the document, with dots
+        path: String = name(JSON).by_default("required with `json`"),
+        /// target for each replica
+        per_replica: ScaleTarget = amount(JSON),
+    }
+
+    struct Exec {
+        /// command that prints a number
+        exec: Vec<String> = scalar(strings_schema(), ("a command", EXEC), command).by_default(""),
+        /// with `exec`: service in which the command runs
+        service: String = name(EXEC).or_empty().by_default("the service itself"),
+        /// target for each replica
+        per_replica: ScaleTarget = amount(EXEC),
     }
 }
 
-fn text(all: &Map<String, Value>, key: &str) -> Option<String> {
-    let text = all.get(key)?.as_str()?.trim();
-    (!text.is_empty()).then(|| text.to_owned())
+/// Returns the format of `metrics`. Pass its rules through [`for_service`].
+pub(super) fn format() -> Format<Vec<ScaleRule>> {
+    let prometheus = Prometheus::format(PROMETHEUS).map(|found| {
+        let Prometheus { prometheus: url, name, labels, aggregate, per_replica: target } = found;
+        ScaleRule { metric: ScaleMetric::Prometheus { url, name, labels, aggregate }, target }
+    });
+    let json = Json::format(JSON).map(|Json { json: url, path, per_replica: target }| ScaleRule {
+        metric: ScaleMetric::Json { url, path },
+        target,
+    });
+    let exec =
+        Exec::format(EXEC).map(|Exec { exec: command, service, per_replica: target }| ScaleRule {
+            metric: ScaleMetric::Exec { service: service.as_str().into(), command },
+            target,
+        });
+    let builtin = Builtin::format(CPU).keyword("minProperties", 1).keyword("maxProperties", 1);
+    builtin
+        .then(|one, _, _| one.cpu.or(one.memory).or(one.connections).or(one.requests))
+        .or_if(|value| value.get("prometheus").is_some(), prometheus)
+        .or_if(|value| value.get("json").is_some(), json)
+        .or_if(|value| value.get("exec").is_some(), exec)
+        .after(require_one_kind)
+        .list(PROMETHEUS)
+        .non_empty("it contains no metric", PROMETHEUS)
 }
 
-fn prometheus(all: &Map<String, Value>, path: &str, found: &mut Problems) -> Option<ScaleMetric> {
-    found.check_keys(path, all, &["prometheus", "name", "labels", "aggregate", "per_replica"]);
-    let url = url(all, "prometheus", path, found)?;
-    let mut labels = BTreeMap::new();
-    if let Some(value) = all.get("labels") {
-        for (label, value) in value.as_object()? {
-            let text = match value {
-                Value::String(text) => text.clone(),
-                Value::Number(number) => number.to_string(),
-                Value::Bool(is) => is.to_string(),
-                Value::Null | Value::Array(_) | Value::Object(_) => return None,
-            };
-            labels.insert(label.clone(), text);
-        }
+/// Returns the rule with `own` as the default service of its command.
+pub(super) fn for_service(rule: &ScaleRule, own: &str) -> ScaleRule {
+    let mut rule = rule.clone();
+    if let ScaleMetric::Exec { service, .. } = &mut rule.metric
+        && service.as_str().is_empty()
+    {
+        *service = own.into();
     }
-    let aggregate = match all.get("aggregate").map(|value| value.as_str().unwrap_or_default()) {
-        None | Some("sum") => Aggregate::Sum,
-        Some("avg") => Aggregate::Avg,
-        Some("max") => Aggregate::Max,
-        Some("min") => Aggregate::Min,
-        Some(other) => {
-            let reason = format!("`{other}` is not an aggregate function");
-            found.add(path, reason, "use `sum`, `avg`, `max` or `min`");
-            return None;
-        }
-    };
-    Some(ScaleMetric::Prometheus { url, name: text(all, "name")?, labels, aggregate })
+    rule
 }
 
-fn json(all: &Map<String, Value>, path: &str, found: &mut Problems) -> Option<ScaleMetric> {
-    found.check_keys(path, all, &["json", "path", "per_replica"]);
-    let url = url(all, "json", path, found)?;
-    Some(ScaleMetric::Json { url, path: text(all, "path")? })
+fn require_one_kind(value: &Value, at: &mut Cursor) -> Option<()> {
+    let reason = match KINDS.iter().filter(|kind| value.get(kind).is_some()).count() {
+        1 => return Some(()),
+        0 if value.is_object() => "it contains no known metric",
+        0 => &format!("`{value}` is not a metric"),
+        _ => "it contains several metrics",
+    };
+    at.fail("", reason, &format!("use exactly one of {}", KINDS.join(", ")))
 }
 
-/// Parses a command, which runs in a replica of this service by default.
-fn exec(
-    service: &str,
-    all: &Map<String, Value>,
-    path: &str,
-    found: &mut Problems,
-) -> Option<ScaleMetric> {
-    found.check_keys(path, all, &["exec", "service", "per_replica"]);
-    let command = match all.get("exec")? {
-        Value::String(line) => shell_words::split(line).ok()?,
-        Value::Array(words) => {
-            words.iter().map(|word| word.as_str().map(str::to_owned)).collect::<Option<_>>()?
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => return None,
+/// The target of a metric that is always measured: `70`, `{utilization: 70}` or `{per_replica: 0.5}`.
+pub(super) fn target(metric: ScaleMetric) -> Format<Option<ScaleRule>> {
+    let rate = |remedy| (amount(remedy), Rate::format(remedy, remedy).map(|it| it.per_replica));
+    let usage = |remedy, is_memory| {
+        let long = Usage::format(remedy, is_memory).keyword("maxProperties", 1).strict();
+        let long = long.then(move |usage, value, at| {
+            let one = usage.utilization.xor(usage.per_replica);
+            one.or_else(|| at.fail("", format!("`{value}` is not a valid target"), remedy))
+        });
+        (utilization(remedy), long)
     };
-    let runs = command.first().is_some_and(|program| !program.is_empty());
-    let own = || Some(service.to_owned());
-    let service = if all.contains_key("service") { text(all, "service") } else { own() };
-    let service = ServiceName::new(service?);
-    runs.then_some(ScaleMetric::Exec { service, command })
+    let (short, long) = match metric {
+        ScaleMetric::Cpu => usage(CPU, false),
+        ScaleMetric::Memory => usage(MEMORY, true),
+        ScaleMetric::Requests => rate(REQUESTS),
+        _ => rate(CONNECTIONS),
+    };
+    let rule = move |target| ScaleRule { metric: metric.clone(), target };
+    short.or_if(Value::is_object, long).map(rule).optional()
+}
+
+/// A percentage of at least 0: `70` or `70%`.
+pub(super) fn percent(expected: Expected<'_>, is_valid: fn(f64) -> bool) -> Format<f64> {
+    scalar(schema("number", &format!(r"{NUMBER}\s*%*")), expected, move |value| {
+        let bare = value.as_str().map(|text| json!(text.trim().trim_end_matches('%')));
+        as_f64(bare.as_ref().unwrap_or(value)).filter(|it| *it >= 0.0 && is_valid(*it))
+    })
+}
+
+fn utilization(remedy: &str) -> Format<ScaleTarget> {
+    percent(("a valid target", remedy), |percent| percent > 0.0).map(ScaleTarget::Utilization)
+}
+
+fn amount(remedy: &str) -> Format<ScaleTarget> {
+    scalar(schema("number", NUMBER), ("a valid target above 0", remedy), |value| {
+        as_f64(value).filter(|amount| *amount > 0.0).map(ScaleTarget::PerReplica)
+    })
+}
+
+fn bytes() -> Format<ScaleTarget> {
+    amount(MEMORY)
+        .shorthand(schema("string", SIZE), |value| Some(parse_bytes(value.as_str()?)?.into()))
+}
+
+fn url() -> Format<String> {
+    let remedy = "use a plain HTTP address in the cluster, such as `http://queue:9090/`";
+    let format = Format::new(json!({"type": "string"}), move |value, at| {
+        let text = display(value);
+        let Err(why) = HttpUrl::parse(&text) else { return Some(text) };
+        at.fail("", format!("`{text}` cannot be fetched: {why}"), remedy)
+    });
+    format.by_default("")
+}
+
+fn name(remedy: &str) -> Format<String> {
+    text(r"\S[\s\S]*", ("a name", remedy), |it| !it.trim().is_empty()).map(|it| it.trim().into())
+}
+
+fn labels() -> Format<BTreeMap<String, String>> {
+    let expected = ("a mapping of labels", "use for example `labels: {queue: mail}`");
+    scalar(json!({"type": "object"}), expected, |value| {
+        let is_scalar = |it: &Value| it.is_string() || it.is_number() || it.is_boolean();
+        let all = value.as_object().filter(|all| all.values().all(is_scalar))?;
+        Some(all.iter().map(|(label, value)| (label.clone(), display(value))).collect())
+    })
+}
+
+/// Parses a command. A string is split into words, and runs without a shell.
+fn command(value: &Value) -> Option<Vec<String>> {
+    let words = as_words(value).or_else(|| shell_words::split(value.as_str()?).ok())?;
+    (!words.first()?.is_empty()).then_some(words)
 }

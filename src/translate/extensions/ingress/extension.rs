@@ -1,200 +1,227 @@
 //! Parses `x-ingress`: a host name, a mapping, or a list of them.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
-use serde_json::{Map, Value, json};
+use ipnet::IpNet;
+use serde_json::{Value, json};
 
-use super::values::{display_value, flag, is_host, is_path, number, strings};
-use super::{Address, KeyNotes, filters};
-use muster_model::{PathMatch, Route, RouteTls, Upstream};
+use super::Address;
+use super::filters::{self, AUTH_HINT, HeaderChanges, PATH_HINT, each, guard, networks, paths};
+use super::values::{auth_server_problem, is_host, is_path, strings};
+use crate::extensions::format::{Cursor, Format, fields};
+use crate::extensions::scalars::{
+    as_bool, boolean, choice, display, duration, integer, port, scalar, schema, text,
+};
+use crate::verdict::{Notes, Verdict};
+use muster_model::{Filters, ForwardAuth, PathMatch, Redirect, Route, RouteTls, Upstream};
 
 const EXAMPLE: &str = "use for example `x-ingress: photos.example.org`, or `x-ingress: {host: \
                        example.org, path: /photos, port: 8080}`";
-/// Keys of a mapping, beside those of [`filters`].
-const KEYS: [&str; 9] =
-    ["host", "hosts", "path", "paths", "exact", "port", "protocol", "tls", "priority"];
 /// Keys that also have a meaning if the container terminates TLS.
 const PASSTHROUGH_KEYS: [&str; 5] = ["host", "hosts", "port", "tls", "proxy_protocol"];
+/// Yields each address with its path in the file.
+pub(crate) static FORMAT: LazyLock<Format<Vec<(String, Address)>>> = LazyLock::new(|| {
+    let off = Format::new(json!({"const": false}), |_, _| None);
+    let format = address().map(|one| vec![one]).or_if(Value::is_array, address().list(EXAMPLE));
+    format
+        .or_if(|value| value == false, off)
+        .nullable()
+        .describe("ingress routes: host names and paths")
+});
+
+fields! {
+    struct Settings {
+        /// host names. `*.example.org` matches one more label, and `*` every other name, with `tls: false`
+        host: Vec<String> = hosts().nullable().or_empty().by_default("required"),
+        /// alias of `host`
+        hosts: Vec<String> = hosts().nullable().or_empty(),
+        /// paths, each with all paths below it. The longest match wins
+        path: Vec<String> = paths().nullable().or_empty().by_default("`/`"),
+        /// alias of `path`
+        paths: Vec<String> = paths().nullable().or_empty(),
+        /// whether only the paths themselves match
+        exact: bool = boolean().nullable().or(false),
+        /// port of the container
+        port: Option<u16> = port().nullable().optional().by_default("from `ports` and `expose`"),
+        /// what the container speaks: `http`, `h2c` for gRPC, or `https` with any certificate
+        protocol: Upstream =
+            choice("a protocol", &[("http", Upstream::Http), ("h2c", Upstream::H2c), ("https", Upstream::Https)])
+                .nullable().or("http"),
+        /// `false`: HTTP only. `local`: a certificate from the cluster's own CA. `passthrough`: the container
+        /// terminates TLS
+        tls: RouteTls = tls().nullable().or(true),
+        /// of several matching routes, the one with the highest priority wins
+        priority: Option<u32> = integer(0..=u32::MAX.into(), ("a priority", "use a number; the highest one wins"))
+            .nullable().optional().by_default("length of the path"),
+        /// URL that clients are sent to, or a mapping
+        redirect: Option<Redirect> = filters::redirect().nullable().optional(),
+        /// networks and addresses of clients
+        allow: Vec<IpNet> = guard(networks()).or_empty().by_default("everybody"),
+        /// networks of other proxies in front of your hosts, such as a load balancer. They may say who the client is,
+        /// in `X-Forwarded-For`
+        trust: Vec<IpNet> = networks().nullable().or_empty().by_default("nobody"),
+        /// lines of `htpasswd -nB NAME`, with `$$` for each `$`
+        users: Vec<String> = guard(filters::users()).or_empty().by_default("everybody"),
+        /// URL of a server that decides on each request, such as Authelia, or a mapping
+        forward_auth: Option<ForwardAuth> = guard(filters::forward_auth()).optional(),
+        /// prefixes that are removed from the path; `true` for those in `path`
+        strip_prefix: Option<Vec<String>> = filters::strip_prefix().nullable().or(false),
+        /// prefix that is added to the path after `strip_prefix`
+        add_prefix: String = text("/.*", PATH_HINT, is_path).nullable().or_empty(),
+        /// headers to set. An empty value removes one
+        headers: [HeaderChanges; 2] = filters::headers().nullable().or_empty(),
+        /// maximum size of a request, such as `100m`
+        max_body: Option<u64> = filters::size().nullable().optional().by_default("no limit"),
+        /// longest wait for the headers of a response
+        timeout: Option<u64> = duration(1..=u64::MAX, "a duration").nullable().optional(),
+        /// whether a client stays with one replica. Can be the name of the cookie
+        sticky: Option<String> = filters::sticky().nullable().or(false),
+        /// whether text in responses is compressed with gzip
+        compress: bool = boolean().nullable().or(false),
+        /// with `tls: passthrough`: whether to send the client's address to the container with version 2 of the PROXY
+        /// protocol
+        proxy_protocol: bool = boolean().nullable().or(false),
+    }
+}
 
 /// Returns the addresses. Those with mistakes are returned as far as they can be read.
 pub(super) fn read(
+    path: &str,
     value: &Value,
     names: &BTreeSet<&str>,
-    remarks: &mut KeyNotes<'_>,
+    notes: &mut Notes,
 ) -> Vec<Address> {
-    let Value::Array(items) = value else {
-        return address(value, names, remarks).into_iter().collect();
-    };
-    let all = items.iter().enumerate().filter_map(|(index, item)| {
-        let path = format!("{}[{index}]", remarks.path);
-        address(item, names, &mut KeyNotes { path, notes: &mut *remarks.notes })
-    });
-    all.collect()
-}
-
-fn address(value: &Value, names: &BTreeSet<&str>, remarks: &mut KeyNotes<'_>) -> Option<Address> {
-    let short = value.as_str().map(|text| match text.find('/') {
-        Some(at) if !text.contains("://") => json!({"host": text[..at], "path": text[at..]}),
-        Some(_) | None => json!({"host": text}),
-    });
-    let Some(all) = short.as_ref().unwrap_or(value).as_object() else {
-        remarks.refuse("", format!("`{value}` is not a web address"), EXAMPLE);
-        return None;
-    };
-    let known = || KEYS.iter().chain(&filters::KEYS);
-    for key in all.keys().filter(|key| known().all(|known| known != key)) {
-        let known: Vec<&str> = known().copied().collect();
-        remarks.refuse(key, "unknown key", &format!("use one of {}", known.join(", ")));
-    }
-    let hosts = hosts(all, remarks)?;
-    let paths = paths(all, remarks);
-    let tls = remarks.parse_optional(all, "tls", ("a setting for TLS", TLS_HINT), tls);
-    let tls = tls.unwrap_or((RouteTls::Https, all.contains_key("tls")));
-    if tls.0 == RouteTls::Passthrough {
-        for key in all.keys().filter(|key| !PASSTHROUGH_KEYS.contains(&key.as_str())) {
-            let reason = "with `tls: passthrough`, only the container can read the requests";
-            remarks.refuse(key, reason, "remove it, or use `tls: true`");
+    let mut found = FORMAT.read(path, value, notes).unwrap_or_default();
+    for (path, address) in &mut found {
+        let filters = &mut address.route.filters;
+        let Some(server) = &filters.forward_auth else { continue };
+        if let Some(reason) = auth_server_problem(&server.address, names) {
+            notes.add(format!("{path}.forward_auth"), Verdict::Refused, reason, AUTH_HINT);
+            (filters.forward_auth, filters.clients) = (None, Filters::deny_all().clients);
         }
-    } else if all.get("proxy_protocol").and_then(flag) == Some(true) {
-        let reason = "it needs `tls: passthrough`";
-        let remedy = "remove it; the container finds the client's address in `X-Forwarded-For`";
-        remarks.refuse("proxy_protocol", reason, remedy);
     }
-    if hosts.contains("*") && tls.0 != RouteTls::Http {
-        let reason = "there are no certificates for all names";
-        remarks.refuse("host", reason, "set `tls: false`, or name the hosts");
-    }
-    let port = ("a port", "use a number from 1 to 65535");
-    let protocol = ("a protocol", "use `http`, `h2c` or `https`");
-    let priority = ("a priority", "use a number; the highest one wins");
-    let route = Route {
-        hosts,
-        port: remarks.parse_optional(all, "port", port, |value| {
-            number(value).and_then(|port| u16::try_from(port).ok()).filter(|port| *port > 0)
-        }),
-        upstream: remarks.parse_optional(all, "protocol", protocol, upstream).unwrap_or_default(),
-        tls: tls.0,
-        priority: remarks.parse_optional(all, "priority", priority, |value| {
-            number(value).and_then(|priority| u32::try_from(priority).ok())
-        }),
-        filters: filters::read(all, &paths, names, remarks),
-        paths,
-        ..Route::default()
-    };
-    Some(Address { route, asks_for_tls: tls.1 })
+    found.into_iter().map(|(_, address)| address).collect()
 }
 
-fn hosts(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Option<BTreeSet<String>> {
-    let expected = (
-        "a host name",
-        "use a name such as `photos.example.org`, without `https://` and port; a path belongs \
-         under `path`",
-    );
-    let is_given = ["host", "hosts"].iter().any(|key| {
-        all.get(*key).is_some_and(|value| strings(value).is_none_or(|texts| !texts.is_empty()))
+fn address() -> Format<(String, Address)> {
+    let needs = json!([{"required": ["host"]}, {"required": ["hosts"]}]);
+    let long = Settings::format(EXAMPLE).keyword("anyOf", needs).then(|settings, value, at| {
+        settings.validate(value, at)?;
+        Some((at.path.clone(), settings.into_address(value)))
     });
-    if !is_given {
-        remarks.refuse("", "it has no `host`", EXAMPLE);
-    }
-    let mut host = |key| {
-        remarks.parse_each(all, key, expected, |text| {
-            Some(text.to_ascii_lowercase()).filter(|text| is_host(text))
+    let long = long.after(|value, at| match value.is_object() {
+        true => Some(()),
+        false => at.fail("", format!("`{value}` is not a web address"), EXAMPLE),
+    });
+    long.shorthand(json!({"type": "string"}), |value| {
+        value.as_str().map(|text| match text.find('/') {
+            Some(at) if !text.contains("://") => json!({"host": text[..at], "path": text[at..]}),
+            Some(_) | None => json!({"host": text}),
         })
-    };
-    let hosts: BTreeSet<String> = [host("host"), host("hosts")].concat().into_iter().collect();
-    (!hosts.is_empty()).then_some(hosts)
+    })
 }
 
-fn paths(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Vec<PathMatch> {
-    let expected = ("a path", "use a path such as `/api`, which includes all paths below it");
-    let mut path =
-        |key| remarks.parse_each(all, key, expected, |text| is_path(text).then(|| text.to_owned()));
-    let paths = [path("path"), path("paths")].concat();
-    let exact = remarks.parse_optional(all, "exact", filters::BOOL_HINT, flag);
-    let is_exact = exact == Some(true);
-    if is_exact && paths.is_empty() {
-        remarks.refuse("exact", "it needs a `path`", "add the `path`, or remove `exact`");
-    }
-    if !is_exact && paths == ["/"] {
-        return Vec::new();
-    }
-    let kind = if is_exact { PathMatch::Exact } else { PathMatch::Prefix };
-    paths.into_iter().map(kind).collect()
-}
-
-const TLS_HINT: &str = "use `true`, `false` for HTTP only, `local` for a certificate of the cluster's own \
-                   authority, or `passthrough` if the container terminates TLS";
-
-/// Returns how clients connect, and whether an export needs a certificate.
-fn tls(value: &Value) -> Option<(RouteTls, bool)> {
-    match (flag(value), value.as_str()) {
-        (Some(true), _) => Some((RouteTls::Https, true)),
-        (Some(false), _) => Some((RouteTls::Http, false)),
-        (None, Some("local")) => Some((RouteTls::Local, true)),
-        (None, Some("passthrough")) => Some((RouteTls::Passthrough, false)),
-        (None, _) => None,
-    }
-}
-
-fn upstream(value: &Value) -> Option<Upstream> {
-    match value.as_str()? {
-        "http" => Some(Upstream::Http),
-        "h2c" => Some(Upstream::H2c),
-        "https" => Some(Upstream::Https),
-        _ => None,
-    }
-}
-
-impl KeyNotes<'_> {
-    /// Parses an optional value. The texts say what it should be, and what to do if it is not.
-    pub(super) fn parse_optional<T>(
-        &mut self,
-        all: &Map<String, Value>,
-        key: &str,
-        (what, remedy): (&str, &str),
-        read: impl FnOnce(&Value) -> Option<T>,
-    ) -> Option<T> {
-        let value = all.get(key).filter(|value| !value.is_null())?;
-        let found = read(value);
-        if found.is_none() {
-            self.refuse(key, format!("`{}` is not {what}", display_value(value)), remedy);
+impl Settings {
+    /// Refuses keys that contradict each other. Returns `None` without a valid host.
+    fn validate(&self, value: &Value, at: &mut Cursor) -> Option<()> {
+        if ["host", "hosts"].iter().all(|key| strings(&value[key]) == Some(Vec::new())) {
+            at.refuse("", "it has no `host`", EXAMPLE);
         }
-        found
-    }
-
-    /// Parses each text of a list, or a single text.
-    pub(super) fn parse_each<T>(
-        &mut self,
-        all: &Map<String, Value>,
-        key: &str,
-        (what, remedy): (&str, &str),
-        read: impl Fn(&str) -> Option<T>,
-    ) -> Vec<T> {
-        let texts = self.parse_optional(all, key, (what, remedy), strings).unwrap_or_default();
-        let mut found = Vec::new();
-        for text in texts {
-            match read(&text) {
-                Some(one) => found.push(one),
-                None => self.refuse(key, format!("`{text}` is not {what}"), remedy),
+        self.host.first().or(self.hosts.first())?;
+        if self.exact && self.path.is_empty() && self.paths.is_empty() {
+            at.refuse("exact", "it needs a `path`", "add the `path`, or remove `exact`");
+        }
+        if self.tls == RouteTls::Passthrough {
+            for key in
+                value.as_object()?.keys().filter(|it| !PASSTHROUGH_KEYS.contains(&it.as_str()))
+            {
+                let reason = "with `tls: passthrough`, only the container can read the requests";
+                at.refuse(key, reason, "remove it, or use `tls: true`");
             }
+        } else if self.proxy_protocol {
+            let remedy = "remove it; the container finds the client's address in `X-Forwarded-For`";
+            at.refuse("proxy_protocol", "it needs `tls: passthrough`", remedy);
         }
-        found
+        if self.tls != RouteTls::Http && self.host.iter().chain(&self.hosts).any(|it| it == "*") {
+            let reason = "there are no certificates for all names";
+            at.refuse("host", reason, "set `tls: false`, or name the hosts");
+        }
+        Some(())
     }
+
+    fn into_address(self, value: &Value) -> Address {
+        let has = |key: &str| value.get(key).is_some();
+        let mut paths = [self.path, self.paths].concat();
+        if !self.exact && paths == ["/"] {
+            paths.clear();
+        }
+        // Protection that is asked for but unusable must not leave the route open.
+        let is_closed = has("allow") && self.allow.is_empty()
+            || has("users") && self.users.is_empty()
+            || has("forward_auth") && self.forward_auth.is_none();
+        let allowed = self.allow.into_iter().collect();
+        let [request_headers, response_headers] = self.headers;
+        let filters = Filters {
+            trusted: self.trust.into_iter().collect(),
+            redirect: self.redirect,
+            clients: if is_closed { Filters::deny_all().clients } else { allowed },
+            users: self.users,
+            forward_auth: self.forward_auth,
+            strip_prefixes: self.strip_prefix.unwrap_or_else(|| paths.clone()),
+            add_prefix: self.add_prefix,
+            request_headers,
+            response_headers,
+            body_max: self.max_body,
+            timeout_ms: self.timeout,
+            sticky: self.sticky,
+            compress: self.compress,
+            proxy_protocol: self.proxy_protocol,
+        };
+        let kind = if self.exact { PathMatch::Exact } else { PathMatch::Prefix };
+        let route = Route {
+            hosts: self.host.into_iter().chain(self.hosts).collect(),
+            paths: paths.into_iter().map(kind).collect(),
+            port: self.port,
+            upstream: self.protocol,
+            tls: self.tls,
+            priority: self.priority,
+            filters,
+            ..Route::default()
+        };
+        let asks_for_tls = has("tls") && matches!(self.tls, RouteTls::Https | RouteTls::Local);
+        Address { route, asks_for_tls }
+    }
+}
+
+fn hosts() -> Format<Vec<String>> {
+    let remedy = "use a name such as `photos.example.org`, without `https://` and port; a path \
+                  belongs under `path`";
+    each(("a host name", remedy), |text| Some(text.to_ascii_lowercase()).filter(|it| is_host(it)))
+}
+
+fn tls() -> Format<RouteTls> {
+    let remedy = "use `true`, `false` for HTTP only, `local` for a certificate of the cluster's own \
+                  authority, or `passthrough` if the container terminates TLS";
+    let schema = schema("boolean", "true|false|local|passthrough");
+    scalar(schema, ("a setting for TLS", remedy), |value| match display(value).as_str() {
+        "local" => Some(RouteTls::Local),
+        "passthrough" => Some(RouteTls::Passthrough),
+        _ => as_bool(value).map(|is_on| if is_on { RouteTls::Https } else { RouteTls::Http }),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::KEY;
     use super::*;
-    use crate::verdict::Notes;
 
     const ANNA: &str = "anna:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
     const BOB: &str = "bob:{SHA}W8r/fyL/UzygmbNAjq2HbA67qac=";
 
     fn read(value: Value) -> (Vec<Address>, Vec<String>) {
         let mut notes = Notes::default();
-        let mut remarks = KeyNotes { path: KEY.to_owned(), notes: &mut notes };
-        let found = super::read(&value, &BTreeSet::from(["login"]), &mut remarks);
+        let found = super::read(KEY, &value, &BTreeSet::from(["login"]), &mut notes);
         let notes = notes.all().iter().map(|note| {
             assert!(note.remedy.is_some(), "{note}");
             format!("{}: {}", note.path, note.reason)
@@ -277,38 +304,38 @@ mod tests {
             all
         };
         let cases = [
-            (json!(7), "x-ingress: `7` is not a web address"),
-            (json!({"port": 80}), "x-ingress: it has no `host`"),
-            (json!("https://a.de"), "x-ingress.host: `https://a.de` is not a host name"),
-            (json!(["a.de", "a.de:80"]), "x-ingress[1].host: `a.de:80` is not a host name"),
-            (json!("*"), "x-ingress.host: there are no certificates for all names"),
-            (host("pfad", json!("/")), "x-ingress.pfad: unknown key"),
-            (host("path", json!("/api/*")), "x-ingress.path: `/api/*` is not a path"),
-            (host("exact", json!(true)), "x-ingress.exact: it needs a `path`"),
-            (host("port", json!(0)), "x-ingress.port: `0` is not a port"),
-            (host("protocol", json!("ftp")), "x-ingress.protocol: `ftp` is not a protocol"),
-            (host("tls", json!("lets")), "x-ingress.tls: `lets` is not a setting for TLS"),
-            (host("allow", json!("office")), "x-ingress.allow: `office` is not a network"),
+            (json!(7), ": `7` is not a web address"),
+            (json!({"port": 80}), ": it has no `host`"),
+            (json!("https://a.de"), ".host: `https://a.de` is not a host name"),
+            (json!(["a.de", "a.de:80"]), "[1].host: `a.de:80` is not a host name"),
+            (json!("*"), ".host: there are no certificates for all names"),
+            (host("pfad", json!("/")), ".pfad: unknown key `pfad`"),
+            (host("path", json!("/api/*")), ".path: `/api/*` is not a path"),
+            (host("exact", json!(true)), ".exact: it needs a `path`"),
+            (host("port", json!(0)), ".port: `0` is not a port"),
+            (host("protocol", json!("ftp")), ".protocol: `ftp` is not a protocol"),
+            (host("tls", json!("lets")), ".tls: `lets` is not a setting for TLS"),
+            (host("allow", json!("office")), ".allow: `office` is not a network"),
             (
                 host("users", json!(["anna:$2y$05"])),
-                "x-ingress.users: the line of `anna` has no valid password hash",
+                ".users: the line of `anna` has no valid password hash",
             ),
             (
                 host("forward_auth", json!("http://authelia/")),
-                "x-ingress.forward_auth: `authelia` is not a service of this project",
+                ".forward_auth: `authelia` is not a service of this project",
             ),
-            (host("redirect", json!("b.de")), "x-ingress.redirect: `b.de` is not a redirect"),
-            (host("headers", json!({"X-A": "b"})), "x-ingress.headers.X-A: unknown key"),
+            (host("redirect", json!("b.de")), ".redirect: `b.de` is not a redirect"),
+            (host("headers", json!({"X-A": "b"})), ".headers.X-A: unknown key `X-A`"),
             (
                 host("headers", json!({"request": {"a b": "c"}})),
-                "x-ingress.headers.request: `a b` is not a valid header",
+                ".headers.request: `a b` is not a valid header",
             ),
-            (host("timeout", json!("0s")), "x-ingress.timeout: `0s` is not a duration"),
-            (host("max_body", json!("big")), "x-ingress.max_body: `big` is not a size"),
-            (host("sticky", json!("a b")), "x-ingress.sticky: `a b` is not a cookie"),
+            (host("timeout", json!("0s")), ".timeout: `0s` is not a duration"),
+            (host("max_body", json!("big")), ".max_body: `big` is not a size"),
+            (host("sticky", json!("a b")), ".sticky: `a b` is not a cookie"),
         ];
         for (value, expected) in cases {
-            assert_eq!(read(value.clone()).1, [expected], "{value}");
+            assert_eq!(read(value.clone()).1, [format!("{KEY}{expected}")], "{value}");
         }
         let passed = json!({"host": "a.de", "tls": "passthrough", "path": "/x"});
         assert!(read(passed).1[0].starts_with("x-ingress.path: with `tls: passthrough`"));

@@ -1,240 +1,166 @@
-//! Parses the keys of `x-ingress` that say what happens to requests and responses.
+//! Formats of the values in `x-ingress` that say what happens to requests and responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde_json::{Map, Value};
+use ipnet::IpNet;
+use serde_json::{Value, json};
 
-use super::values::{
-    auth_server_problem, flag, is_header_value, is_path, is_token, is_user, network, number,
-    strings,
+use super::DEFAULT_COOKIE;
+use super::values::{is_header_value, is_path, is_token, is_user, network, strings};
+use crate::extensions::format::{Format, Shared, fields};
+use crate::extensions::scalars::{
+    Expected, SIZE, as_bool, as_u64, boolean, display, scalar, schema, strings_schema, text,
 };
-use super::{DEFAULT_COOKIE, KeyNotes};
-use crate::scope::millis;
-use muster_compose::project::{parse_bytes, parse_duration};
-use muster_model::{Filters, ForwardAuth, PathMatch, Redirect};
+use muster_compose::project::parse_bytes;
+use muster_model::{ForwardAuth, Redirect};
 
-/// The keys.
-pub(super) const KEYS: [&str; 13] = [
-    "redirect",
-    "allow",
-    "trust",
-    "users",
-    "forward_auth",
-    "strip_prefix",
-    "add_prefix",
-    "headers",
-    "max_body",
-    "timeout",
-    "sticky",
-    "compress",
-    "proxy_protocol",
-];
-const REDIRECT_HINT: (&str, &str) = (
-    "a redirect",
-    "use for example `https://example.org`, or `{to: https://example.org/new, permanent: true}`",
-);
-const ALLOW_HINT: (&str, &str) =
-    ("a network", "use networks and addresses such as `10.0.0.0/8` and `192.168.1.7`");
-const PATH_HINT: (&str, &str) = ("a path", "use a path such as `/api`");
-pub(super) const BOOL_HINT: (&str, &str) = ("a switch", "use `true` or `false`");
-const SIZE_HINT: (&str, &str) = ("a size", "use a number with a unit, such as `100m`");
-const DURATION_HINT: (&str, &str) = ("a duration", "use a number with a unit, such as `30s`");
-const COOKIE_HINT: (&str, &str) = ("a cookie", "use `true`, or the name of the cookie");
-const AUTH_HINT: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, or `{address: …, \
-                    headers: [Remote-User]}`";
+const REDIRECT_HINT: &str =
+    "use for example `https://example.org`, or `{to: https://example.org/new, permanent: true}`";
+pub(super) const PATH_HINT: Expected<'_> = ("a path", "use a path such as `/api`");
+pub(super) const AUTH_HINT: &str = "use for example `http://authelia:9091/api/authz/forward-auth`, \
+                                    or `{address: …, headers: [Remote-User]}`";
 const HEADERS_HINT: &str = "use for example `headers: {response: {X-Frame-Options: DENY}}`; an empty \
                        value removes a header";
 const USERS_HINT: &str =
     "create the line with `htpasswd -nB NAME`, and write each `$` in it as `$$`";
 
-/// Returns the filters of a mapping whose route has these paths.
-pub(super) fn read(
-    all: &Map<String, Value>,
-    paths: &[PathMatch],
-    names: &BTreeSet<&str>,
-    remarks: &mut KeyNotes<'_>,
-) -> Filters {
-    let clients =
-        |remarks: &mut KeyNotes<'_>| remarks.parse_each(all, "allow", ALLOW_HINT, network);
-    let (clients, has_no_clients) = guard(all, "allow", remarks, clients);
-    let (users, has_no_users) = guard(all, "users", remarks, |remarks| users(all, remarks));
-    let (forward_auth, has_no_server) =
-        guard(all, "forward_auth", remarks, |remarks| forward_auth(all, names, remarks));
-    let mut clients: BTreeSet<_> = clients.into_iter().collect();
-    if has_no_clients || has_no_users || has_no_server {
-        clients = Filters::deny_all().clients;
+/// Values by header name. An empty value removes the header.
+pub(super) type HeaderChanges = BTreeMap<String, String>;
+
+fields! {
+    struct RedirectSettings {
+        /// URL that clients are sent to
+        to: String = redirect_url(),
+        /// whether the path of the request is kept
+        keep_path: Option<bool> = boolean().optional().by_default("`true` if the URL has no path"),
+        /// whether the redirect is permanent
+        permanent: bool = boolean().or(false),
     }
-    let [request_headers, response_headers] = headers(all, remarks);
-    let add_prefix = remarks.parse_optional(all, "add_prefix", PATH_HINT, |value| {
-        value.as_str().filter(|text| is_path(text)).map(str::to_owned)
-    });
-    let trusted = remarks.parse_each(all, "trust", ALLOW_HINT, network);
-    Filters {
-        trusted: trusted.into_iter().collect(),
-        redirect: remarks.parse_optional(all, "redirect", REDIRECT_HINT, redirect),
-        clients,
-        users,
-        forward_auth,
-        strip_prefixes: strip_prefixes(all, paths, remarks),
-        add_prefix: add_prefix.unwrap_or_default(),
-        request_headers,
-        response_headers,
-        body_max: remarks.parse_optional(all, "max_body", SIZE_HINT, |value| {
-            let size = number(value).or_else(|| parse_bytes(value.as_str()?));
-            size.filter(|size| *size > 0)
-        }),
-        timeout_ms: remarks.parse_optional(all, "timeout", DURATION_HINT, |value| {
-            value.as_str().and_then(parse_duration).map(millis).filter(|time| *time > 0)
-        }),
-        sticky: remarks.parse_optional(all, "sticky", COOKIE_HINT, sticky).flatten(),
-        compress: remarks.parse_optional(all, "compress", BOOL_HINT, flag).unwrap_or_default(),
-        proxy_protocol: remarks
-            .parse_optional(all, "proxy_protocol", BOOL_HINT, flag)
-            .unwrap_or_default(),
+
+    struct AuthSettings {
+        /// URL of the server: `http://SERVICE:PORT/PATH`
+        address: String = auth_url(),
+        /// headers of its response that the container gets, such as `Remote-User`
+        headers: Vec<String> =
+            each(("a header name", AUTH_HINT), |name| is_token(name).then(|| name.to_owned())).nullable().or_empty(),
+    }
+
+    struct Headers {
+        /// headers of requests
+        request: HeaderChanges = header_changes().nullable().or_empty(),
+        /// headers of responses
+        response: HeaderChanges = header_changes().nullable().or_empty(),
     }
 }
 
-/// Reads a key that protects the address. If it is set but has no content, such as that of an unset variable, this is a
-/// mistake, and the second value is true.
-fn guard<T: Default + PartialEq>(
-    all: &Map<String, Value>,
-    key: &str,
-    remarks: &mut KeyNotes<'_>,
-    read: impl FnOnce(&mut KeyNotes<'_>) -> T,
-) -> (T, bool) {
-    let n_notes = remarks.notes.all().len();
-    let found = read(remarks);
-    let is_open = all.contains_key(key) && found == T::default();
-    if is_open && remarks.notes.all().len() == n_notes {
-        remarks.refuse(key, "it is empty", "fill it in, or remove the key to admit everybody");
-    }
-    (found, is_open)
-}
-
-fn users(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> Vec<String> {
-    // Messages do not contain the values, which can be passwords.
-    let Some(mut lines) = all.get("users").map_or(Some(Vec::new()), strings) else {
-        remarks.refuse("users", "it is not a list of texts", USERS_HINT);
-        return Vec::new();
-    };
-    lines.retain(|line| {
-        let is_valid = is_user(line);
-        if !is_valid {
-            let name = line.split_once(':').map_or("", |(name, _)| name);
-            remarks.refuse(
-                "users",
-                format!("the line of `{name}` has no valid password hash"),
-                USERS_HINT,
-            );
-        }
-        is_valid
-    });
-    lines
-}
-
-fn forward_auth(
-    all: &Map<String, Value>,
-    names: &BTreeSet<&str>,
-    remarks: &mut KeyNotes<'_>,
-) -> Option<ForwardAuth> {
-    const KEY: &str = "forward_auth";
-    let found = remarks.parse_optional(all, KEY, ("a server", AUTH_HINT), |value| {
-        let Some(all) = value.as_object() else {
-            let address = value.as_str()?.to_owned();
-            return Some(ForwardAuth { address, headers: BTreeSet::new() });
-        };
-        if all.keys().any(|key| !matches!(key.as_str(), "address" | "headers")) {
-            return None;
-        }
-        let headers = all.get("headers").map_or(Some(Vec::new()), strings)?;
-        let headers = headers.iter().all(|name| is_token(name)).then_some(headers)?;
-        let address = all.get("address")?.as_str()?.to_owned();
-        Some(ForwardAuth { address, headers: headers.into_iter().collect() })
-    })?;
-    if let Some(reason) = auth_server_problem(&found.address, names) {
-        remarks.refuse(KEY, reason, AUTH_HINT);
-        return None;
-    }
-    Some(found)
-}
-
-/// Parses a redirect. By default, it keeps the path of the request if the target has none.
-fn redirect(value: &Value) -> Option<Redirect> {
-    let none = Map::new();
-    let (to, all) = match value.as_object() {
-        Some(all) => (all.get("to")?.as_str()?, all),
-        None => (value.as_str()?, &none),
-    };
-    let rest = to.strip_prefix("https://").or_else(|| to.strip_prefix("http://"))?;
-    let is_url = !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_graphic());
-    let is_known = |key: &String| matches!(key.as_str(), "to" | "keep_path" | "permanent");
-    if !is_url || !all.keys().all(is_known) {
-        return None;
-    }
-    let switch = |key: &str, default| all.get(key).map_or(Some(default), flag);
-    let has_path = rest.trim_end_matches('/').contains('/');
-    let (keep_path, permanent) = (switch("keep_path", !has_path)?, switch("permanent", false)?);
-    Some(Redirect { to: to.to_owned(), keep_path, permanent })
-}
-
-/// `true` removes the paths of the route.
-fn strip_prefixes(
-    all: &Map<String, Value>,
-    paths: &[PathMatch],
-    remarks: &mut KeyNotes<'_>,
-) -> Vec<String> {
-    const KEY: &str = "strip_prefix";
-    match all.get(KEY).and_then(flag) {
-        Some(true) => paths.iter().map(|path| path.text().to_owned()).collect(),
-        Some(false) => Vec::new(),
-        None => {
-            remarks.parse_each(all, KEY, PATH_HINT, |text| is_path(text).then(|| text.to_owned()))
-        }
-    }
-}
-
-/// Returns the request and response headers.
-fn headers(all: &Map<String, Value>, remarks: &mut KeyNotes<'_>) -> [BTreeMap<String, String>; 2] {
-    const SIDES: [&str; 2] = ["request", "response"];
-    let what = ("a mapping", HEADERS_HINT);
-    let sides = remarks.parse_optional(all, "headers", what, |value| value.as_object().cloned());
-    let Some(sides) = sides else { return Default::default() };
-    for key in sides.keys().filter(|key| !SIDES.contains(&key.as_str())) {
-        remarks.refuse(&format!("headers.{key}"), "unknown key", HEADERS_HINT);
-    }
-    SIDES.map(|side| {
-        let path = format!("headers.{side}");
-        let mut found = BTreeMap::new();
-        let set = match sides.get(side) {
-            None | Some(Value::Null) => return found,
-            Some(Value::Object(set)) => set,
-            Some(_) => {
-                remarks.refuse(&path, "it is not a mapping", HEADERS_HINT);
-                return found;
-            }
-        };
-        for (name, value) in set {
-            let value = match value {
-                Value::Null => Some(String::new()),
-                Value::String(text) => Some(text.trim().to_owned()),
-                Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-                Value::Array(_) | Value::Object(_) => None,
-            };
-            match value.filter(|value| is_token(name) && is_header_value(value)) {
-                Some(value) => _ = found.insert(name.clone(), value),
-                None => {
-                    remarks.refuse(&path, format!("`{name}` is not a valid header"), HEADERS_HINT)
-                }
-            }
-        }
-        found
+/// A string or a list of strings, with one value in each line.
+pub(super) fn each<T: Clone + Shared>(
+    (what, remedy): Expected<'static>,
+    parse: fn(&str) -> Option<T>,
+) -> Format<Vec<T>> {
+    scalar(strings_schema(), (what, remedy), strings).then(move |lines, _, at| {
+        let mut fail = |line: &str| at.fail("", format!("`{line}` is not {what}"), remedy);
+        Some(lines.iter().filter_map(|line| parse(line).or_else(|| fail(line))).collect())
     })
 }
 
-/// Returns the cookie; `None` within if it is switched off.
-fn sticky(value: &Value) -> Option<Option<String>> {
-    match flag(value) {
-        Some(is_on) => Some(is_on.then(|| DEFAULT_COOKIE.to_owned())),
-        None => value.as_str().filter(|text| is_token(text)).map(|text| Some(text.to_owned())),
-    }
+/// A key that protects the address. Without content, such as from an unset variable, it is a mistake.
+pub(super) fn guard<T: Clone + Shared>(format: Format<T>) -> Format<T> {
+    format.after(|value, at| match strings(value).as_deref() {
+        Some([]) => at.fail("", "it is empty", "fill it in, or remove the key to admit everybody"),
+        _ => Some(()),
+    })
+}
+
+pub(super) fn paths() -> Format<Vec<String>> {
+    let expected = ("a path", "use a path such as `/api`, which includes all paths below it");
+    each(expected, |text| is_path(text).then(|| text.to_owned()))
+}
+
+pub(super) fn networks() -> Format<Vec<IpNet>> {
+    let remedy = "use networks and addresses such as `10.0.0.0/8` and `192.168.1.7`";
+    each(("a network", remedy), network)
+}
+
+/// Messages do not contain the values, which can be passwords.
+pub(super) fn users() -> Format<Vec<String>> {
+    Format::new(strings_schema(), |value, at| {
+        let all =
+            strings(value).or_else(|| at.fail("", "it is not a list of texts", USERS_HINT))?;
+        let (valid, invalid): (Vec<_>, _) = all.into_iter().partition(|line| is_user(line));
+        for line in invalid {
+            let name = line.split_once(':').map_or("", |(name, _)| name);
+            at.refuse("", format!("the line of `{name}` has no valid password hash"), USERS_HINT);
+        }
+        Some(valid)
+    })
+}
+
+pub(super) fn forward_auth() -> Format<ForwardAuth> {
+    auth_url()
+        .map(|address| AuthSettings { address, headers: Vec::new() })
+        .or_if(Value::is_object, AuthSettings::format(AUTH_HINT).strict())
+        .map(|it| ForwardAuth { address: it.address, headers: it.headers.into_iter().collect() })
+}
+
+/// The URL is checked later, against the services of the project.
+fn auth_url() -> Format<String> {
+    text(".+://.+", ("a server", AUTH_HINT), |_| true)
+}
+
+pub(super) fn redirect() -> Format<Redirect> {
+    redirect_url()
+        .map(|to| RedirectSettings { to, keep_path: None, permanent: false })
+        .or_if(Value::is_object, RedirectSettings::format(REDIRECT_HINT).strict())
+        .then(|RedirectSettings { to, keep_path, permanent }, _, _| {
+            let has_path = to.split_once("://")?.1.trim_end_matches('/').contains('/');
+            Some(Redirect { to, keep_path: keep_path.unwrap_or(!has_path), permanent })
+        })
+}
+
+fn redirect_url() -> Format<String> {
+    text("https?://.+", ("a redirect", REDIRECT_HINT), |to| {
+        let rest = to.strip_prefix("https://").or_else(|| to.strip_prefix("http://"));
+        rest.is_some_and(|it| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_graphic()))
+    })
+}
+
+/// Yields `None` for the paths of the route.
+pub(super) fn strip_prefix() -> Format<Option<Vec<String>>> {
+    let switch = boolean().map(|is_on| (!is_on).then(Vec::new));
+    paths().map(Some).or_if(|value| as_bool(value).is_some(), switch)
+}
+
+/// Yields the request and response headers.
+pub(super) fn headers() -> Format<[HeaderChanges; 2]> {
+    Headers::format(HEADERS_HINT).map(|Headers { request, response }| [request, response])
+}
+
+fn header_changes() -> Format<HeaderChanges> {
+    Format::new(json!({"type": "object"}), |value, at| {
+        let all = value.as_object().or_else(|| at.fail("", "it is not a mapping", HEADERS_HINT))?;
+        let headers = all.iter().filter_map(|(name, value)| {
+            let text = if value.is_null() { String::new() } else { display(value).trim().into() };
+            let is_scalar = !value.is_array() && !value.is_object();
+            match is_scalar && is_token(name) && is_header_value(&text) {
+                true => Some((name.clone(), text)),
+                false => at.fail("", format!("`{name}` is not a valid header"), HEADERS_HINT),
+            }
+        });
+        Some(headers.collect())
+    })
+}
+
+pub(super) fn size() -> Format<u64> {
+    let expected = ("a size", "use a number with a unit, such as `100m`");
+    scalar(schema("integer", SIZE), expected, |value| {
+        as_u64(value).or_else(|| parse_bytes(value.as_str()?)).filter(|size| *size > 0)
+    })
+}
+
+/// Yields the cookie, or `None` if it is switched off.
+pub(super) fn sticky() -> Format<Option<String>> {
+    let switch = boolean().map(|is_on| is_on.then(|| DEFAULT_COOKIE.to_owned()));
+    let name = text(r"\S+", ("a cookie", "use `true`, or the name of the cookie"), is_token);
+    name.map(Some).or_if(|value| as_bool(value).is_some(), switch)
 }

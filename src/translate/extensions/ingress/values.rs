@@ -98,21 +98,6 @@ pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
     }
 }
 
-/// Parses a switch. Values from variables are texts.
-pub(super) fn flag(value: &Value) -> Option<bool> {
-    value.as_bool().or_else(|| value.as_str()?.parse().ok())
-}
-
-/// Parses a number. Values from variables are texts.
-pub(super) fn number(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())
-}
-
-/// Formats a value for messages.
-pub(super) fn display_value(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
