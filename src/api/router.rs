@@ -2,9 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use axum::{Router, middleware};
+use axum::Router;
+use axum::extract::{MatchedPath, Request};
+use axum::middleware::{self, Next};
+use axum::response::Response;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use super::access::{Access, Route};
 use super::handler::ApiState;
@@ -25,7 +30,17 @@ pub fn router(backend: Arc<dyn Backend>, stop: CancellationToken) -> Router {
         .fallback(no_such_endpoint)
         .method_not_allowed_fallback(no_such_endpoint)
         .layer(middleware::map_response(rejection_as_error))
+        .layer(middleware::from_fn(trace))
         .with_state(shared)
+}
+
+/// Runs a request in a span. It names the route instead of the path, which may contain a token.
+async fn trace(request: Request, next: Next) -> Response {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+    let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let span = tracing::info_span!("api", id, route);
+    next.run(request).instrument(span).await
 }
 
 /// Returns each path, and whether browsers may use it. Their sessions have neither a certificate nor the socket.
