@@ -43,7 +43,7 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 
 use self::applied::Acknowledgements;
-pub use self::event::{Effect, Event};
+pub use self::event::{Effect, Event, Now};
 use self::fence::Fence;
 pub use self::freeze::Freeze;
 use self::scale::Scalers;
@@ -76,15 +76,6 @@ const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// hosts. While a thousand hosts start containers, there is always some news, and each batch takes milliseconds of CPU
 /// time.
 const BATCH_INTERVAL_PER_HOST: Duration = Duration::from_millis(1);
-
-/// The current time on both clocks.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Now {
-    /// Monotonic time, used for decisions.
-    pub moment: Moment,
-    /// Wall-clock time, used only for display and job schedules.
-    pub wall: WallSeconds,
-}
 
 /// Changes whenever the input of decisions changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

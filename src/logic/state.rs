@@ -80,29 +80,6 @@ struct AppRevisions {
     sum: u64,
 }
 
-impl AppRevisions {
-    fn insert(&mut self, revision: SealedRevision) {
-        let id = revision.id().clone();
-        self.sum ^= stable_hash(&[id.as_str()]);
-        self.revisions.insert(id, revision);
-    }
-
-    fn remove(&mut self, id: &RevisionId) {
-        if self.revisions.remove(id).is_some() {
-            self.sum ^= stable_hash(&[id.as_str()]);
-        }
-    }
-
-    fn winner(&self) -> Option<&SealedRevision> {
-        self.revisions.values().max_by_key(|revision| (revision.sequence(), revision.id()))
-    }
-
-    /// Returns the lowest sequence number that belongs to the history.
-    fn oldest(&self) -> u64 {
-        self.winner().map_or(0, |winner| winner.sequence().saturating_sub(HISTORY_MAX))
-    }
-}
-
 /// Returns the contribution of a record to the hashes of its owner and of the whole state. `key` is its key in debug
 /// format.
 fn record_hash(key: &str, record: &Record) -> u64 {

@@ -1,6 +1,7 @@
 //! Parsers for YAML, `.env` files, variables and short forms.
 
 pub(crate) mod dotenv;
+mod errors;
 pub(crate) mod interpolate;
 pub(crate) mod mounts;
 pub(crate) mod parse;

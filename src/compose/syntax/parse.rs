@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError};
 use indexmap::map::Entry as Slot;
 
+use super::errors::{TAB_MESSAGE, explain};
 use super::pasted;
 use super::scalar::resolve_plain;
 use super::tree::{Entry, Kind, Map, Node, Scalar, Tag, Value};
@@ -377,55 +378,6 @@ fn merge_keys(map: &mut Map, at: Span, merged: Node, report: &mut Report) {
         for (key, entry) in source_map {
             map.entry(key).or_insert(entry);
         }
-    }
-}
-
-/// Message for a tab in the indentation.
-const TAB_MESSAGE: &str = "YAML cannot be indented with tabs";
-
-/// Returns a message and a hint for common syntax errors.
-fn explain(kind: &ErrorKind) -> (Option<&'static str>, Option<&'static str>) {
-    match kind {
-        ErrorKind::TabInBlockIndentation
-        | ErrorKind::TabInIndentation
-        | ErrorKind::TabNotAllowed
-        | ErrorKind::TabAtBlockScalarStart
-        | ErrorKind::TabInPlainScalar => (Some(TAB_MESSAGE), Some("use spaces")),
-        ErrorKind::RecursionLimitExceeded => (Some("nested more than 64 levels deep"), None),
-        ErrorKind::UnclosedQuotedScalar => {
-            (Some("this string has no closing quote"), Some("add the closing quote"))
-        }
-        ErrorKind::UnclosedFlowCollection { .. }
-        | ErrorKind::UnexpectedEofFlowSequence
-        | ErrorKind::UnexpectedEofFlowMapping => {
-            (Some("this `[` or `{` is never closed"), Some("add the closing bracket"))
-        }
-        ErrorKind::InvalidColonPlacement => {
-            (Some("a mapping cannot start here"), Some("check for an unclosed `[` or `{` above"))
-        }
-        ErrorKind::MappingValueNotAllowed => (
-            Some("a mapping cannot start here"),
-            Some(
-                "put text that contains `: ` in quotes; otherwise check the indentation, and the \
-                 `:` after the key above",
-            ),
-        ),
-        ErrorKind::SimpleKeyExpected | ErrorKind::InvalidSimpleKey => {
-            (Some("expected `key: value`"), Some("add a `:` with a space after it"))
-        }
-        ErrorKind::UnexpectedCharacter { character: '%' | '@' | '`' } => (
-            Some("unquoted text cannot start with this character"),
-            Some("put the value in quotes"),
-        ),
-        ErrorKind::ExpectedBlockMappingKey
-        | ErrorKind::ExpectedBlockSequenceEntry
-        | ErrorKind::InvalidIndentation
-        | ErrorKind::BlockSequenceEntryNotAllowed => (
-            Some("this line does not match the structure above it"),
-            Some("indent all lines of a block equally"),
-        ),
-        // Other errors are rare. The enum is non-exhaustive.
-        _ => (None, None),
     }
 }
 

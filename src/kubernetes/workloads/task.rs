@@ -2,13 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use crate::service::namespace_owner;
 use muster_compose::project::{DependsOnCondition, Project, Service};
+use muster_translate::extensions::workload;
 
-/// Key with which users choose `job` or `service` themselves.
-pub(crate) const KEY: &str = "x-workload";
 /// Words in the name or command of a service that runs to completion.
 const JOB_KEYWORDS: [&str; 12] = [
     "bootstrap",
@@ -72,10 +69,8 @@ impl<'a> Dependencies<'a> {
         if self.ends.contains(key) || matches!(mode, Some("replicated-job" | "global-job")) {
             return Task::Once;
         }
-        match service.other.get(KEY).and_then(Value::as_str) {
-            Some("job") => return Task::Once,
-            Some("service") => return Task::Keep,
-            Some(_) | None => {}
+        if let Some(is_job) = workload::is_job(service) {
+            return if is_job { Task::Once } else { Task::Keep };
         }
         let serves = !service.ports.is_empty()
             || !service.expose.is_empty()
@@ -194,9 +189,9 @@ mod tests {
 
     #[test]
     fn explicit_key_selects_job_or_service() {
-        check("a", json!({"restart": "on-failure", KEY: "job"}), Task::Once);
-        check("a", json!({KEY: "job"}), Task::Once);
-        check("a", json!({"restart": "no", KEY: "service"}), Task::Keep);
-        check("a", json!({"restart": "no", KEY: "pod"}), Task::Once);
+        check("a", json!({"restart": "on-failure", workload::KEY: "job"}), Task::Once);
+        check("a", json!({workload::KEY: "job"}), Task::Once);
+        check("a", json!({"restart": "no", workload::KEY: "service"}), Task::Keep);
+        check("a", json!({"restart": "no", workload::KEY: "pod"}), Task::Once);
     }
 }

@@ -11,8 +11,9 @@ use crate::host::health::{Probe, ProbeId, ProbeResult};
 use crate::host::operation::{Failure, Observation, Operation, OperationId};
 use crate::{Delta, Message};
 use muster_model::{
-    AppName, HostBackups, HostFacts, HostId, HostWanted, Location, Measured, NameTable,
+    AppName, HostBackups, HostFacts, HostId, HostWanted, Location, Measured, Moment, NameTable,
     NetworkIntent, Operator, Phase, Provider, RunRequest, SealedRevision, StoreWrite, StoredChange,
+    WallSeconds,
 };
 
 /// An event.
@@ -132,4 +133,13 @@ pub enum Effect {
     Provide(Box<ProviderRequest>),
     /// Reject these hosts, and close their connections.
     Refuse(BTreeSet<HostId>),
+}
+
+/// The current time on both clocks.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Now {
+    /// Monotonic time, used for decisions.
+    pub moment: Moment,
+    /// Wall-clock time, used only for display and job schedules.
+    pub wall: WallSeconds,
 }

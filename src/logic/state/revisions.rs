@@ -1,8 +1,31 @@
 //! The revisions of each app: which one is current, and which ones are kept.
 
-use super::{Merged, State};
+use super::{AppRevisions, HISTORY_MAX, Merged, State};
 use crate::Delta;
-use muster_model::{AppName, RevisionId, SealedRevision, StoreWrite};
+use muster_model::{AppName, RevisionId, SealedRevision, StoreWrite, stable_hash};
+
+impl AppRevisions {
+    pub(super) fn insert(&mut self, revision: SealedRevision) {
+        let id = revision.id().clone();
+        self.sum ^= stable_hash(&[id.as_str()]);
+        self.revisions.insert(id, revision);
+    }
+
+    pub(super) fn remove(&mut self, id: &RevisionId) {
+        if self.revisions.remove(id).is_some() {
+            self.sum ^= stable_hash(&[id.as_str()]);
+        }
+    }
+
+    pub(super) fn winner(&self) -> Option<&SealedRevision> {
+        self.revisions.values().max_by_key(|revision| (revision.sequence(), revision.id()))
+    }
+
+    /// Returns the lowest sequence number that belongs to the history.
+    pub(super) fn oldest(&self) -> u64 {
+        self.winner().map_or(0, |winner| winner.sequence().saturating_sub(HISTORY_MAX))
+    }
+}
 
 impl State {
     /// Adds a revision created here. The caller has set its parents and sequence number.
