@@ -54,14 +54,14 @@ fn main() -> ExitCode {
     end(&printer, result)
 }
 
-/// Serves web addresses until an agent ends it.
+/// Serves sites until an agent ends it.
 fn serve() -> Result<Outcome, CliError> {
     let filter = telemetry::filter_from_environment();
     telemetry::init(LogFormat::Human { colours: false }, filter.as_deref())
         .map_err(|error| CliError::user(telemetry::chain(&error)))?;
     muster::ingress::run()
         .map(|()| Outcome::Done)
-        .map_err(|reason| CliError::cluster(format!("cannot serve web addresses: {reason}")))
+        .map_err(|reason| CliError::cluster(format!("cannot serve sites: {reason}")))
 }
 
 /// Prints what clap answers instead of a command: help, the version or a usage error.

@@ -274,7 +274,7 @@ fn only_the_printer_prints() {
             found.extend(lines.map(|(n, line)| format!("{}:{n}: {}", source.path, line.trim())));
         }
     }
-    assert_none("printed outside `cli::printer`", found);
+    assert_none("printed outside `cli::ui::printer`", found);
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub enum Answer {
     },
     /// Authoritative answer: the name exists, but has no records of this type.
     NoData {
-        /// The SOA record for the authority section. Its minimum is the TTL of this negative answer (RFC 2308 section
+        /// The SOA record for the CA section. Its minimum is the TTL of this negative answer (RFC 2308 section
         /// 5).
         soa: Box<Record>,
     },

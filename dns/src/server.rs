@@ -6,12 +6,11 @@
 //! Uses hickory's message types but not `hickory-server`, which spawns a task for each packet before limits can apply,
 //! does not limit TCP connections, and does not allow a handler to choose the response size.
 
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;

@@ -127,9 +127,9 @@ pub(super) struct Cluster {
     pub(super) store: Store,
     /// The DNS resolver for containers.
     pub(super) resolver: Resolver,
-    /// Serves web addresses.
+    /// Serves sites.
     pub(super) ingress: Ingress,
-    /// Certificates of web addresses.
+    /// Certificates of sites.
     pub(super) certificates: CertificateCache,
     /// Allows one backup or restore at a time, so that no volume is copied twice.
     pub(super) backing_up: Semaphore,

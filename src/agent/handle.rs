@@ -26,7 +26,7 @@ const INSPECTIONS_MAX: usize = 4;
 
 /// The agent. Clones refer to the same agent.
 #[derive(Debug, Clone)]
-pub struct Agent {
+pub(crate) struct Agent {
     /// Its configuration.
     pub(super) config: AgentConfig,
     /// Encrypts its state on disk. Set when it resumes.
@@ -61,7 +61,11 @@ pub struct Agent {
 
 impl Agent {
     /// Creates an agent that belongs to no cluster yet.
-    pub fn new(config: AgentConfig, engine: Arc<dyn Engine>, supervisor: Supervisor) -> Self {
+    pub(crate) fn new(
+        config: AgentConfig,
+        engine: Arc<dyn Engine>,
+        supervisor: Supervisor,
+    ) -> Self {
         let (cluster, _) = watch::channel(None);
         let (audit, setting_up) = (Audit::new(&config.data_dir), Arc::new(Semaphore::new(1)));
         let (refusals, seats) = (Arc::default(), Arc::default());
@@ -89,7 +93,7 @@ impl Agent {
 
     /// Sets the path of the `muster` program, for an agent that runs in another program such as a test.
     #[must_use]
-    pub fn with_program(self, program: PathBuf) -> Self {
+    pub(crate) fn with_program(self, program: PathBuf) -> Self {
         Self { git: Arc::new(PollerState::new(program)), ..self }
     }
 

@@ -1,4 +1,5 @@
-//! Changes of a host requested by users: previews, applies and tracks them.
+//! The hosts of a cluster. This file previews, applies and tracks drains and label changes; the submodules handle
+//! joining, removal, reboots, certificates and cluster backups.
 
 pub(crate) mod admission;
 pub(crate) mod backup;

@@ -1,4 +1,4 @@
-//! The ingress of this host: a process of its own that serves the web addresses of all apps. `process` starts it and
+//! The ingress of this host: a process of its own that serves the sites of all apps. `process` starts it and
 //! tells it what to serve; it outlives this agent.
 
 pub(crate) mod certificates;
@@ -44,7 +44,7 @@ pub(super) struct DesiredConfig {
     taken: Option<u16>,
     /// Certificates with their keys.
     certificates: Vec<KeyPair>,
-    /// Challenges of certificate authorities to answer.
+    /// Challenges of CAs to answer.
     challenges: Vec<Challenge>,
 }
 
@@ -250,7 +250,7 @@ async fn reconcile(
         let problems =
             result.unwrap_or_else(|error| vec![format!("the process does not respond: {error}")]);
         if !problems.is_empty() && problems != done.borrow().problems {
-            tracing::warn!(?problems, "web addresses are not served completely");
+            tracing::warn!(?problems, "sites are not served completely");
         }
         done.send_replace(ApplyResult { number, problems });
     }

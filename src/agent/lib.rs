@@ -1,31 +1,7 @@
 //! The agent of one host: runs [`muster_logic::core::Core`] and executes its decisions.
 //!
-//! Reading order:
-//!
-//! - Start: [`run`]; [`handle`], the agent, and its [`hosts::lifecycle`] until its [`event_loop::stop_reason`]; [`hosts::setup`], which makes it a member of a
-//!   [`cluster`]; [`startup`], which starts the tasks of a member.
-//! - Core: [`event_loop::driver`] owns it, and others use it through [`event_loop::core_handle`]; [`event_loop::effect_queue`] stores its decisions and passes
-//!   its effects to [`containers::executor`] and [`images`]; [`event_loop::panics`] says what happens after a panic.
-//! - API: [`backend`], which calls the files below.
-//! - This host: [`containers::observer`] reports the state of the engine, [`containers::devices`] the GPUs, [`containers::host_load`] the load, [`containers::probes`]
-//!   the health of replicas, [`containers::usage`] the resources that containers use. [`monitoring::logs`] and [`dns`] serve
-//!   containers. [`containers::adoption`] takes over projects of Docker Compose. [`subprocess`] runs programs of users.
-//! - Changes: [`event_loop::changes`] makes them; [`apps::submit`] is for revisions, [`apps::stored`] for configs and secrets, [`apps::jobs`] for runs,
-//!   [`hosts`] and [`hosts::removal`] for hosts; [`access::audit`] records them.
-//! - Trust: [`hosts::admission`] admits hosts, [`hosts::renumber`] resolves conflicts between their addresses; [`access::operators`] admits
-//!   remote users; [`hosts::renewal`] renews the certificate, [`hosts::ca_rotation`] replaces the authority, [`hosts::backup`] saves and
-//!   restores the cluster.
-//! - Data: [`volumes`] moves volumes between hosts, [`volumes::backups`] backs them up and restores them.
-//! - Web addresses: [`ingress`] serves them, [`ingress::certificates`] obtains their certificates.
-//! - Other hosts: [`hosts::location`] announces this host's addresses; [`rpc`] defines requests, [`rpc::client`] sends them, [`rpc::inbox`]
-//!   and [`rpc::server`] handle them; [`diagnostics::peers`], [`diagnostics::paths`] and [`diagnostics::dns_check`] test the network; [`rpc::streams`] merges logs and
-//!   events, [`monitoring::stats`] resource usage; [`exec`] connects terminals.
-//! - Autoscaling: [`autoscale`] measures and [`autoscale::custom_metrics`] fetches metrics for rules, [`hosts::provider`] runs the program that
-//!   adds hosts.
-//! - Care: [`monitoring::alerts`] tells people about problems and [`monitoring::log_sinks`] forwards logs; they share [`monitoring::destinations`],
-//!   [`http_client`] and [`monitoring::delivery_failures`]. [`diagnostics::checks`] lets all hosts check themselves.
-//! - Reports: [`apps::preview`], [`apps::views`], [`apps::history`] and [`containers::requests`] for users, [`monitoring::events`] for recent events, [`event_loop::counters`]
-//!   and [`monitoring::metrics`] for Prometheus, [`event_loop::watchdog`] for the service manager.
+//! Start with [`run`], then [`startup`] for the tasks of a member and [`event_loop`] for the one that owns the core.
+//! ARCHITECTURE.md lists the features in each folder.
 
 mod access;
 pub mod apps;
@@ -71,9 +47,8 @@ use self::event_loop::panics::Panics;
 use self::event_loop::stop_reason::{ExitReason, await_restart};
 use self::event_loop::watchdog::{Notification, ServiceManager};
 use self::hosts::shutdown;
-use muster_api::ApiError;
-use muster_api::scrape;
 use muster_api::server::{Listener, ServeError};
+use muster_api::{ApiError, scrape};
 use muster_docker::EngineError;
 use muster_docker::api::DockerApi;
 use muster_network::overlay::Tunnels;

@@ -9,10 +9,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::cluster::{Cluster, Settings};
 use super::handle::Agent;
-use super::images::ImageFetcher;
 use super::images::cleanup::{self, ManagedImages};
 use super::images::rate::RateLimit;
-use super::images::spares;
+use super::images::{ImageFetcher, spares};
 use super::ingress::Ingress;
 use super::volumes::{Mover, arrivals, expiry};
 use crate::access::dashboard;
@@ -49,8 +48,7 @@ use muster_logic::core::{Core, Event, Start};
 use muster_logic::membership::Timing;
 use muster_logic::state::quarantine;
 use muster_model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
-use muster_network::Applied;
-use muster_network::overlay;
+use muster_network::{Applied, overlay};
 use muster_runtime::telemetry::chain;
 use muster_runtime::version::Version;
 use muster_swarm::{Identity, Saved, Store, Tokens, Transport, TransportStart, WallClock};
@@ -282,7 +280,7 @@ async fn report_applied(
             firewall.send_replace(true);
             // A container that stops must have disappeared from here, too.
             if let Err(reason) = ingress.set_routes(&intent).await {
-                tracing::warn!(reason, "web addresses are not up to date");
+                tracing::warn!(reason, "sites are not up to date");
             }
             core.event(Event::InPlace(Box::new(intent))).await;
             core.event(Event::OwnAddresses(own_addresses)).await;

@@ -1,11 +1,10 @@
 //! Client for an agent's API, over its Unix socket or as a remote operator. Uses one connection per request.
 //! The methods for the calls are in [`crate::endpoints`].
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -20,19 +20,40 @@ pub(crate) mod volumes;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::access::{audit::*, dashboard::*, operators::*, projects::*, tokens::*};
+pub use self::access::audit::*;
+pub use self::access::dashboard::*;
+pub use self::access::operators::*;
+pub use self::access::projects::*;
+pub use self::access::tokens::*;
 pub use self::adoption::*;
-pub use self::apps::{actions::*, changes::*, history::*, jobs::*, stored::*, *};
+pub use self::apps::actions::*;
+pub use self::apps::changes::*;
+pub use self::apps::history::*;
+pub use self::apps::jobs::*;
+pub use self::apps::stored::*;
+pub use self::apps::*;
 pub use self::autoscale::*;
-pub use self::diagnostics::{checks::*, paths::*};
+pub use self::diagnostics::checks::*;
+pub use self::diagnostics::paths::*;
 pub use self::exec::*;
 pub use self::git::*;
-pub use self::hosts::{authority::*, backup::*, inventory::*, membership::*, provider::*, *};
+pub use self::hosts::authority::*;
+pub use self::hosts::backup::*;
+pub use self::hosts::inventory::*;
+pub use self::hosts::membership::*;
+pub use self::hosts::provider::*;
+pub use self::hosts::*;
 pub use self::images::*;
 pub use self::ingress::*;
-pub use self::monitoring::{alerts::*, events::*, log_sinks::*, logs::*, stats::*, trends::*};
+pub use self::monitoring::alerts::*;
+pub use self::monitoring::events::*;
+pub use self::monitoring::log_sinks::*;
+pub use self::monitoring::logs::*;
+pub use self::monitoring::stats::*;
+pub use self::monitoring::trends::*;
 pub use self::networks::*;
-pub use self::volumes::{backups::*, *};
+pub use self::volumes::backups::*;
+pub use self::volumes::*;
 
 /// A request about a channel or a log sink.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

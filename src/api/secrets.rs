@@ -1,5 +1,5 @@
 //! Hides secrets from viewers, and whatever would let them test a guess. They can see everything else, including
-//! environment variables. [`credentials`] has the secrets in web addresses. The filters for single responses are
+//! environment variables. [`credentials`] has the secrets in sites. The filters for single responses are
 //! next to their endpoints.
 //!
 //! The id of a revision is the hash of its content, so viewers get an alias that only depends on the sequence number.

@@ -14,7 +14,6 @@ use crate::commands::{
     stats, stop, token, top, unpause, up, upgrade, version, volume, volumes, wait, watch,
 };
 use crate::compose_cli::{drop_in, unsupported};
-use crate::deploy::lifecycle;
 
 /// All commands, in the order of the help.
 #[derive(Debug, Subcommand)]

@@ -1,22 +1,5 @@
-//! The command line. Each command has a file of its own, and makes no decisions.
-//!
-//! [`Cli`] defines the arguments, and [`run()`] runs one from the list in `command`. [`errors`] contains the exit
-//! codes and [`ui::printer`] the output. Several commands share the other modules:
-//!
-//! - `project` loads the Compose file, `wanted` selects services, and `apply` submits a revision. `folders` copies data
-//!   of a laptop.
-//! - `build`, `pack` and `ignore` build images.
-//! - `folder`, `variants` and `validate` belong to `export`, and `stored` and `rotate` to `secret`
-//!   and `configs`.
-//! - `lifecycle` stops, starts and restarts services, and `format` prints lists as templates.
-//! - `foreign` handles options of Docker Compose without an equivalent, `drop_in` those with a different meaning, and
-//!   `switches` the values of switches.
-//! - `destinations` belongs to `notify` and `log-sink`, and `findings` to `doctor`.
-//! - `line` shows the progress of concurrent tasks.
-//! - `follow`, `started`, `bars` and `progress` wait for an app, `drain` for a host, and `attach` for a run.
-//! - `foreground` keeps `up` running with the output of the containers, and `exits` decides when it ends.
-//! - `converse` connects the `terminal` to a remote program.
-//! - `start` starts an agent. `contexts` and `elsewhere` connect to other clusters. `one_host` keeps an app on one host.
+//! The command line. [`Cli`] defines the arguments, and [`run_with`] runs one of the [`commands`]. [`errors`] contains
+//! the exit codes.
 
 pub mod commands;
 pub mod compose_cli;
@@ -91,7 +74,7 @@ impl Cli {
         matches!(&self.command, Command::Agent(args) if args.is_daemon())
     }
 
-    /// Returns true for the process that an agent starts to serve web addresses. It has its own threads.
+    /// Returns true for the process that an agent starts to serve sites. It has its own threads.
     pub fn is_ingress(&self) -> bool {
         matches!(&self.command, Command::IngressProxy)
     }

@@ -16,13 +16,12 @@ use std::sync::Arc;
 
 use self::canonical::{canonical, canonical_raw};
 use self::merge::merge;
-use super::LoadOptions;
 use super::files::{self, Input};
 use super::paths::{Base, relative};
-use super::raw;
 use super::read::{check_service_count, check_values};
 use super::schema::{Merge, PROJECT, Shape};
 use super::source::{Report, Span, read_stream};
+use super::{LoadOptions, raw};
 use crate::syntax::interpolate::Interpolator;
 use crate::syntax::parse::parse;
 use crate::syntax::tree::{KeyPath, Node};

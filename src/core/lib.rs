@@ -1,3 +1,4 @@
 //! The model and the logic, under the paths that programs for earlier releases use.
 
-pub use {muster_logic as logic, muster_model as model};
+pub use muster_logic as logic;
+pub use muster_model as model;

@@ -29,9 +29,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::containers::InspectCache;
 use self::containers::stops::StopRequests;
-use self::containers::{names, pauses, signals, usage};
+use self::containers::{InspectCache, names, pauses, signals, usage};
 use self::hijack::PendingAttaches;
 use self::images::{build, layers, local, registries};
 use self::networks::compose_networks;

@@ -10,8 +10,8 @@ impl std::fmt::Debug for dyn Engine {
     }
 }
 
-/// Declares a trait whose futures are `Send`, and in the module `boxed` its dyn-compatible counterpart. Provided methods
-/// are not part of the counterpart.
+/// Declares a trait whose futures are `Send`, and in the module `boxed` its dyn-compatible counterpart. Provided
+/// methods are not part of the counterpart.
 macro_rules! engine_trait {
     (
         $(#[$trait_doc:meta])*

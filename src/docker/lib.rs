@@ -157,7 +157,7 @@ engine_trait! {
         /// Afterwards, [`Container::files`] names that spec. Succeeds if the container was removed.
         async fn reload(&self, id: &str, files: &NewFiles) -> Result<(), EngineError>;
 
-        /// Like [`Engine::stop`], with another grace period in seconds.
+        /// Like [`crate::Engine::stop`], with another grace period in seconds.
         async fn stop_within(&self, id: &str, timeout: Option<u32>) -> Result<(), EngineError>;
 
         /// Pauses or unpauses a container. Succeeds if there is nothing to change.

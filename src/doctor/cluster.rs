@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::Finding;
-use muster_api::{ClusterBackups, Node, WebAddressesView};
+use muster_api::{ClusterBackups, Finding, Node, WebAddressesView};
 use muster_runtime::version::Version;
 
 /// Reports hosts with different versions or commits of muster.
@@ -43,7 +42,7 @@ pub fn judge_certificates(all: &WebAddressesView) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         problems.collect::<BTreeSet<_>>().into_iter().map(problem).collect();
     if findings.is_empty() && all.sites.iter().any(|site| site.expires.is_some()) {
-        findings.push(Finding::ok("certificates", "all web addresses have a valid certificate"));
+        findings.push(Finding::ok("certificates", "all sites have a valid certificate"));
     }
     findings
 }

@@ -48,7 +48,7 @@ impl Port {
 
     /// Returns the HTTP and HTTPS ports.
     pub fn for_ingress() -> [Self; 2] {
-        let effect = "clients cannot reach web addresses on this host";
+        let effect = "clients cannot reach sites on this host";
         WEB_PORTS.map(|number| Self { number, protocol: Protocol::Tcp, effect })
     }
 

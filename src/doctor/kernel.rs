@@ -1,10 +1,9 @@
 //! Kernel limits that busy hosts can exhaust, and the settings that are safe to change.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use muster_api::Finding;
 use muster_swarm::write_private;

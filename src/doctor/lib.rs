@@ -15,8 +15,7 @@ pub use self::cluster::{
     check_client, check_withheld, judge_backups, judge_certificates, judge_versions,
 };
 pub use self::firewall::{Firewall, Port};
-pub use self::machine::{AgentState, Subject, examine, fix, space_of};
-pub use self::machine::{check_ports, open_ports};
+pub use self::machine::{AgentState, Subject, check_ports, examine, fix, open_ports, space_of};
 pub use self::network::{judge_network, judge_resolver};
 pub use self::peers::{judge, judge_ingress, judge_stores};
 pub use self::relays::judge_routes;

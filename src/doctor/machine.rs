@@ -1,10 +1,9 @@
 //! Checks that concern only this machine.
 
-use std::fs;
 use std::io::{self, Write};
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process;
+use std::{fs, process};
 
 use ipnet::Ipv4Net;
 use rustix::fs::{Mode, OFlags};

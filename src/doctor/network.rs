@@ -1,9 +1,9 @@
 //! Evaluates the network paths between all hosts, and their DNS resolvers. Pure.
 
 use super::relays::check_relays;
-use muster_api::Finding;
 use muster_api::{
-    HostPaths, Liveness, NetworkReport, PathReport, PathResults, ResolverReport, TunnelReport,
+    Finding, HostPaths, Liveness, NetworkReport, PathReport, PathResults, ResolverReport,
+    TunnelReport,
 };
 use muster_model::Overlay;
 

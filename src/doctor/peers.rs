@@ -1,8 +1,7 @@
 //! Evaluates what the agent knows about the other hosts. Pure.
 
 use super::network::HIGH_LATENCY_HINT;
-use muster_api::Finding;
-use muster_api::{Liveness, Node, PeerReport, TunnelReport};
+use muster_api::{Finding, Liveness, Node, PeerReport, TunnelReport};
 
 /// Clock difference that makes logs and events hard to correlate. No decision depends on it.
 const SKEW_MAX_MS: u64 = 1_000;
@@ -49,12 +48,12 @@ pub fn judge_stores(nodes: &[Node]) -> Vec<Finding> {
     failing.map(unwritten).chain(parts.map(unprocessed)).collect()
 }
 
-/// Returns a problem for each reason why a host does not serve web addresses.
+/// Returns a problem for each reason why a host does not serve sites.
 pub fn judge_ingress(nodes: &[Node]) -> Vec<Finding> {
     let of = |node: &Node| {
         let name = node.name.clone();
         let finding = move |what: &String| {
-            let message = format!("`{name}` does not serve all web addresses: {what}");
+            let message = format!("`{name}` does not serve all sites: {what}");
             Finding::problem(
                 "web addresses",
                 message,

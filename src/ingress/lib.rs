@@ -1,17 +1,18 @@
-//! Serves web addresses: a proxy for HTTP and TLS in a process of its own.
+//! Serves sites: a proxy for HTTP and TLS in a process of its own.
 //!
 //! An agent starts the process and tells it over a Unix socket what to serve ([`control`]). The process outlives the
 //! agent, so that an update of muster interrupts no upload and no WebSocket. It runs as an unprivileged user and knows
 //! only the keys of the certificates that it uses.
 //!
 //! - [`server`] is the process: [`listen`] accepts connections and hands them to one [`worker`] per processor.
-//! - [`tls`] selects a certificate for each connection, and [`certificate`] parses them. [`tls::passthrough`] detects connections
-//!   whose TLS a container terminates, and [`tls::proxy_protocol`] passes the client's address to it.
-//! - A request passes through [`serve`]. [`routing::target`] normalizes its host and [`routing::path`], [`routing::table`] finds its site by
-//!   [`routing::pattern`] or [`routing::matcher`], and [`routing::ambiguity`] rejects it if a backend could read it as one for another site.
-//! - [`middleware::filter`] applies what the site demands, [`middleware::rewrite`] changes the path, and [`forward`] gets the response of a
-//!   replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and [`middleware::compress`] compresses
-//!   responses.
+//! - [`tls`] selects a certificate for each connection, and [`certificate`] parses them. [`tls::passthrough`] detects
+//!   connections whose TLS a container terminates, and [`tls::proxy_protocol`] passes the client's address to it.
+//! - A request passes through [`serve`]. [`routing::target`] normalizes its host and [`routing::path`],
+//!   [`routing::table`] finds its site by [`routing::pattern`] or [`routing::matcher`], and [`routing::ambiguity`]
+//!   rejects it if a backend could read it as one for another site.
+//! - [`middleware::filter`] applies what the site demands, [`middleware::rewrite`] changes the path, and [`forward`]
+//!   gets the response of a replica. [`pool`] keeps connections to replicas, [`tunnel`] serves WebSockets, and
+//!   [`middleware::compress`] compresses responses.
 //! - [`counters`] counts requests, and [`access`] writes them to a log.
 
 pub mod access;

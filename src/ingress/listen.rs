@@ -21,9 +21,8 @@ use crate::local::LocalExecutor;
 use crate::middleware::headers::Client;
 use crate::routing::table::Site;
 use crate::serve::serve;
-use crate::tls::ALPN_ACME;
 use crate::tls::passthrough::ReplayStream;
-use crate::tls::proxy_protocol;
+use crate::tls::{ALPN_ACME, proxy_protocol};
 use crate::tunnel::copy_bidirectional;
 use crate::worker::{Shared, Worker};
 

@@ -31,7 +31,7 @@ use crate::tunnel::copy_bidirectional;
 use crate::upload::RequestBody;
 use crate::worker::Worker;
 
-/// Path of the answers to challenges of certificate authorities (RFC 8555, section 8.3).
+/// Path of the answers to challenges of CAs (RFC 8555, section 8.3).
 const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 
 /// Serves a request of a client.

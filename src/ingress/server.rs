@@ -1,14 +1,13 @@
 //! The process of the ingress: carries out the orders of an agent.
 
 use std::fs::{self, File};
-use std::io;
 use std::net::TcpListener;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use muster_model::Sites;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use crate::certificate;
 
-/// The protocol in which certificate authorities ask for a challenge (RFC 8737).
+/// The protocol in which CAs ask for a challenge (RFC 8737).
 pub(crate) const ALPN_ACME: &[u8] = b"acme-tls/1";
 const PROTOCOLS: [&[u8]; 3] = [b"h2", b"http/1.1", ALPN_ACME];
 

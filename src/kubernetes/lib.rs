@@ -5,8 +5,8 @@
 //!
 //! - `unit` lists what is exported and what shares a pod; `task` tells what ends; `calls` finds who calls whom.
 //! - `workload` makes each pod and what runs it, with `container`, `env`, `mounts`, `files`, `settings`, `security`,
-//!   `wait` and `placement`; `claims` makes the volumes; `replicas` gives pods numbers and names.
-//! - `traffic`, `routes` with `filters`, and `policies` make what leads to the pods.
+//!   `init_containers` and `placement`; `claims` makes the volumes; `replicas` gives pods numbers and names.
+//! - `services`, `routes` with `filters`, and `policies` make what leads to the pods.
 //! - `report` lists what was lost. `plain`, `kustomize` and `helm` write the files.
 //!
 //! All of them add to a `draft`, and use `names`, `object`, `service`, `storage` and `yaml`, which need none of them.

@@ -62,7 +62,7 @@ use crate::state::chunks::ChunkCache;
 use crate::state::transfers::Transfers;
 use muster_model::{
     AppName, Fact, HostFacts, HostId, Moment, NameTable, NetworkIntent, NetworkName, RecordKey,
-    StoreWrite, WallSeconds,
+    StoreWrite,
 };
 
 /// Interval of anti-entropy: exchanging digests with a random member repairs any lost messages.
@@ -128,7 +128,7 @@ pub struct Core {
     plan_again: Option<Moment>,
     /// Input of the last derived plans, operations and names.
     derived_from: Option<InputVersion>,
-    /// [`Core::published`] when network configuration and names were last derived.
+    /// [`Core::published_hash`] when network configuration and names were last derived.
     published_from: Option<u64>,
     /// Whether they may be outdated.
     publish_waits: bool,

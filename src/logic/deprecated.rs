@@ -47,7 +47,7 @@ pub(crate) mod logic {
     pub use crate::MemberUpdate as MemberNews;
 
     #[doc(hidden)]
-    #[deprecated = "use `logic::host_autoscaler`"]
+    #[deprecated = "use `logic::autoscale::hosts`"]
     pub mod fleet {
         pub use crate::autoscale::hosts::{Ask, Follow, Keeper, Outcome, Reply, Verb, decider};
     }
@@ -59,13 +59,13 @@ pub(crate) mod logic {
     }
 
     #[doc(hidden)]
-    #[deprecated = "use `logic::coordinator`"]
+    #[deprecated = "use `logic::membership::coordinator`"]
     pub mod home {
         pub use crate::membership::coordinator::{coordinator as home, weight};
     }
 
     #[doc(hidden)]
-    #[deprecated = "use `logic::recommender`"]
+    #[deprecated = "use `logic::autoscale::recommender`"]
     pub mod peak {
         pub use crate::autoscale::recommender::{Observed, recommended};
     }

@@ -121,7 +121,7 @@ pub enum Outgoing {
         /// The probe.
         probe: Probe,
     },
-    /// Test whether its kernel responds, and report with [`Membership::handle_tcp_probe`].
+    /// Test whether its kernel responds, and report with [`Membership::handle_knock`].
     Knock {
         /// The member.
         to: HostId,

@@ -7,8 +7,9 @@
 //!   moves that fail.
 //! - Desired specs: [`rollout_health`] evaluates rollouts; [`rollout`] and [`reload`] replace replicas with other specs.
 //! - Missing replicas: [`fill`] places them with [`place`], after their dependencies ([`depends`]) and one-time init
-//!   containers ([`first`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`] keeps replicas
-//!   with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network they share.
+//!   containers ([`first`]). [`failover_limit`] slows this down after a mass failure. [`volume_affinity`] keeps
+//!   replicas with the data of their service, [`replica_data`] with their own, and [`pods`] with those whose network
+//!   they share.
 //! - Projects: [`limits`] holds back replicas that would exceed a project's limits.
 //! - Requests of users: [`requests`] stops, starts and restarts containers in order.
 //! - Failed hosts with data: [`takeover`] continues with standby copies.

@@ -7,8 +7,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 
 pub use crate::deprecated::addresses::*;
-use crate::weight;
-use crate::{HostId, stable_hash};
+use crate::{HostId, stable_hash, weight};
 
 /// Prefix length of a host's subnet.
 const SUBNET_PREFIX: u8 = 20;

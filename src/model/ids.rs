@@ -27,7 +27,8 @@ macro_rules! string_id {
         $(#[$doc])*
         #[derive(Clone)]
         pub struct $name {
-            /// See [`prefix_of`]. Every decision uses maps of ids, and without it, comparing keys takes a quarter of the time.
+            /// See [`prefix_of`]. Every decision uses maps of ids, and without it, comparing keys takes a quarter of
+            /// the time.
             start: [u64; 2],
             text: Arc<str>,
         }

@@ -24,7 +24,7 @@ pub const NAME_MAX: usize = 255;
 pub const REPLICAS_MAX: u32 = 10_000;
 /// Maximum number of replicas of all services. The coordinator plans them at once.
 pub const APP_REPLICAS_MAX: u64 = 50_000;
-/// Maximum size of the settings of all replicas and web addresses. Plans and rules repeat parts of them.
+/// Maximum size of the settings of all replicas and sites. Plans and rules repeat parts of them.
 pub const EXPANDED_MAX: u64 = 128 << 20;
 /// Maximum size of the files of all replicas. Each container gets a copy.
 pub const EXPANDED_FILES_MAX: u64 = 8 << 30;
@@ -36,7 +36,7 @@ pub const VOLUMES_FROM_MAX: usize = 32;
 pub const REPLICA_MOUNTS_MAX: u64 = 50_000;
 /// Maximum number of published ports.
 pub const PORTS_MAX: u64 = 100_000;
-/// Maximum number of web addresses, counted for each host name and path.
+/// Maximum number of sites, counted for each host name and path.
 pub const ADDRESSES_MAX: u64 = 50_000;
 /// Maximum number of regular expressions in routes. The ingress of each host compiles them.
 pub const REGEXES_MAX: u64 = 2_000;
@@ -85,9 +85,9 @@ pub enum Limit {
     ReplicaMounts,
     #[error("an app can publish at most {PORTS_MAX} ports")]
     Ports,
-    #[error("an app can have at most {ADDRESSES_MAX} web addresses")]
+    #[error("an app can have at most {ADDRESSES_MAX} sites")]
     Addresses,
-    #[error("the web addresses of an app can have at most {REGEXES_MAX} regular expressions")]
+    #[error("the sites of an app can have at most {REGEXES_MAX} regular expressions")]
     Regexes,
     #[error("labels for proxies can expand to at most {} MiB of routes", EXPANDED_LABELS_MAX >> 20)]
     ExpandedLabels,

@@ -3,7 +3,7 @@
 //!
 //! - H1 translates the destination and leaves the source as it is ([`preserve_sources`]).
 //! - H2 marks the connection when its first packet leaves the tunnel ([`accept`]). Marked packets use a separate
-//!   routing table, [`super::routes::REPLIES`], whose default route leads into the tunnels. [`crate::overlay`] finds
+//!   routing table, [`super::routes::REPLY_TABLE`], whose default route leads into the tunnels. [`crate::overlay`] finds
 //!   the host that the reply has to go to.
 //! - H1's connection tracking recognizes the reply and translates it back.
 //!

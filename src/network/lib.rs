@@ -1,15 +1,16 @@
 //! Network setup of a host: addresses, routes, nftables, and published ports. Applies a [`NetworkIntent`] and reports
 //! the result. Makes no decisions and knows nothing about apps.
 //!
-//! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with [`ruleset::load_balancing`] for
-//! load balancing, [`ruleset::senders`] for containers on several networks and [`ruleset::guard`] for packets from the wrong place), and
-//! [`nft`] applies them. [`clients`] preserves the address of clients outside the cluster. [`firewall::iptables`] and
-//! [`firewall::firewalld`] handle other firewalls. [`device`], [`routes`] and [`sysctl`] set up the kernel. [`published`]
-//! reserves published ports, and [`listeners`] finds out which program uses one (both use [`sockets`]). [`ipv6`] sets
-//! up IPv6 for containers, and [`relay`] handles the other IPv6 connections. [`conntrack`] deletes entries for removed
-//! endpoints, and [`refusals`] lets clients retry another endpoint. [`counters`] counts connections. [`mod@probe`]
-//! tests whether packets reach another host. [`netlink`] and [`program`] are the interfaces to the kernel. [`local`]
-//! reads this host's addresses, and [`port_mapping`] talks to its router.
+//! Reading order: [`reconcile`] is the main loop. [`ruleset`] generates rules from an intent (pure, with
+//! [`ruleset::load_balancing`] for load balancing, [`ruleset::senders`] for containers on several networks and
+//! [`ruleset::guard`] for packets from the wrong place), and [`nft`] applies them. [`clients`] preserves the address of
+//! clients outside the cluster. [`firewall::iptables`] and [`firewall::firewalld`] handle other firewalls. [`device`],
+//! [`routes`] and [`sysctl`] set up the kernel. [`published`] reserves published ports, and [`listeners`] finds out
+//! which program uses one (both use [`sockets`]). [`ipv6`] sets up IPv6 for containers, and [`relay`] handles the other
+//! IPv6 connections. [`conntrack`] deletes entries for removed endpoints, and [`refusals`] lets clients retry another
+//! endpoint. [`counters`] counts connections. [`mod@probe`] tests whether packets reach another host. [`netlink`] and
+//! [`program`] are the interfaces to the kernel. [`local`] reads this host's addresses, and [`port_mapping`] talks to
+//! its router.
 //!
 //! Except for [`relay`], everything keeps working while the agent is stopped: rules and routes stay, so a restart does
 //! not interrupt connections. Only [`remove_all`] deletes them.

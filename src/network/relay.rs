@@ -2,18 +2,17 @@
 //! families. So the agent accepts each connection and opens another one to an endpoint, as Docker's own proxy does.
 //!
 //! The container therefore sees this host's address instead of the client's. Unlike IPv4 connections, relayed ones end
-//! when the agent stops. Their number is limited ([`CONNECTIONS_MAX`]). Connections continue when their port is no longer
-//! published or has new endpoints. Sets up no rules and does not inspect the data.
+//! when the agent stops. Their number is limited ([`CONNECTIONS_MAX`]). Connections continue when their port is no
+//! longer published or has new endpoints. Sets up no rules and does not inspect the data.
 
 mod targets;
 mod tcp;
 mod udp;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::{fs, io};
 
 use tokio::sync::{Semaphore, watch};
 

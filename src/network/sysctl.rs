@@ -1,8 +1,7 @@
 //! Kernel settings that muster needs. Writes them only if they differ, and leaves other programs' devices unchanged.
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 use super::{NetworkError, is_internal, program};
 

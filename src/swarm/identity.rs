@@ -1,8 +1,8 @@
-//! Identity of a host: an Ed25519 key generated on the host, and a certificate for it from the cluster's own authority.
+//! Identity of a host: an Ed25519 key generated on the host, and a certificate for it from the cluster's own CA.
 //!
-//! Every member has the authority's private key, so any member can admit a host, and no member is indispensable. The
-//! key is only sent to hosts that present a valid token, and to members when the authority is rotated. A host
-//! certificate is valid for thirty days, and the host renews it itself after half that time: it holds the authority's
+//! Every member has the CA's private key, so any member can admit a host, and no member is indispensable. The
+//! key is only sent to hosts that present a valid token, and to members when the CA is rotated. A host
+//! certificate is valid for thirty days, and the host renews it itself after half that time: it holds the CA's
 //! key, so a request to another host would prove nothing. Membership ends when the cluster [rejects a
 //! host](super::Transport::set_refused), not when a certificate expires.
 
@@ -166,24 +166,24 @@ impl Identity {
         &self.inner.host
     }
 
-    /// Returns the cluster id: the first 16 hexadecimal digits of the SHA-256 of its first authority's certificate.
+    /// Returns the cluster id: the first 16 hexadecimal digits of the SHA-256 of its first CA's certificate.
     pub fn cluster(&self) -> &str {
         &self.inner.cluster
     }
 
-    /// Returns the SHA-256 of the authority's certificate, which join tokens contain.
+    /// Returns the SHA-256 of the CA's certificate, which join tokens contain.
     pub fn pin(&self) -> [u8; 32] {
         digest(&self.inner.authority.certificate)
     }
 
-    /// Returns the authorities whose signatures are trusted.
+    /// Returns the CAs whose signatures are trusted.
     pub(super) fn trust(&self) -> Result<Trust, rustls::Error> {
         let Authority { certificate, former, known, .. } = &self.inner.authority;
         Trust::new(&self.inner.cluster, certificate, former, known.clone())
     }
 
-    /// Returns the certificate chain of this host: its certificate, the authority's, and the cross-signed certificates
-    /// that link former authorities to the current one.
+    /// Returns the certificate chain of this host: its certificate, the CA's, and the cross-signed certificates
+    /// that link former CAs to the current one.
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
         let Authority { certificate, crosses, .. } = &self.inner.authority;
         let shown = [&self.inner.certificate, certificate].into_iter().chain(crosses);
@@ -224,8 +224,8 @@ impl Identity {
         let certificate = inner.authority.sign(&inner.key, &subject, now)?;
         let again = Admission { certificate: BASE64.encode(&certificate), ..self.to_admission() };
         let key =
-            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(expect_valid)?);
-        let renewed = Self::from_admission(key, &again).map_err(expect_valid)?;
+            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(unexpected)?);
+        let renewed = Self::from_admission(key, &again).map_err(unexpected)?;
         Ok(Some(renewed.with_former_hosts(inner.former_hosts.clone())))
     }
 
@@ -278,7 +278,7 @@ impl Identity {
         }
         let authority = rustls::server::ParsedCertificate::try_from(&inner.authority.certificate)?;
         if *authority.subject_public_key_info() != *inner.authority.key.subject_public_key_info() {
-            return Err("the authority's certificate belongs to another key".into());
+            return Err("the CA's certificate belongs to another key".into());
         }
         Ok(())
     }
@@ -315,7 +315,7 @@ impl HostKey {
     }
 }
 
-/// Returns the id of the cluster whose first authority has this certificate.
+/// Returns the id of the cluster whose first CA has this certificate.
 fn cluster_of(authority: &CertificateDer<'_>) -> String {
     sha256_hex(authority)[..16].to_owned()
 }
@@ -329,8 +329,8 @@ fn private(key: &KeyPair) -> PrivateKeyDer<'static> {
     PrivatePkcs8KeyDer::from(key.serialized_der().to_vec()).into()
 }
 
-/// Unwraps operations that cannot fail for a validated identity.
-fn expect_valid(error: Box<dyn std::error::Error + Send + Sync>) -> IdentityError {
+/// Converts an error that cannot occur for a validated identity.
+fn unexpected(error: Box<dyn std::error::Error + Send + Sync>) -> IdentityError {
     tracing::error!(error, "bug: this host's own key cannot be used");
     IdentityError::Crypto(rcgen::Error::CouldNotParseKeyPair)
 }

@@ -252,7 +252,7 @@ fn handle_response(
     let identity = Identity::from_admission(key, &admitted.admission)
         .map_err(|error| broken(error.to_string()))?;
     if identity.pin() != token.pin {
-        return Err(broken("its authority does not match the token".to_owned()));
+        return Err(broken("its CA does not match the token".to_owned()));
     }
     let welcome = BASE64.decode(admitted.welcome.as_bytes()).map_err(|e| broken(e.to_string()))?;
     Ok(Joined {

@@ -3,14 +3,14 @@
 //!
 //! The only crate that uses quinn, rustls, rcgen and x509-parser. Reading order:
 //!
-//! 1. [`identity`]: the key and certificate of this host, and the cluster's authority; [`clock`] checks dates.
+//! 1. [`identity`]: the key and certificate of this host, and the cluster's CA; [`clock`] checks dates.
 //! 2. [`token`]: the text that lets one host or operator join. [`tokens`]: the issuer's list of them.
-//! 3. [`store`]: state that survives a restart. [`store::state_key`] finds the key for its [`store::encryption`]. [`audit`]: who
-//!    changed what on this host.
-//! 4. [`tls`]: authentication and authorization. [`transport::endpoint`]: QUIC limits, with [`transport::congestion`] control. [`paths`]:
-//!    NAT traversal and relays. [`transport::dial`]: opens connections over those paths.
-//! 5. [`transport`]: messages, requests and streams to a host by id. [`transport::peer`] dials, [`transport::connection`] reads; [`incoming`]
-//!    is passed to the agent, and [`codes`] are the reasons for closing.
+//! 3. [`store`]: state that survives a restart. [`store::state_key`] finds the key for its [`store::encryption`].
+//!    [`audit`]: who changed what on this host.
+//! 4. [`tls`]: authentication and authorization. [`transport::endpoint`]: QUIC limits, with [`transport::congestion`]
+//!    control. [`paths`]: NAT traversal and relays. [`transport::dial`]: opens connections over those paths.
+//! 5. [`transport`]: messages, requests and streams to a host by id. [`transport::peer`] dials,
+//!    [`transport::connection`] reads; [`incoming`] is passed to the agent, and [`codes`] are the reasons for closing.
 //! 6. [`mod@join`]: both sides of joining, for hosts and operators.
 //! 7. [`transport::operator_connections`]: connections from operators. [`remote`]: the operator's side.
 //! 8. [`tunnel`]: container packets between members. [`tunnels`] opens them.

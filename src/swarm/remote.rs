@@ -150,7 +150,7 @@ impl Remote {
         &self.host
     }
 
-    /// Returns true if the member uses another authority than these credentials, so they should be renewed.
+    /// Returns true if the member uses another CA than these credentials, so they should be renewed.
     pub fn has_other_authority(&self, credentials: &Credentials) -> bool {
         let shown = self.connection.peer_identity();
         let shown = shown.and_then(|shown| shown.downcast::<Vec<CertificateDer<'static>>>().ok());

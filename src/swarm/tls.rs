@@ -1,11 +1,11 @@
-//! Authentication and authorization of connections. Both sides present a certificate signed by the cluster's authority.
+//! Authentication and authorization of connections. Both sides present a certificate signed by the cluster's CA.
 //! There are no system roots, no session resumption and no early data, and signatures are always verified.
 //!
 //! Certificate dates are only checked for hosts that are not known here yet. A known member that was not removed is
 //! accepted whatever the dates: either its clock or ours is wrong, which must not split the cluster, and as it has the
-//! authority's key, it could renew its certificate at any time. Dates are also ignored if the local clock is certainly
+//! CA's key, it could renew its certificate at any time. Dates are also ignored if the local clock is certainly
 //! wrong. The certificate chain and removals are always checked, and so are the dates of operator certificates, as
-//! operators do not have the authority's key.
+//! operators do not have the CA's key.
 //!
 //! Reading order: [`bearer`] parses certificates, [`verifier`] verifies them, and [`protocol`] defines which protocol
 //! each peer may use.

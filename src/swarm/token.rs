@@ -74,7 +74,7 @@ impl fmt::Debug for Secret {
 pub struct Token {
     /// Addresses of the issuer, the only host that accepts the token.
     pub addresses: Vec<SocketAddr>,
-    /// SHA-256 of the cluster authority's certificate.
+    /// SHA-256 of the cluster CA's certificate.
     pub pin: [u8; 32],
     /// The secret.
     pub secret: Secret,

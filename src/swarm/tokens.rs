@@ -122,7 +122,7 @@ struct Creation {
     /// Who created it, as in the audit log.
     by: String,
     dependencies: Dependencies,
-    /// The token's pin. It stops working when the authority is rotated.
+    /// The token's pin. It stops working when the CA is rotated.
     pin: [u8; 32],
     /// See [`Tokens::run`].
     run: u64,
@@ -239,7 +239,7 @@ impl Tokens {
         Ok(Token { addresses, pin, secret })
     }
 
-    /// Returns the tokens that have uses left, have not expired, and belong to the authority with this pin.
+    /// Returns the tokens that have uses left, have not expired, and belong to the CA with this pin.
     ///
     /// # Errors
     ///

@@ -44,7 +44,7 @@ use muster_runtime::supervisor::Supervisor;
 /// Capacity of the queue to the agent. When it is full, peers have to wait.
 const QUEUE_LEN: usize = 1024;
 /// Timeout of an incoming handshake. A client considers it complete one round trip earlier, and then waits for as long
-/// as [`endpoint::IDLE`]. On a slow line, a few lost packets take more than half of that.
+/// as [`endpoint::IDLE_TIMEOUT`]. On a slow line, a few lost packets take more than half of that.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of concurrent handshakes above which clients have to validate their address first.
 const UNVALIDATED_MAX: usize = 32;
@@ -385,7 +385,7 @@ impl Transport {
         self.shared.identity.borrow().clone()
     }
 
-    /// Replaces the certificate and authority of this host. Connections stay open.
+    /// Replaces the certificate and CA of this host. Connections stay open.
     ///
     /// # Errors
     ///

@@ -38,8 +38,7 @@ pub use build::{Build, BuildContext, SecretSource};
 pub use files::content_of;
 pub use folders::Folder;
 pub use used::LocationIndex;
-pub use verdict::Notes;
-pub use verdict::{AppliedBy, Cell, Note, Row, Verdict};
+pub use verdict::{AppliedBy, Cell, Note, Notes, Row, Verdict};
 
 use self::files::project_files::ProjectFiles;
 use self::networks::{addresses, names, ports};

@@ -297,7 +297,7 @@ authority 1 is in use, from 2027-01-15T08:00:00Z to 2065-01-24T05:20:00Z: [ID]
     let ended = cluster.run("ca rotate --yes");
     assert_eq!(ended.code, 0, "{}", ended.stderr);
     assert!(ended.stdout.contains("gamma   suspect   has an older one"), "{}", ended.stdout);
-    assert!(ended.stderr.contains("authority 2 is new"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("CA 2 is new"), "{}", ended.stderr);
     assert!(ended.stderr.contains("1 host without it"), "{}", ended.stderr);
     let json = cluster.json("ca --json");
     assert_eq!((&json["number"], &json["hosts"][2]["has_it"]), (&2.into(), &false.into()));

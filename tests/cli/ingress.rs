@@ -1,4 +1,4 @@
-//! `muster ingress`, and certificates that a real agent gets from a real authority on loopback.
+//! `muster ingress`, and certificates that a real agent gets from a real CA on loopback.
 
 #[path = "../cluster/support/pebble.rs"]
 mod pebble;
@@ -93,7 +93,7 @@ fn certificates_are_added_and_removed() {
     assert_eq!(cluster.run("ingress certificate rm example.org").code, 1);
 }
 
-/// Starts a service with a web address.
+/// Starts a service with a site.
 fn submit(host: &Host) {
     submit_sites(host, &[SITE]);
 }
@@ -123,7 +123,7 @@ fn site_gets_cluster_acme_and_custom_certificates() {
     isolated(|| {
         let host = Host::new();
         assert_ok(&host.run("init --name one"));
-        assert!(host.run("ingress ca").stderr.contains("no authority for web addresses yet"));
+        assert!(host.run("ingress ca").stderr.contains("no ingress CA yet"));
         submit(&host);
         wait_for(&host, "local");
         assert!(host.run("ingress ca").stdout.starts_with("-----BEGIN CERTIFICATE-----\n"));
@@ -201,7 +201,7 @@ fn hosts_share_a_ca_and_report_failed_orders() {
     });
 }
 
-/// Returns true if curl accepts the dashboard's certificate for a name, trusting only the authority in a file.
+/// Returns true if curl accepts the dashboard's certificate for a name, trusting only the CA in a file.
 fn is_trusted(host: &Host, file: &str, name: &str) -> bool {
     let options = ["--silent", "--noproxy", "*", "--connect-to", "::127.0.0.1:", "--cacert", file];
     let mut curl = Command::new("curl");
@@ -209,7 +209,7 @@ fn is_trusted(host: &Host, file: &str, name: &str) -> bool {
     curl.output().unwrap().status.success()
 }
 
-/// Waits until the sites, sorted by name, have these certificates: `true` for one of the authority.
+/// Waits until the sites, sorted by name, have these certificates: `true` for one of the CA.
 #[track_caller]
 fn wait_for_signed(host: &Host, expected: &[bool]) {
     wait_until("the certificates", || {

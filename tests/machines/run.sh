@@ -331,7 +331,7 @@ try_guards() {
     step "the user limits port 7443" on 3 ufw allow proto tcp from 192.0.2.7 to any port 22,7443
   fi
   step "host add" muster host add "root@$NET.13"
-  check "the ingress cannot have port 80" mentions 'does not serve all web addresses' complaints
+  check "the ingress cannot have port 80" mentions 'does not serve all sites' complaints
   step "doctor --fix" mentions checks: muster doctor --fix
   step "the program stays unreachable" fails get "http://$NET.13"
   if [[ $FIREWALL == ufw ]]; then

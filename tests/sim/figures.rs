@@ -9,10 +9,9 @@ use muster::model::Liveness;
 
 use crate::field::{Loss, MembershipSim};
 use crate::hosts::healing::{self, HealStats};
-use crate::leaving;
 use crate::planning::{self, Size};
-use crate::weight;
 use crate::workloads::scaling;
+use crate::{leaving, weight};
 
 /// Minimum number of seeds that enables the measurements that take minutes.
 const FULL_RUN_SEEDS: u64 = 1_000;

@@ -1,5 +1,5 @@
-//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::simulator::checks`] looks for two
-//! writers after every event. The scenarios create the copies, which have a timestamp but no content.
+//! Standby copies take over from hosts that fail, are partitioned, or only seem to be. [`crate::simulator::checks`]
+//! looks for two writers after every event. The scenarios create the copies, which have a timestamp but no content.
 
 use std::time::Duration;
 

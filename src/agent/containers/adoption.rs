@@ -1,5 +1,5 @@
-//! Takes over projects of Docker Compose on this host. [`muster_logic::host::adoption`] decides when this has worked, and when
-//! the old containers have to run again.
+//! Takes over projects of Docker Compose on this host. [`muster_logic::host::adoption`] decides when this has worked,
+//! and when the old containers have to run again.
 //!
 //! A file says who runs each service. It is written before a container is stopped or started, so that after a crash,
 //! never both containers of a service run, and one of them does.

@@ -48,7 +48,7 @@ const PROCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct ObserverDeps {
     /// The engine.
     pub(crate) engine: Arc<dyn Engine>,
-    /// Provides the authority that this host uses.
+    /// Provides the CA that this host uses.
     pub(crate) transport: Transport,
     /// Knows whether writes fail.
     pub(crate) store: Store,

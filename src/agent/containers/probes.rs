@@ -1,5 +1,5 @@
-//! Runs health checks of replicas. Each has a timeout and reads a limited amount of data. [`muster_logic::host::health`]
-//! evaluates the results.
+//! Runs health checks of replicas. Each has a timeout and reads a limited amount of data.
+//! [`muster_logic::host::health`] evaluates the results.
 //!
 //! Probes run in parallel without a limit. With one, replicas that hang could delay the checks of others. The number
 //! stays small, because each check has at most one request in flight.

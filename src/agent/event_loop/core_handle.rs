@@ -80,8 +80,8 @@ impl CoreHandle {
         })
     }
 
-    /// Like [`Self::query`], but reads a copy of the core on another thread. For work whose duration depends on a request,
-    /// such as a preview: the core keeps processing events in the meantime.
+    /// Like [`Self::query`], but reads a copy of the core on another thread. For work whose duration depends on a
+    /// request, such as a preview: the core keeps processing events in the meantime.
     ///
     /// # Errors
     ///

@@ -2,13 +2,12 @@
 //! socket in `NOTIFY_SOCKET`. While the core does not respond, no watchdog messages are sent, so the service manager
 //! restarts the agent. Containers keep running.
 
-use std::env;
 use std::ffi::OsString;
-use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+use std::{env, io};
 
 /// Number of messages within the watchdog timeout.
 const PINGS_PER_TIMEOUT: u32 = 3;

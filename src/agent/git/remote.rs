@@ -51,7 +51,7 @@ impl Remote {
             "git" => Self::Daemon,
             _ => return Err(invalid()),
         };
-        // A user name in a web address is often a token.
+        // A user name in a site is often a token.
         if url.password().is_some() || remote != Self::Ssh && !url.username().is_empty() {
             return Err(ApiError::user("the repository URL contains credentials")
                 .hint("remove them, and use `--username` and `--token-stdin`, or `--ssh-key`"));

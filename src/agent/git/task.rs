@@ -1,4 +1,5 @@
-//! Starts a [`SyncRound`] for each repository that this host polls when it is due, and replaces polling hosts that fail.
+//! Starts a [`SyncRound`] for each repository that this host polls when it is due, and replaces polling hosts that
+//! fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

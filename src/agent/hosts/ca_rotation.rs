@@ -1,4 +1,4 @@
-//! Rotates the cluster's certificate authority: creates a new one, sends it to all known members, and adopts one
+//! Rotates the cluster's CA: creates a new one, sends it to all known members, and adopts one
 //! received from another member. Its private key is only sent over connections between members, and never stored in a
 //! record.
 
@@ -16,7 +16,7 @@ use muster_logic::core::Core;
 use muster_model::{AuthorityId, HostId, Liveness};
 use muster_swarm::{Actor, Succession, WallClock};
 
-/// Interval between checks for members with an older authority.
+/// Interval between checks for members with an older CA.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns all known keys that were not removed: members including this host, and operators.
@@ -27,7 +27,7 @@ fn known_keys(core: &Core) -> BTreeSet<HostId> {
     all.filter(|id| !core.state().is_removed(id)).collect()
 }
 
-/// Returns the authority that each member reports; `None` if it has not reported any.
+/// Returns the CA that each member reports; `None` if it has not reported any.
 fn host_authorities(core: &Core) -> Vec<(HostId, String, Liveness, Option<AuthorityId>)> {
     let view = core.view();
     let hosts = view.hosts.iter().map(|(id, host)| {
@@ -38,7 +38,7 @@ fn host_authorities(core: &Core) -> Vec<(HostId, String, Liveness, Option<Author
 }
 
 impl Agent {
-    /// Creates a new authority, starts to use it on this host, and sends it to all reachable members.
+    /// Creates a new CA, starts to use it on this host, and sends it to all reachable members.
     ///
     /// # Errors
     ///
@@ -61,12 +61,12 @@ impl Agent {
         };
         self.audit_change(by, changed, &made).await;
         made?;
-        tracing::warn!("using a new authority; sending it to the other members");
+        tracing::warn!("using a new CA; sending it to the other members");
         let handed = self.distribute(cluster).await?;
         self.authority_status(cluster, &handed).await
     }
 
-    /// Returns the authority and which hosts use it. Those in `handed` have just confirmed it.
+    /// Returns the CA and which hosts use it. Those in `handed` have just confirmed it.
     ///
     /// # Errors
     ///
@@ -90,12 +90,12 @@ impl Agent {
         Ok(Authority { number, fingerprint, begins, ends, hosts })
     }
 
-    /// Sends this host's authority to every live member that reports an older one. Returns the members that adopted it.
+    /// Sends this host's CA to every live member that reports an older one. Returns the members that adopted it.
     pub(crate) async fn distribute(&self, cluster: &Cluster) -> Result<BTreeSet<HostId>, ApiError> {
         let identity = cluster.transport.identity();
         let mine = identity.authority_id();
         if mine.number == 1 {
-            // Every host has the first authority.
+            // Every host has the first CA.
             return Ok(BTreeSet::new());
         }
         let hosts = cluster.core.query(host_authorities).await?.into_iter();
@@ -111,7 +111,7 @@ impl Agent {
                     Err(error) => {
                         tracing::warn!(
                             host = name, %error,
-                            "could not send the authority to a member"
+                            "could not send the CA to a member"
                         );
                         None
                     }
@@ -122,7 +122,7 @@ impl Agent {
         Ok(handed.into_iter().flatten().collect())
     }
 
-    /// Adopts an authority from another member, unless this host's takes precedence.
+    /// Adopts a CA from another member, unless this host's takes precedence.
     pub(crate) async fn adopt(
         &self,
         cluster: &Cluster,
@@ -143,22 +143,21 @@ impl Agent {
         }
         let (_, is_new) = adopted?;
         if is_new {
-            tracing::warn!(%from, "adopted a new authority");
+            tracing::warn!(%from, "adopted a new CA");
         }
         Ok(())
     }
 }
 
-/// Sends this host's authority to members that come back with an older one, until the agent stops.
+/// Sends this host's CA to members that come back with an older one, until the agent stops.
 pub(crate) async fn keep_distributing(agent: Agent, cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         match agent.distribute(&cluster).await {
             Ok(handed) if handed.is_empty() => {}
-            Ok(handed) => tracing::info!(
-                hosts = handed.len(),
-                "sent the authority to members that had an older one"
-            ),
+            Ok(handed) => {
+                tracing::info!(hosts = handed.len(), "sent the CA to members that had an older one")
+            }
             // The agent is stopping.
             Err(_) => return,
         }

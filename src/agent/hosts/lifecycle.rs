@@ -20,7 +20,7 @@ impl Agent {
     /// # Errors
     ///
     /// If the state cannot be read or the port cannot be bound.
-    pub async fn resume(&self) -> Result<(), ApiError> {
+    pub(crate) async fn resume(&self) -> Result<(), ApiError> {
         let encryption = setup::encryption(self).await?;
         self.encryption.set(encryption).expect("the agent resumes only once");
         if let Some(cluster) = setup::resume(self).await? {

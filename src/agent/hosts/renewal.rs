@@ -1,5 +1,5 @@
 //! Renews this host's certificate, and is the only place that changes the identity of a running agent. The host signs
-//! its own certificate with the authority's key, so it needs no other host, even after years offline.
+//! its own certificate with the CA's key, so it needs no other host, even after years offline.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::ImageRequest;
 use super::cleanup::needed;
 use super::logins::login;
-use super::pulled;
 use super::transfer::{Counter, Receiver, Source};
+use super::{ImageRequest, pulled};
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine::check_pull;
 use crate::apps::submit::not_in_registry;

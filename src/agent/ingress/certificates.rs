@@ -1,8 +1,9 @@
-//! Certificates for web addresses. [`muster_logic::ingress::certificates`] decides which ones are used and when they are ordered.
+//! Certificates for sites. [`muster_logic::ingress::certificates`] decides which ones are used and when they are
+//! ordered.
 //!
 //! `rounds` follows the routes of all apps and gives the ingress of this host its certificates. They come from users
-//! (`own`), from the cluster's authority (`authority`, `constraints`, `local`), or from an ACME authority: `orders`
-//! carries out one order, `acme` speaks the protocol over `client`, `proofs` answers the authority's challenges on all
+//! (`own`), from the cluster's CA (`authority`, `constraints`, `local`), or from an ACME CA: `orders`
+//! carries out one order, `acme` speaks the protocol over `client`, `proofs` answers the CA's challenges on all
 //! hosts, and `account` registers the account. `stored` reads and writes what all hosts share, `held` has what this one
 //! keeps in memory, and `x509` reads certificates.
 

@@ -59,9 +59,9 @@ struct MemberSnapshot {
     resolver: Option<muster_dns::Counts>,
     /// By name of the other host.
     tunnels: BTreeMap<String, PeerState>,
-    /// Requests to web addresses, if there are any.
+    /// Requests to sites, if there are any.
     requests: Option<Report>,
-    /// When the certificate of each web address expires, in seconds since 1970.
+    /// When the certificate of each site expires, in seconds since 1970.
     certificates: BTreeMap<String, u64>,
 }
 

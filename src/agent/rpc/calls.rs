@@ -43,7 +43,7 @@ peer_calls! {
     INFO "keep_image" KeepImage(String) => "image_here" bool;
     /// Returns the host's clock in milliseconds since 1970.
     DEBUG "clock" Clock => "clock" u64;
-    /// Sends a new authority, which the host adopts unless its own takes precedence.
+    /// Sends a new CA, which the host adopts unless its own takes precedence.
     INFO "authority" Authority(Box<Succession>) => "stored" ();
     /// Returns the resource usage of an app on the host.
     DEBUG "stats" Stats(AppName) => "stats" HostStats;

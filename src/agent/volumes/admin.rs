@@ -7,8 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::backups::original_of;
-use super::standby;
-use super::{COPY_TIMEOUT, aside};
+use super::{COPY_TIMEOUT, aside, standby};
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;

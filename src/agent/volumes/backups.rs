@@ -1,5 +1,5 @@
-//! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what and
-//! when.
+//! Backs up the volumes of all hosts with restic, and restores them. [`muster_logic::volumes::backups`] decides what
+//! and when.
 //!
 //! `restic` runs the program in a container, `copies` keeps services away from their volumes while these are copied to
 //! `temporary` ones, `saving` backs up the volumes of this host, `restoring` fetches their files and `swap` puts them in

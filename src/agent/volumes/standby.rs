@@ -1,4 +1,5 @@
-//! Standby copies of volumes (`x-standby`). [`muster_logic::volumes::standby`] decides where they are and when one takes over.
+//! Standby copies of volumes (`x-standby`). [`muster_logic::volumes::standby`] decides where they are and when one
+//! takes over.
 //!
 //! `rounds` keeps the copies of this host up to date, `pauses` and `serving` pause services while another host copies
 //! their volumes, `copies` knows the volumes with the copies, `takeover` turns a copy into the actual volume, and

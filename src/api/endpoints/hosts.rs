@@ -87,7 +87,7 @@ pub struct Node {
     /// the agent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub state_problems: Vec<String>,
-    /// Why it does not serve web addresses completely.
+    /// Why it does not serve sites completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
     /// The agent's version.

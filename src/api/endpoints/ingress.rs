@@ -1,4 +1,4 @@
-//! Web addresses and their certificates.
+//! Sites and their certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,23 +13,23 @@ use crate::{Principal, StoredChanged};
 use muster_model::{AppName, ServiceName};
 
 endpoints! {
-    /// Web addresses and their certificates.
+    /// Sites and their certificates.
     pub trait WebAddresses {
-        /// Returns all web addresses with their certificates.
+        /// Returns all sites with their certificates.
         fn web_addresses() -> WebAddressesView {
             GET "/v1/ingress", Any, timeout: LOCAL_TIMEOUT, handler: web_addresses;
         }
-        /// Returns the authority that signs certificates for names without a public one.
+        /// Returns the CA that signs certificates for names without a public one.
         fn local_authority() -> LocalAuthorityView {
             GET "/v1/ingress/ca", Any, timeout: LOCAL_TIMEOUT, handler: local_authority;
         }
-        /// Replaces that authority. All hosts then reissue the certificates that it has signed.
+        /// Replaces that CA. All hosts then reissue the certificates that it has signed.
         fn rotate_local_authority(
             asker: &Principal, request: RotateLocalAuthority
-        ) -> LocalAuthorityRotated, unsupported: "replace its authority for web addresses" {
+        ) -> LocalAuthorityRotated, unsupported: "replace its ingress CA" {
             POST "/v1/ingress/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Changes the account that gets certificates from a public authority, or registers one.
+        /// Changes the account that gets certificates from a public CA, or registers one.
         fn set_acme(asker: &Principal, request: SetAcme) -> AcmeView {
             POST "/v1/ingress/set", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -47,18 +47,18 @@ endpoints! {
 /// Response to `muster ingress ls`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct WebAddressesView {
-    /// The account with a certificate authority; `None` if only the cluster's own authority issues certificates.
+    /// The account with a CA; `None` if only the cluster's own CA issues certificates.
     pub acme: Option<AcmeView>,
     /// All host names with their services, sorted by name.
     pub sites: Vec<SiteView>,
     /// Certificates that users have added.
     pub certificates: Vec<OwnCertificateView>,
-    /// Why hosts do not serve web addresses completely, by the name of the host.
+    /// Why hosts do not serve sites completely, by the name of the host.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<String, Vec<String>>,
 }
 
-/// An account with a certificate authority, without keys.
+/// An account with a CA, without keys.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AcmeView {
     /// Email address; `None` if there is no account.
@@ -81,7 +81,7 @@ pub struct SiteView {
     pub service: ServiceName,
     /// Where its certificate comes from.
     pub certificate: CertificateOrigin,
-    /// Name of the authority that issued it.
+    /// Name of the CA that issued it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
     /// When it expires, in seconds since 1970.
@@ -106,9 +106,9 @@ pub enum CertificateOrigin {
     None,
     /// The service has its own.
     Service,
-    /// The cluster's authority.
+    /// The cluster's CA.
     Local,
-    /// A public authority, or another one that supports ACME.
+    /// A public CA, or another one that supports ACME.
     Acme,
     /// A user has added it.
     Own,
@@ -121,7 +121,7 @@ pub struct OwnCertificateView {
     pub name: String,
     /// All host names.
     pub hosts: BTreeSet<String>,
-    /// Name of the authority that issued it.
+    /// Name of the CA that issued it.
     pub issuer: String,
     /// When it expires, in seconds since 1970.
     pub expires: u64,
@@ -136,10 +136,10 @@ pub struct SetAcme {
     /// URL of the authority's directory.
     #[serde(default)]
     pub directory: Option<String>,
-    /// Certificates in PEM that verify the authority's server.
+    /// Certificates in PEM that verify the CA's server.
     #[serde(default)]
     pub directory_ca: Option<String>,
-    /// Account with the authority outside ACME.
+    /// Account with the CA outside ACME.
     #[serde(default)]
     pub external: Option<ExternalAccount>,
     /// Program that changes DNS records; an empty one removes it. Only accepted from the host itself.
@@ -157,7 +157,7 @@ impl fmt::Debug for SetAcme {
     }
 }
 
-/// An account with an authority outside ACME (external account binding).
+/// An account with a CA outside ACME (external account binding).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExternalAccount {
     /// Id of its key.
@@ -176,12 +176,12 @@ pub struct LocalAuthorityView {
     /// Its name constraints; `None` if it is valid for every name.
     #[serde(default)]
     pub permitted: Option<PermittedNames>,
-    /// Names of web addresses and the dashboard that need it, but are outside its constraints. Empty for members.
+    /// Names of sites and the dashboard that need it, but are outside its constraints. Empty for members.
     #[serde(default)]
     pub uncovered: Vec<String>,
 }
 
-/// What the cluster's authority for web addresses is valid for.
+/// What the cluster's ingress CA is valid for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PermittedNames {
     /// Domains, each with all names below it.
@@ -206,7 +206,7 @@ pub struct RotateLocalAuthority {
 /// Response to [`RotateLocalAuthority`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalAuthorityRotated {
-    /// The new authority.
+    /// The new CA.
     #[serde(flatten)]
     pub authority: LocalAuthorityView,
     /// Where it is stored.
@@ -217,7 +217,7 @@ pub struct LocalAuthorityRotated {
 /// `muster ingress certificate add`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddCertificate {
-    /// The certificate in PEM, followed by those of its authorities.
+    /// The certificate in PEM, followed by those of its CAs.
     pub certificate: String,
     /// Its private key in PEM.
     pub key: String,

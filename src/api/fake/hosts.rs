@@ -45,7 +45,7 @@ impl FakeBackend {
         })
     }
 
-    /// All hosts except for the last one use the rotated authority.
+    /// All hosts except for the last one use the rotated CA.
     pub(super) fn authority_view(&self) -> Result<Authority, ApiError> {
         let rotations = self.require_cluster()?.rotations;
         let host = |node: crate::Node| AuthorityHost {

@@ -8,8 +8,7 @@ use crate::{
     ApiError, ErrorKind, ForgetRun, JobView, Jobs, Principal, RunName, RunView, ScheduleView,
     StartRun,
 };
-use muster_model::run_name;
-use muster_model::{AppName, RunState, ServiceName};
+use muster_model::{AppName, RunState, ServiceName, run_name};
 
 /// Creation time of all runs.
 const CREATED_AT: u64 = 1_800_000_000;

@@ -79,7 +79,7 @@ pub struct FakeState {
     pub altered: Option<String>,
     /// Hosts that were removed, by name.
     pub removed: BTreeSet<String>,
-    /// Number of authority rotations.
+    /// Number of CA rotations.
     pub rotations: u64,
     /// Operators, oldest first.
     pub operators: Vec<OperatorView>,
@@ -93,7 +93,7 @@ pub struct FakeState {
     pub stored: BTreeMap<StoredName, StoreRequest>,
     /// Settings of volume backups.
     pub backups: Option<SetBackups>,
-    /// The account with a certificate authority.
+    /// The account with a CA.
     pub acme: Option<SetAcme>,
     /// Certificates that users have added.
     pub certificates: Vec<OwnCertificateView>,

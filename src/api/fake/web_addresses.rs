@@ -1,4 +1,4 @@
-//! Web addresses of the fake agent. The first one has no certificate of a public authority before an account is set, and
+//! Sites of the fake agent. The first one has no certificate of a public CA before an account is set, and
 //! the second one never gets any.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Finds credentials in web addresses, and in the labels of Traefik and Caddy that they come from: password hashes,
+//! Finds credentials in sites, and in the labels of Traefik and Caddy that they come from: password hashes,
 //! and tokens in headers, URLs and rules. Lists what is known to be public, so that a new setting is hidden.
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{Authority, AuthorityHost, Liveness};
 
-/// Show the authority, whose key admits hosts, and which hosts have it
+/// Show the certificate authority (CA), whose key admits hosts, and which hosts have it
 #[derive(Debug, clap::Args)]
 pub(crate) struct CaArgs {
     #[command(subcommand)]
@@ -15,9 +15,9 @@ pub(crate) struct CaArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum CaCommand {
-    /// Replace the authority
+    /// Replace the CA
     ///
-    /// Every host has the authority's key. Somebody who was root on a host, or has a copy of its
+    /// Every host has the CA's key. Somebody who was root on a host, or has a copy of its
     /// disk, can admit hosts, even after that host was removed. So remove the host first, then
     /// rotate. The old key remains valid only for hosts and operators that exist now. Hosts that
     /// are offline get the new key when they are back. Existing tokens become invalid.
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: CaArgs, context: &Context) -> Result<Outcome, CliE
     let rows: Vec<_> = hosts.iter().map(row).collect();
     context.printer.data(&show::table(&columns, &rows, printer::stdout_width()))?;
     let dates = format!("from {} to {}", time(*begins), time(*ends));
-    context.printer.say(&format!("authority {number} {message}, {dates}: {fingerprint}"));
+    context.printer.say(&format!("CA {number} {message}, {dates}: {fingerprint}"));
     let without = hosts.iter().filter(|host| !host.has_it).count();
     if without > 0 {
         let count = show::count(without, "host");

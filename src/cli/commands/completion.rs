@@ -1,7 +1,7 @@
 //! `muster completion`, and the answers to the scripts that it prints.
 //!
-//! To complete a word, a script runs the program with the name of the shell in [`COMPLETE_ENV_VAR`], and the typed words as
-//! arguments.
+//! To complete a word, a script runs the program with the name of the shell in [`COMPLETE_ENV_VAR`], and the typed
+//! words as arguments.
 
 mod names;
 

@@ -37,7 +37,7 @@ pub(crate) struct DashboardArgs {
 enum DashboardCommand {
     /// Serve the dashboard on all hosts over HTTPS
     ///
-    /// The certificates come from the cluster's own authority; see `muster ingress ca`.
+    /// The certificates come from the cluster's own CA; see `muster ingress ca`.
     Enable {
         /// TCP port on all hosts
         #[arg(long, default_value_t = DEFAULT_PORT)]

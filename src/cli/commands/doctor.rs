@@ -45,7 +45,7 @@ pub(crate) struct DoctorArgs {
     /// Raise kernel limits that are nearly exhausted, enable forwarding and open muster's ports, on all hosts
     ///
     /// Kernel settings are stored in /etc/sysctl.d/90-muster.conf. Ports are opened in `ufw` or `firewalld`: those
-    /// of the agent, and those of web addresses and the dashboard if they are in use. Nothing else is changed.
+    /// of the agent, and those of sites and the dashboard if they are in use. Nothing else is changed.
     #[arg(long, conflicts_with = "network")]
     fix: bool,
 }

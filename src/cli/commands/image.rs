@@ -3,17 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::Context;
-use crate::args::ProjectArgs;
-use crate::deploy::load;
 use crate::errors::{CliError, Outcome};
-use crate::ui::format::{self, Format};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
 use crate::ui::terminal;
-use muster_api::{
-    ClusterImages, ImageView, ImagesRemoved, RemoveImages, RemovedImage, ReplicaView, Unused,
-};
-use muster_model::{LocalImage, normal_reference, split_tag};
+use muster_api::{ClusterImages, ImageView, ImagesRemoved, RemoveImages, RemovedImage, Unused};
+use muster_model::LocalImage;
 
 /// Manage images on all hosts
 ///

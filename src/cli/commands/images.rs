@@ -1,7 +1,5 @@
 //! `muster images`.
 
-use std::collections::BTreeMap;
-
 use super::image::short_id;
 use crate::Context;
 use crate::args::ProjectArgs;
@@ -10,11 +8,8 @@ use crate::errors::{CliError, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::reconnect::warn_unresponsive;
 use crate::ui::show::{self, Column};
-use crate::ui::terminal;
-use muster_api::{
-    ClusterImages, ImageView, ImagesRemoved, RemoveImages, RemovedImage, ReplicaView, Unused,
-};
-use muster_model::{LocalImage, normal_reference, split_tag};
+use muster_api::{ClusterImages, ReplicaView};
+use muster_model::{normal_reference, split_tag};
 
 /// List the images of an app's containers
 #[derive(Debug, clap::Args)]

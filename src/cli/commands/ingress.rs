@@ -15,9 +15,9 @@ use crate::ui::show;
 use crate::ui::text_file::read;
 use muster_api::{AddCertificate, CertificateAdded, RemoveCertificate};
 
-/// Manage web addresses and their certificates
+/// Manage the ingress: its sites and their certificates
 ///
-/// Services get web addresses with `x-ingress` in the Compose file. Without an account for a certificate authority, the
+/// Services get sites with `x-ingress` in the Compose file. Without an account for a CA, the
 /// cluster signs their certificates itself, and browsers warn about them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct IngressArgs {
@@ -27,7 +27,7 @@ pub(crate) struct IngressArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum IngressCommand {
-    /// List all web addresses with their certificates and problems
+    /// List all sites with their certificates and problems
     Ls {
         /// `table`, `json`, or a template such as `{{.Host}}`
         #[arg(long, value_name = "FORMAT", default_value = "table", value_parser = format::parse)]
@@ -45,9 +45,9 @@ enum IngressCommand {
 enum CertificateCommand {
     /// Add a certificate, or replace the one for the same host name
     ///
-    /// Web addresses that it covers use it instead of others.
+    /// Sites that it covers use it instead of others.
     Add {
-        /// The certificate in PEM, followed by those of its authorities
+        /// The certificate in PEM, followed by those of its CAs
         #[arg(long, value_name = "FILE")]
         cert: PathBuf,
         /// Its private key in PEM, without a passphrase

@@ -60,7 +60,7 @@ pub(crate) struct LogsArgs {
     /// Do not colour names
     #[arg(long)]
     no_color: bool,
-    /// Print the requests to web addresses instead; one JSON object for each with `--json`
+    /// Print the requests to sites instead; one JSON object for each with `--json`
     #[arg(long)]
     access: bool,
     /// Only these services

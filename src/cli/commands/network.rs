@@ -2,9 +2,8 @@
 
 use crate::Context;
 use crate::errors::{CliError, Outcome};
-use crate::ui::printer;
-use crate::ui::show;
 use crate::ui::show::Column;
+use crate::ui::{printer, show};
 use muster_api::{ApiError, ErrorKind, NetworkService, NetworkView, did_you_mean};
 
 /// Show networks with their addresses, services and replicas

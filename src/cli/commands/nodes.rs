@@ -106,7 +106,7 @@ fn row(node: &Node) -> Vec<String> {
         status += ", state problems";
     }
     if !node.ingress_problems.is_empty() {
-        status += ", web addresses unavailable";
+        status += ", sites unavailable";
     }
     let (reserved, all) = (node.reserved, node.capacity);
     vec![

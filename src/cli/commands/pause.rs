@@ -1,18 +1,10 @@
 //! `muster pause`.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
-use crate::args::{ProjectArgs, ProjectArgsLong};
-use crate::deploy::lifecycle::{
-    Change, ServiceArgs, existing, manually_stopped, parse_grace, request_action, required,
-};
+use crate::Context;
+use crate::args::ProjectArgs;
+use crate::deploy::lifecycle::{ServiceArgs, required};
 use crate::errors::{CliError, Outcome};
-use crate::{Context, args};
-use muster_api::{AppDetail, edits};
-use muster_model::{
-    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
-};
+use muster_model::Held;
 
 /// Pause the processes of services
 #[derive(Debug, clap::Args)]

@@ -89,7 +89,7 @@ struct LimitArgs {
     /// Number of published ports
     #[arg(long, value_name = "N", value_parser = parse_count)]
     ports: Option<Limit>,
-    /// Number of host names of web addresses
+    /// Number of host names of sites
     #[arg(long, value_name = "N", value_parser = parse_count)]
     sites: Option<Limit>,
 }

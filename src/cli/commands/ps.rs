@@ -12,8 +12,7 @@ use crate::ui::format::{self, Format, container};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
 use muster_api::{AppDetail, ReplicaView, one_of};
-use muster_model::run_name;
-use muster_model::{Health, Held, NetworkName, Phase, ServiceName, WallSeconds};
+use muster_model::{Health, Held, NetworkName, Phase, ServiceName, WallSeconds, run_name};
 
 /// List the replicas of an app, on all hosts
 ///

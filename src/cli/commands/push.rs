@@ -1,17 +1,11 @@
 //! `muster push`.
 
-use std::collections::BTreeSet;
-
-use futures_util::{StreamExt, stream};
-
 use crate::args::ProjectArgs;
 use crate::deploy::desired::{DesiredApp, Selection};
 use crate::errors::{CliError, Outcome};
-use crate::ui::show;
 use crate::{Context, build};
+use muster_api::PushImage;
 use muster_api::client::Client;
-use muster_api::{PullImage, PulledImage, PushImage};
-use muster_model::PullPolicy;
 use muster_translate::Translation;
 
 /// Push the images that an app builds

@@ -1,18 +1,10 @@
 //! `muster rm`.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
+use crate::Context;
 use crate::args::{ProjectArgs, ProjectArgsLong};
-use crate::deploy::lifecycle::{
-    Change, ServiceArgs, existing, manually_stopped, parse_grace, request_action, required,
-};
+use crate::deploy::lifecycle::{ServiceArgs, existing};
 use crate::errors::{CliError, Outcome};
-use crate::{Context, args};
-use muster_api::{AppDetail, edits};
-use muster_model::{
-    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
-};
+use muster_model::ServiceName;
 
 /// Remove the containers of stopped services
 ///

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::watch::WatchConfig;
 use super::{pull, registry, scale};
+use crate::Context;
 use crate::args::{ProjectArgs, Timeout, TimeoutParser};
 use crate::build::{self, Mode};
 use crate::compose_cli::drop_in::Dialect;
@@ -15,7 +16,6 @@ use crate::deploy::lifecycle::manually_stopped;
 use crate::deploy::submit::{self, ApplyOutput, Wait, apply, apply_until};
 use crate::deploy::{autostart, exits, folders, one_host};
 use crate::errors::{CliError, Outcome};
-use crate::{Context, args};
 use muster_api::client::Client;
 use muster_api::{AppDetail, SubmitRequest};
 use muster_model::AppName;

@@ -10,8 +10,7 @@ use crate::errors::{CliError, Outcome};
 use crate::ui::format::{self, Format};
 use crate::ui::show::Column;
 use crate::ui::{printer, show};
-use muster_api::ReplicaView;
-use muster_api::edits;
+use muster_api::{ReplicaView, edits};
 use muster_model::{Deployment, ServiceName, VolumeSpec};
 
 /// List the named volumes of an app

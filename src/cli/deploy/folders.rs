@@ -1,10 +1,9 @@
 //! Copies folders of this machine to new volumes, for a cluster that is elsewhere. A volume that exists is data of the
 //! cluster, and is never overwritten.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use rustix::fs::llistxattr;
 use rustix::io::Errno;

@@ -1,5 +1,5 @@
-//! Shared by `muster start`, `stop`, `restart`, `kill`, `pause`, `unpause` and `rm`, which control the containers of services without
-//! changing the services' specs.
+//! Shared by `muster start`, `stop`, `restart`, `kill`, `pause`, `unpause` and `rm`, which control the containers of
+//! services without changing the services' specs.
 
 mod change;
 mod existing;
@@ -8,15 +8,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) use self::change::Change;
-pub(crate) use self::existing::existing;
-pub(crate) use self::existing::required;
-use crate::args::{ProjectArgs, ProjectArgsLong};
-use crate::errors::{CliError, Outcome};
-use crate::{Context, args};
-use muster_api::{AppDetail, edits};
-use muster_model::{
-    ContainerAction, ContainerRequest, Deployment, Held, Phase, ServiceName, signal,
-};
+pub(crate) use self::existing::{existing, required};
+use crate::args;
+use muster_api::AppDetail;
+use muster_model::{ContainerAction, ContainerRequest, Deployment, ServiceName};
 
 /// Arguments of all these commands.
 #[derive(Debug, clap::Args)]

@@ -178,7 +178,7 @@ pub(crate) fn services(services: &[ServiceView], width: Option<u16>) -> String {
     table(&columns, &rows.collect::<Vec<_>>(), width)
 }
 
-/// Returns the web addresses and published ports of a service.
+/// Returns the sites and published ports of a service.
 fn endpoints(service: &ServiceView) -> String {
     let ports = ports(&service.ports);
     let ports = (!ports.is_empty()).then_some(ports);

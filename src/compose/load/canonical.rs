@@ -9,12 +9,11 @@
 
 use super::unique::{UniqueBy, dedupe};
 use crate::budget::take_ports;
-use crate::hints;
 use crate::nearest::nearest;
-use crate::raw;
 use crate::schema::{Expand, Merge, Object, Shape};
 use crate::source::{Report, Span};
 use crate::syntax::tree::{KeyPath, Kind, Node, Tag, Value};
+use crate::{hints, raw};
 
 /// Converts a tree to its long form in place.
 pub(crate) fn canonical(

@@ -8,9 +8,8 @@ use refuse::{distinct, reject_fraction, reject_text, require_text};
 use crate::hints;
 use crate::schema::Expand;
 use crate::source::Report;
-use crate::syntax::mounts;
-use crate::syntax::ports;
 use crate::syntax::tree::{Entry, KeyPath, Kind, Map, Node, Scalar, Value};
+use crate::syntax::{mounts, ports};
 
 impl Expand {
     /// Returns the long form, or `None` after reporting an error.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use indexmap::IndexMap;
 
-use super::text;
 use super::{
     Attachment, BlkioConfig, Build, DependsOn, Deploy, Device, EnvFile, FileReference, Healthcheck,
-    Logging, Port, Ulimit, VolumeMount,
+    Logging, Port, Ulimit, VolumeMount, text,
 };
 
 object! {

@@ -113,7 +113,8 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
 pub(super) mod duration {
     use std::time::Duration;
 
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     pub(in crate::project) fn serialize<S: Serializer>(
         value: &Option<Duration>,
@@ -150,7 +151,8 @@ enum NumberOrText {
 pub(super) mod bytes {
     use std::fmt::Display;
 
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use super::NumberOrText;
 
@@ -179,7 +181,8 @@ pub(super) mod bytes {
 
 /// Serialisation of an optional size as text, where -1 means no limit.
 pub(super) mod signed_bytes {
-    use serde::{Deserialize, Deserializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer};
 
     pub(in crate::project) use super::bytes::serialize;
 
@@ -208,7 +211,8 @@ pub(super) mod signed_bytes {
 /// Serialisation of optional permission bits, as octal text like `"0440"`. Numbers are read
 /// unchanged, texts as octal.
 pub(super) mod mode {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use super::NumberOrText;
 
@@ -239,7 +243,8 @@ pub(super) mod mode {
 
 /// Serialisation of an optional number that can be a text (`cpus: "0.5"`).
 pub(super) mod decimal {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use super::NumberOrText;
 

@@ -7,8 +7,7 @@ use bollard::query_parameters::{DownloadFromContainerOptions, KillContainerOptio
 use data_encoding::BASE64;
 use futures_util::TryStreamExt;
 
-use super::containers::observe;
-use super::containers::{inspect, upload_files};
+use super::containers::{inspect, observe, upload_files};
 use super::error::not_found_as_none;
 use super::secrets::{self, SecretFolder};
 use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};

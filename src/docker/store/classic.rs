@@ -1,9 +1,8 @@
 //! Docker's own image store with the storage driver `overlay2`.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ use super::table::{RouteMatch, Table};
 use crate::middleware::rewrite::split;
 
 /// Returns true if the request that `route` matched must be rejected: under another reading of its path, it would need
-/// other credentials or would not be served at all. `is_divided` is the result of [`Table::is_divided`].
+/// other credentials or would not be served at all. `is_divided` is the result of [`Table::routes_by_path`].
 pub(crate) fn is_ambiguous(
     table: &Table,
     lookup: Lookup<'_>,

@@ -10,8 +10,8 @@ use super::path::{decode, for_routing, normalize};
 pub(crate) struct Pattern {
     /// In the same form as the paths of requests.
     text: String,
-    /// For [`PathComparison::Lenient`]: without escapes and a trailing slash. `None` for labels, which keep the rules of their
-    /// proxy.
+    /// For [`PathComparison::Lenient`]: without escapes and a trailing slash. `None` for labels, which keep the rules
+    /// of their proxy.
     lenient: Option<String>,
     extent: Extent,
     ignores_case: bool,

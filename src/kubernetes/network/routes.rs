@@ -3,8 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::services;
-use super::{filters, gateway};
+use super::{filters, gateway, services};
 use crate::draft::{Draft, list};
 use crate::object::{
     Backend, BackendPort, BackendService, Body, IngressPath, IngressPaths, IngressRule,

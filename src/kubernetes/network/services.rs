@@ -6,14 +6,13 @@
 use std::collections::BTreeSet;
 
 use super::calls;
-use crate::Publish;
 use crate::draft::{self, Draft};
-use crate::names;
 use crate::object::{Body, ServicePort, ServiceSpec};
 use crate::service::{exposed, protocol};
 use crate::unit::{Unit, Units};
 use crate::workloads::replicas;
 use crate::workloads::task::Task;
+use crate::{Publish, names};
 
 /// Default ports of common images.
 const DEFAULT_PORTS: &[(&str, u16)] = &[

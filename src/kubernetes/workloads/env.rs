@@ -4,11 +4,10 @@
 use super::expand::literal;
 use super::replicas;
 use crate::draft::{Draft, list};
-use crate::names;
 use crate::network::rename;
 use crate::object::{EnvFrom, EnvSource, EnvVar, KeyRef, LocalName};
-use crate::secret_like;
 use crate::unit::Unit;
+use crate::{names, secret_like};
 
 /// `envFrom` and `env` of a container. The latter takes precedence.
 pub(crate) fn convert(draft: &mut Draft<'_>, unit: &Unit) -> (Vec<EnvFrom>, Vec<EnvVar>) {

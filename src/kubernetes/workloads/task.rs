@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use crate::service::namespace_owner;
 use muster_compose::project::{DependsOnCondition, Project, Service};
 use muster_translate::extensions::workload;

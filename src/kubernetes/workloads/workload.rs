@@ -1,7 +1,7 @@
 //! The workload of a pod, with its disruption budget and autoscalers.
 
 use super::pod::Pod;
-use super::task::{KEY, RestartMode, Task};
+use super::task::{RestartMode, Task};
 use super::{
     autoscale, container, cron_job, init_containers, placement, security, settings, vertical,
 };
@@ -15,6 +15,7 @@ use crate::service::replicas;
 use crate::storage::claims;
 use crate::unit::{Unit, Units};
 use muster_compose::project::{Service, UpdateConfig};
+use muster_translate::extensions::workload::KEY;
 
 /// Maximum seconds of an update, beyond the time that a pod must be ready. The default of the API.
 const DEADLINE_SECONDS: u64 = 600;

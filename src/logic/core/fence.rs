@@ -21,7 +21,8 @@ use muster_model::{ContainerState, Held, Hold, HostId, Moment, ReplicaId};
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same after the start of an agent, which may have been off for a while.
 const STARTUP_ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Seconds for services to stop. Together with [`ISOLATION_TIMEOUT`], this is less than a copy waits before it takes over.
+/// Seconds for services to stop. Together with [`ISOLATION_TIMEOUT`], this is less than a copy waits before it takes
+/// over.
 const STOP_TIMEOUT_SECS: u32 = 10;
 /// Time after which services are killed if they are still stopping. Hooks or an earlier stop may allow them much longer.
 const KILL_TIMEOUT: Duration = Duration::from_secs(15);

@@ -10,7 +10,7 @@ use crate::{Applied, Delta, MemberUpdate, Message, Page, Probe, ProbeKind};
 use muster_model::{
     Autoscale, Container, ContainerState, Generation, Health, Liveness, Measured, Operator, Plan,
     Record, RecordBody, ReplicaId, Revision, ScaleBehavior, ScaleMetric, ScaleRule, ScaleTarget,
-    SealedRevision,
+    SealedRevision, WallSeconds,
 };
 
 fn start(peers: &[usize]) -> Core {

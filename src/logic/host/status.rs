@@ -8,10 +8,9 @@ use muster_model::{
     ReplicaId, ReplicaStatus, WallSeconds,
 };
 
-use super::exit_reasons;
 use super::health::Verdict;
 use super::hooks::{InitState, POST_START_EXIT_CODE, needs_post_start};
-use super::{Desired, HostMachine, Instance, Target, key, may_rerun, should_restart};
+use super::{Desired, HostMachine, Instance, Target, exit_reasons, key, may_rerun, should_restart};
 
 impl HostMachine {
     /// Returns the status of an app's replicas on this host.

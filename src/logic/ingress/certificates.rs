@@ -1,4 +1,4 @@
-//! Decides about certificates for web addresses: which names need one, which of the stored ones is used, and what the
+//! Decides about certificates for sites: which names need one, which of the stored ones is used, and what the
 //! host that orders certificates does next.
 
 mod orders;
@@ -41,12 +41,12 @@ const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(14 * 24 * 3600);
 /// What the cluster stores about certificates, by host name.
 pub type Entries = BTreeMap<String, CertificateEntry>;
 
-/// Who knows a name, which determines the authorities that can issue a certificate for it.
+/// Who knows a name, which determines the CAs that can issue a certificate for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Visibility {
     /// The ACME server may be able to resolve it, so its certificate is ordered.
     Public,
-    /// Only the cluster's own authority can issue one.
+    /// Only the cluster's own CA can issue one.
     Local,
 }
 
@@ -109,7 +109,7 @@ fn covers(name: &str, host: &str) -> bool {
 }
 
 /// Returns the stored certificate that a host name uses: one that a user added, if any covers it, or else one that was
-/// ordered. `None` means one of the cluster's own authority.
+/// ordered. `None` means one of the cluster's own CA.
 pub fn chosen<'e>(
     entries: &'e Entries,
     host: &str,
@@ -124,7 +124,7 @@ pub fn chosen<'e>(
     usable.max_by_key(|one| (one.ordered.is_none(), one.names.contains(host), one.ends))
 }
 
-/// Returns true if a host name relies on the cluster's own authority: it has no other certificate, and none is ordered.
+/// Returns true if a host name relies on the cluster's own CA: it has no other certificate, and none is ordered.
 pub fn relies_on_local(
     account: Option<&AcmeAccount>,
     entries: &Entries,
@@ -136,8 +136,8 @@ pub fn relies_on_local(
     !is_ordered && chosen(entries, host, visibility, now).is_none()
 }
 
-/// Returns the host that orders certificates and creates the local authority: the first live one in rendezvous order
-/// that serves web addresses.
+/// Returns the host that orders certificates and creates the local CA: the first live one in rendezvous order
+/// that serves sites.
 pub fn orderer<'v>(view: &ClusterView<'v>) -> Option<&'v HostId> {
     let able = view
         .hosts
@@ -170,9 +170,9 @@ pub enum Problem {
     /// A certificate that a user added has expired.
     #[error("your certificate has expired: replace it with `muster ingress certificate add`")]
     Expired,
-    /// The name is outside the [`Scope`] of the cluster's authority.
+    /// The name is outside the [`Scope`] of the cluster's CA.
     #[error(
-        "the cluster's authority is not valid for this name, so the certificate is self-signed: \
+        "the cluster's CA is not valid for this name, so the certificate is self-signed: \
          run `muster ingress ca rotate`"
     )]
     OutOfScope,
@@ -227,7 +227,7 @@ pub fn obsolete(
     entries.iter().filter(|one| !is_kept(one)).map(|(host, _)| host.clone()).collect()
 }
 
-/// Returns true if a certificate of the cluster's own authority has to be renewed: half of its time is over, or it was
+/// Returns true if a certificate of the cluster's own CA has to be renewed: half of its time is over, or it was
 /// created by a clock that was wrong.
 pub fn is_local_due(certificate: &Certificate, now: WallSeconds) -> bool {
     let (begins, ends) = (certificate.begins.0, certificate.ends.0);

@@ -1,4 +1,4 @@
-//! Determines the web addresses that the ingress of a host serves, with the replicas that answer. Pure.
+//! Determines the sites that the ingress of a host serves, with the replicas that answer. Pure.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -9,7 +9,7 @@ use muster_model::{
     Affinity, AppName, Assignment, Deployment, HttpUrl, Plan, Route, ServiceName, SiteRoute, Sites,
 };
 
-/// Returns the web addresses of all apps.
+/// Returns the sites of all apps.
 pub(crate) fn sites(view: &ClusterView<'_>, apps: &[App<'_>]) -> Sites {
     let mut routes = Vec::new();
     for (app, plan, deployments) in apps {

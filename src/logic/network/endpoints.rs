@@ -79,7 +79,7 @@ fn containers(view: &ClusterView<'_>) -> BTreeSet<BTreeSet<Ipv4Addr>> {
     addresses.filter(|addresses: &BTreeSet<_>| !addresses.is_empty()).collect()
 }
 
-/// See [`NetworkIntent::egress_addresses`].
+/// See [`NetworkIntent::ways_out`].
 fn egress_addresses(
     view: &ClusterView<'_>,
     containers: &BTreeSet<BTreeSet<Ipv4Addr>>,

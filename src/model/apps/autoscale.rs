@@ -77,7 +77,7 @@ pub enum ScaleMetric {
     Memory,
     /// New connections per second to the service, from all hosts.
     Connections,
-    /// Requests per second to the web addresses of the service, on all hosts.
+    /// Requests per second to the sites of the service, on all hosts.
     Requests,
     /// A metric on a page in the Prometheus text format.
     Prometheus {
@@ -249,7 +249,7 @@ pub struct Measured {
     /// Sufficient resources for a replica, by service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub peaks: BTreeMap<ServiceName, Peak>,
-    /// Requests per second to web addresses on this host, by service.
+    /// Requests per second to sites on this host, by service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub requests: BTreeMap<ServiceName, f64>,
     /// Services for which requests wait on this host, because they have no replicas.

@@ -88,7 +88,7 @@ pub struct Deployment {
     /// container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_name: Option<String>,
-    /// Its web addresses. A change does not replace containers.
+    /// Its sites. A change does not replace containers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
 }

@@ -31,10 +31,10 @@ pub enum StoredKind {
     Image,
     /// [`BackupSettings`](crate::BackupSettings). Only agents can read them.
     Backup,
-    /// Settings for web addresses, and the keys of the accounts and authorities that issue their certificates. Only
+    /// Settings for sites, and the keys of the accounts and CAs that issue their certificates. Only
     /// agents can read them.
     Ingress,
-    /// A certificate for web addresses with its key, named after the first host name. Only agents can read it.
+    /// A certificate for sites with its key, named after the first host name. Only agents can read it.
     Certificate,
     /// A [`Channel`](crate::Channel) for alerts. Only agents can read it.
     Channel,
@@ -173,7 +173,7 @@ impl fmt::Display for StoredName {
             StoredKind::Login => write!(f, "login for `{}`", self.name),
             StoredKind::Image => write!(f, "image `{}`", self.name),
             StoredKind::Backup => f.write_str("settings of backups"),
-            StoredKind::Ingress => f.write_str("settings for web addresses"),
+            StoredKind::Ingress => f.write_str("settings for sites"),
             StoredKind::Certificate => write!(f, "certificate for `{}`", self.name),
         }
     }

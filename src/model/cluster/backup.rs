@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Overlay, Record, RecordBody, SealedRevision, WallSeconds};
 
 /// Format version. Newer formats are rejected. Increase it only if older versions would restore a backup incorrectly;
-/// they preserve unknown fields in rows, revisions and the authority.
+/// they preserve unknown fields in rows, revisions and the CA.
 pub const BACKUP_FORMAT: u32 = 1;
 
 /// State and keys of a cluster. Secret, because it allows adding hosts.
@@ -28,7 +28,7 @@ pub struct Backup {
     pub pool: Ipv4Net,
     /// How container traffic is carried between hosts.
     pub overlay: Overlay,
-    /// Current and previous authorities with their keys, in a format defined by `swarm`.
+    /// Current and previous CAs with their keys, in a format defined by `swarm`.
     pub authority: RecordBody,
     /// Records: properties of hosts, and their settings.
     #[serde(rename = "rows")]

@@ -42,7 +42,7 @@ pub enum ProjectResource {
     Replicas,
     /// Number of published ports.
     Ports,
-    /// Number of host names of web addresses.
+    /// Number of host names of sites.
     Sites,
 }
 
@@ -93,7 +93,7 @@ pub struct ProjectAmounts {
     pub replicas: Option<u64>,
     /// Published ports.
     pub ports: Option<u64>,
-    /// Host names of web addresses.
+    /// Host names of sites.
     pub sites: Option<u64>,
 }
 

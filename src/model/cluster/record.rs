@@ -261,10 +261,10 @@ pub struct HostFacts {
     /// Whether it sets aside the data that a restore replaces. Older agents delete it, and do not back up images.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_aside: bool,
-    /// Whether it serves web addresses (`x-ingress`).
+    /// Whether it serves sites (`x-ingress`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ingress: bool,
-    /// Why its ingress does not serve web addresses completely.
+    /// Why its ingress does not serve sites completely.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_problems: Vec<String>,
     /// Whether it can send alerts.
@@ -286,7 +286,7 @@ pub struct HostFacts {
     /// Its devices and generic resources.
     #[serde(default, skip_serializing_if = "Inventory::is_empty")]
     pub inventory: Inventory,
-    /// The authority that it uses; `None` for older agents that only know the first one.
+    /// The CA that it uses; `None` for older agents that only know the first one.
     #[serde(default)]
     pub authority: Option<AuthorityId>,
     /// muster's volumes on this host, by Docker name.
@@ -371,7 +371,7 @@ impl BootState {
     }
 }
 
-/// Identifies an authority of the cluster. The higher number takes precedence, then the higher fingerprint.
+/// Identifies a CA of the cluster. The higher number takes precedence, then the higher fingerprint.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AuthorityId {
     /// Its number: 1 for the first one.

@@ -1,4 +1,4 @@
-//! Certificates for web addresses, and the authorities that issue them. The cluster stores them, and only agents can read
+//! Certificates for sites, and the CAs that issue them. The cluster stores them, and only agents can read
 //! them.
 
 use std::collections::BTreeSet;
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{KeyPair, WallSeconds};
 
-/// An account with a certificate authority that supports ACME (RFC 8555), such as Let's Encrypt.
+/// An account with a CA that supports ACME (RFC 8555), such as Let's Encrypt.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeAccount {
     /// Email address of the person who is responsible.
     pub email: String,
     /// URL of the authority's directory.
     pub directory: String,
-    /// Certificates in PEM that verify the authority's server. `None` means those of the system.
+    /// Certificates in PEM that verify the CA's server. `None` means those of the system.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory_ca: Option<String>,
     /// Program that changes DNS records. Installed on every host.
@@ -36,7 +36,7 @@ impl fmt::Debug for AcmeAccount {
     }
 }
 
-/// The cluster's own authority for web addresses.
+/// The cluster's own ingress CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalAuthority {
     /// Common name in its certificate.
@@ -48,7 +48,7 @@ pub struct LocalAuthority {
     pub ends: WallSeconds,
 }
 
-/// How the cluster proves to an authority that it controls a name.
+/// How the cluster proves to a CA that it controls a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Proof {
@@ -60,7 +60,7 @@ pub enum Proof {
     Dns,
 }
 
-/// A certificate for web addresses.
+/// A certificate for sites.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     /// The certificate and its key.
@@ -72,7 +72,7 @@ pub struct Certificate {
     pub begins: WallSeconds,
     /// When it expires.
     pub ends: WallSeconds,
-    /// Name of the authority that issued it.
+    /// Name of the CA that issued it.
     pub issuer: String,
     /// How muster ordered it; `None` for those that a user added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +84,7 @@ pub struct Certificate {
 pub struct Ordered {
     /// URL of the authority's directory.
     pub directory: String,
-    /// The proof that the authority accepted.
+    /// The proof that the CA accepted.
     pub proof: Proof,
 }
 

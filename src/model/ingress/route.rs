@@ -1,4 +1,4 @@
-//! Web addresses of services: which requests from outside the cluster a service gets (`x-ingress`, or labels of Traefik
+//! Sites of services: which requests from outside the cluster a service gets (`x-ingress`, or labels of Traefik
 //! and Caddy), and what happens to them on the way.
 
 mod stored;
@@ -148,7 +148,7 @@ pub enum RouteTls {
     /// the protection of this one.
     #[default]
     Https,
-    /// The same with a certificate of the cluster's own authority, for names that the public DNS does not know.
+    /// The same with a certificate of the cluster's own CA, for names that the public DNS does not know.
     Local,
     /// With HTTP only.
     Http,

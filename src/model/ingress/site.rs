@@ -79,7 +79,7 @@ pub struct SiteRoute {
 /// A certificate with its key, both in PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyPair {
-    /// The certificate, followed by those of the authorities up to the root.
+    /// The certificate, followed by those of the CAs up to the root.
     pub chain: String,
     /// The private key.
     pub key: String,
@@ -92,7 +92,7 @@ impl std::fmt::Debug for KeyPair {
     }
 }
 
-/// The proof that this cluster controls a name, which a certificate authority asks for (RFC 8555, RFC 8737).
+/// The proof that this cluster controls a name, which a CA asks for (RFC 8555, RFC 8737).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     /// The name.

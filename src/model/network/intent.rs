@@ -43,7 +43,7 @@ pub struct NetworkIntent {
     /// The IPv6 addresses of containers, services and this host's blocks, by their IPv4 address. Empty if this host
     /// needs no IPv6 setup.
     pub ipv6: BTreeMap<Ipv4Addr, Ipv6Addr>,
-    /// Web addresses of all apps.
+    /// Sites of all apps.
     pub sites: Sites,
     /// Apps whose routes from labels this host must not serve; see [`BehindProxy`](crate::BehindProxy).
     pub withheld: BTreeSet<AppName>,
@@ -70,7 +70,7 @@ impl NetworkIntent {
         }
     }
 
-    /// Returns the web addresses that the ingress of this host may serve. Protected routes that are withheld stay as
+    /// Returns the sites that the ingress of this host may serve. Protected routes that are withheld stay as
     /// closed ones, so that no other route of their host serves their requests.
     pub fn served_sites(&self) -> Sites {
         let mut sites = self.sites.clone();

@@ -33,7 +33,7 @@ pub struct BackupSettings {
     /// Public keys of the SFTP server, as in the file `known_hosts`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
-    /// Certificate of the authority that signed the server's certificate, if it is not a public one.
+    /// Certificate of the CA that signed the server's certificate, if it is not a public one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_certificate: Option<String>,
     /// Certificate and private key with which hosts identify themselves to the server.

@@ -6,9 +6,9 @@
 //! own subnet to ours. Preserves the address of clients outside the cluster that reach a container through another
 //! host. Does not set up routes ([`crate`] does) and knows nothing about apps. The only user of tun-rs.
 //!
-//! Reading order: [`tunnel_manager`] maintains the tunnels; [`datapath`] moves packets; [`peers`] is the state shared by both.
-//! [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`merge`] coalesces TCP
-//! segments. All three are pure.
+//! Reading order: [`tunnel_manager`] maintains the tunnels; [`datapath`] moves packets; [`peers`] is the state shared
+//! by both. [`table`] routes packets to hosts, [`clients`] routes replies to outside clients, and [`merge`] coalesces
+//! TCP segments. All three are pure.
 //!
 //! The device outlives the agent, so that routes stay and connections only pause while the agent restarts.
 

@@ -1,4 +1,4 @@
-//! The cluster's certificate authority, and the certificates it signs. Uses no clock and stores nothing.
+//! The cluster's CA, and the certificates it signs. Uses no clock and stores nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,26 +15,26 @@ use muster_model::{AuthorityId, HostId, WallSeconds, sha256_hex};
 
 /// Certificates are backdated by this much, to tolerate clock differences between hosts.
 pub(super) const BACKDATE_PERIOD: Duration = Duration::from_secs(24 * 3600);
-/// Lifetime of the authority's certificate. Nobody checks it: the certificate is trusted by its hash.
+/// Lifetime of the CA's certificate. Nobody checks it: the certificate is trusted by its hash.
 const AUTHORITY_TTL: Duration = Duration::from_secs(40 * 365 * 24 * 3600);
-/// Maximum number of former authorities to keep. A host that was offline for more rotations has to join again.
+/// Maximum number of former CAs to keep. A host that was offline for more rotations has to join again.
 pub(super) const FORMER_MAX: usize = 16;
-/// Subject of every authority. It must never change, as it has to equal the issuer in host certificates.
+/// Subject of every CA. It must never change, as it has to equal the issuer in host certificates.
 const AUTHORITY_NAME: &str = "muster cluster authority";
 
-/// The cluster's authority. Whoever has its key can admit hosts.
+/// The cluster's CA. Whoever has its key can admit hosts.
 pub(super) struct Authority {
     pub(super) key: KeyPair,
     /// Its self-signed certificate.
     pub(super) certificate: CertificateDer<'static>,
     /// Its number: 1 for the first, plus one with each rotation.
     pub(super) number: u64,
-    /// Cross-signed certificates: this authority's certificate signed by its predecessor, then the predecessor's signed
-    /// by the one before, and so on. They let a host that only knows an older authority trust this one.
+    /// Cross-signed certificates: this CA's certificate signed by its predecessor, then the predecessor's signed
+    /// by the one before, and so on. They let a host that only knows an older CA trust this one.
     pub(super) crosses: Vec<CertificateDer<'static>>,
-    /// Former authorities, newest first. Their signatures are only valid for the keys in `known`.
+    /// Former CAs, newest first. Their signatures are only valid for the keys in `known`.
     pub(super) former: Vec<CertificateDer<'static>>,
-    /// Hosts and operators that existed when the former authority was replaced.
+    /// Hosts and operators that existed when the former CA was replaced.
     pub(super) known: BTreeSet<HostId>,
 }
 
@@ -77,7 +77,7 @@ impl Authority {
         Ok(Self { key, certificate, number: 1, crosses, former, known })
     }
 
-    /// Creates the next authority. Signatures of this one stay valid only for the keys in `known`.
+    /// Creates the next CA. Signatures of this one stay valid only for the keys in `known`.
     pub(super) fn successor(
         &self,
         known: BTreeSet<HostId>,
@@ -85,7 +85,7 @@ impl Authority {
     ) -> Result<Self, rcgen::Error> {
         let made = Self::generate(now)?;
         let mut params = Self::params();
-        // The old authority signs the new one.
+        // The old CA signs the new one.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         set_validity(&mut params, now, AUTHORITY_TTL);
         let issuer = Issuer::new(Self::params(), &self.key);
@@ -102,7 +102,7 @@ impl Authority {
         })
     }
 
-    /// Returns the authority's id.
+    /// Returns the CA's id.
     pub(super) fn id(&self) -> AuthorityId {
         AuthorityId { number: self.number, fingerprint: sha256_hex(&self.certificate) }
     }

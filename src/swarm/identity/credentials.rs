@@ -1,5 +1,5 @@
 //! Credentials of an operator on a machine that is not a member: a key generated there that never leaves it, its
-//! certificate, and the certificate of the cluster's authority. Never contains the authority's private key.
+//! certificate, and the certificate of the cluster's CA. Never contains the CA's private key.
 
 use std::fmt;
 use std::time::Duration;
@@ -165,7 +165,7 @@ impl Credentials {
         &self.cluster
     }
 
-    /// Returns the authority's certificate.
+    /// Returns the CA's certificate.
     pub(crate) fn authority(&self) -> &CertificateDer<'static> {
         &self.authority
     }

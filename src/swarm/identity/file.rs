@@ -12,9 +12,9 @@ use crate::store::encryption::{Encryption, Purpose};
 
 /// The file in the data directory. A single file, so that a crash leaves either the old or the new identity.
 pub(super) const FILE: &str = "identity.json";
-/// Format of the first authority of a cluster.
+/// Format of the first CA of a cluster.
 const FORMAT_INITIAL: u32 = 1;
-/// Format of later authorities: older versions would take the cluster for another one.
+/// Format of later CAs: older versions would take the cluster for another one.
 const FORMAT_ROTATED: u32 = 2;
 /// Format of an encrypted file, which contains one of the others. A higher one is refused.
 pub(super) const FORMAT_ENCRYPTED: u32 = 3;

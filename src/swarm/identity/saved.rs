@@ -22,7 +22,7 @@ use muster_model::{HostId, WallSeconds};
 /// invitation.
 const FORMER_MAX: usize = 16;
 
-/// The authority, and the keys by which operators identify the cluster. Secret.
+/// The CA, and the keys by which operators identify the cluster. Secret.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct SavedKeys {
     authority: Succession,

@@ -1,6 +1,6 @@
-//! Rotation of the cluster's authority: creating the next one, sending it to members, and adopting it.
+//! Rotation of the cluster's CA: creating the next one, sending it to members, and adopting it.
 //!
-//! Once a host has the new authority, signatures of the old one are only valid for keys that were known at the
+//! Once a host has the new CA, signatures of the old one are only valid for keys that were known at the
 //! rotation. A stolen old key therefore cannot admit anybody.
 
 use std::collections::BTreeSet;
@@ -11,17 +11,17 @@ use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, FORMER_MAX, Subject};
-use super::{HostKey, Identity, IdentityError, cluster_of, expect_valid, read_key};
+use super::{HostKey, Identity, IdentityError, cluster_of, read_key, unexpected};
 use muster_model::{AuthorityId, HostId, WallSeconds};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// An authority with its private key, as stored on disk and sent to joining hosts and members. Secret.
+/// A CA with its private key, as stored on disk and sent to joining hosts and members. Secret.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Succession {
     authority_key: String,
     authority_certificate: String,
-    /// The cluster id, or `None` if this is the cluster's first authority.
+    /// The cluster id, or `None` if this is the cluster's first CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<String>,
     #[serde(default = "one")]
@@ -46,13 +46,13 @@ impl fmt::Debug for Succession {
 }
 
 impl Succession {
-    /// Returns the authority's id.
+    /// Returns the CA's id.
     #[cfg(test)]
     pub(crate) fn read_id(&self) -> AuthorityId {
         self.read().unwrap().1.id()
     }
 
-    /// Parses the cluster id and its authority.
+    /// Parses the cluster id and its CA.
     pub(super) fn read(&self) -> Result<(String, Authority), BoxError> {
         let der = |text: &String| -> Result<CertificateDer<'static>, BoxError> {
             Ok(BASE64.decode(text.as_bytes())?.into())
@@ -72,17 +72,17 @@ impl Succession {
 }
 
 impl Identity {
-    /// Returns the id of the authority that this host uses.
+    /// Returns the id of the CA that this host uses.
     pub fn authority_id(&self) -> AuthorityId {
         self.inner.authority.id()
     }
 
-    /// Returns the validity period of the authority's certificate, in seconds since 1970.
+    /// Returns the validity period of the CA's certificate, in seconds since 1970.
     pub fn authority_dates(&self) -> Option<(u64, u64)> {
         crate::tls::validity(&self.inner.authority.certificate)
     }
 
-    /// Returns the authority with its key, to send to another member.
+    /// Returns the CA with its key, to send to another member.
     pub fn succession(&self) -> Succession {
         let inner = &self.inner;
         let Authority { key, certificate, number, crosses, former, known } = &inner.authority;
@@ -100,7 +100,7 @@ impl Identity {
         }
     }
 
-    /// Returns this host's identity under a newly created authority. Signatures of the old one stay valid for `known`.
+    /// Returns this host's identity under a newly created CA. Signatures of the old one stay valid for `known`.
     /// Does not write to disk.
     ///
     /// # Errors
@@ -116,7 +116,7 @@ impl Identity {
         self.certified_by(next, now)
     }
 
-    /// Returns this host's identity under an authority received from another member, or `None` if its own takes
+    /// Returns this host's identity under a CA received from another member, or `None` if its own takes
     /// precedence. `here` are the keys known to this host. Does not write to disk.
     ///
     /// # Errors
@@ -129,15 +129,15 @@ impl Identity {
         now: WallSeconds,
     ) -> Result<Option<Self>, IdentityError> {
         let mine = &self.inner.authority;
-        let (cluster, mut next) = succession.read().map_err(expect_valid)?;
+        let (cluster, mut next) = succession.read().map_err(unexpected)?;
         if cluster != self.inner.cluster {
-            return Err(expect_valid("the authority belongs to another cluster".into()));
+            return Err(unexpected("the CA belongs to another cluster".into()));
         }
         if next.id() <= mine.id() {
             return Ok(None);
         }
         if next.number == mine.number {
-            // Two authorities were created on the two sides of a partition. Keys that were admitted by ours in the
+            // Two CAs were created on the two sides of a partition. Keys that were admitted by ours in the
             // meantime stay valid.
             next.known.extend(here);
         }
@@ -151,15 +151,15 @@ impl Identity {
         self.certified_by(next, now).map(Some)
     }
 
-    /// Returns this host's identity, certified by this authority.
+    /// Returns this host's identity, certified by this CA.
     fn certified_by(&self, authority: Authority, now: WallSeconds) -> Result<Self, IdentityError> {
         let inner = &self.inner;
         let subject = Subject::member(&inner.cluster);
         let certificate = authority.sign(&inner.key, &subject, now)?;
         let key =
-            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(expect_valid)?);
+            HostKey(read_key(&BASE64.encode(inner.key.serialized_der())).map_err(unexpected)?);
         let made = Self::assemble(key, certificate, inner.cluster.clone(), authority);
-        made.check_keys().map_err(expect_valid)?;
+        made.check_keys().map_err(unexpected)?;
         Ok(made.with_former_hosts(inner.former_hosts.clone()))
     }
 }

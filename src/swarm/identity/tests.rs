@@ -20,7 +20,7 @@ impl Identity {
         Self::assemble(key, leaf, cluster, authority)
     }
 
-    /// A certificate for this host with the correct cluster id, but signed by another authority.
+    /// A certificate for this host with the correct cluster id, but signed by another CA.
     pub(crate) fn forged(&self, now: WallSeconds) -> Self {
         let key = HostKey::generate().unwrap();
         let other = Authority::generate(now).unwrap();

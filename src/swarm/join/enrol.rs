@@ -69,7 +69,7 @@ fn handle_response(
     let Granted { grant, issuer, welcome } = granted;
     let credentials = Credentials::new(key, grant).map_err(|error| broken(error.to_string()))?;
     if sha2::Sha256::digest(credentials.authority())[..] != token.pin {
-        return Err(broken("its authority does not match the token".to_owned()));
+        return Err(broken("its CA does not match the token".to_owned()));
     }
     let welcome = BASE64.decode(welcome.as_bytes()).map_err(|e| broken(e.to_string()))?;
     Ok(Enrolled { credentials, issuer, issuer_address: address, welcome: Bytes::from(welcome) })

@@ -3,8 +3,8 @@
 //! Each starts like a long QUIC header with an unassigned version, so it cannot be mistaken for QUIC: one byte for its
 //! kind, [`MAGIC`], and the [`Tag`] of a host. Probes end with a MAC that only the two hosts can compute.
 //!
-//! Container packets have a different header of the same length: [`DATA_MAGIC`] (2 bytes), the [`Session`] (4 bytes) and the
-//! packet number (7 bytes).
+//! Container packets have a different header of the same length: [`DATA_MAGIC`] (2 bytes), the [`Session`] (4 bytes)
+//! and the packet number (7 bytes).
 
 use std::net::{IpAddr, SocketAddr};
 

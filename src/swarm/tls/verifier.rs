@@ -30,12 +30,12 @@ pub(crate) struct Members {
     pub(crate) refused: BTreeSet<HostId>,
 }
 
-/// The authorities whose signatures are trusted.
+/// The CAs whose signatures are trusted.
 #[derive(Debug, Clone)]
 pub(crate) struct Trust {
     cluster: String,
     current: Roots,
-    /// Former authorities, which are trusted for these keys only.
+    /// Former CAs, which are trusted for these keys only.
     former: Option<(Roots, Arc<BTreeSet<HostId>>)>,
 }
 
@@ -61,7 +61,7 @@ impl Roots {
 }
 
 impl Trust {
-    /// Trusts this authority of `cluster`, and the `former` ones for the keys in `known`.
+    /// Trusts this CA of `cluster`, and the `former` ones for the keys in `known`.
     pub(crate) fn new(
         cluster: &str,
         authority: &CertificateDer<'static>,
@@ -76,7 +76,7 @@ impl Trust {
         Ok(Self { cluster: cluster.to_owned(), current, former })
     }
 
-    /// Runs `check` with the current authority, then with former ones if they are still trusted for this key.
+    /// Runs `check` with the current CA, then with former ones if they are still trusted for this key.
     fn verify_with<T>(
         &self,
         certificate: &CertificateDer<'_>,
@@ -96,7 +96,7 @@ impl Trust {
 pub(super) struct MemberVerifier {
     trust: watch::Receiver<Trust>,
     members: watch::Receiver<Members>,
-    /// Certificate authorities announced to clients. The names are the same for every authority.
+    /// Certificate CAs announced to clients. The names are the same for every CA.
     hints: Vec<DistinguishedName>,
 }
 
@@ -245,11 +245,11 @@ impl ClientCertVerifier for MemberVerifier {
     }
 }
 
-/// Accepts a member of the cluster whose authority has the pinned hash.
+/// Accepts a member of the cluster whose CA has the pinned hash.
 #[derive(Debug)]
 pub(crate) struct PinVerifier {
     pin: [u8; 32],
-    /// A host with another authority answered.
+    /// A host with another CA answered.
     other: AtomicBool,
 }
 

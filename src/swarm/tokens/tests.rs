@@ -21,7 +21,7 @@ async fn only_usable_tokens_are_listed() {
     };
     assert_eq!(uses_left(pin, now()), [2]);
     assert!(uses_left(pin, WallSeconds(now().0 + HOUR.as_secs())).is_empty(), "expired");
-    assert!(uses_left([0; 32], now()).is_empty(), "the authority was rotated");
+    assert!(uses_left([0; 32], now()).is_empty(), "the CA was rotated");
     tokens.consume(&token.secret, TokenClaim::Host, &"h2".into(), now()).unwrap();
     assert_eq!(uses_left(pin, now()), [1]);
     tokens.consume(&token.secret, TokenClaim::Host, &"h3".into(), now()).unwrap();

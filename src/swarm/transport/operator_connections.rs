@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use quinn::Connection;
 
-use super::Shared;
-use super::endpoint;
+use super::{Shared, endpoint};
 use crate::codes::{BUSY, REFUSED};
 use crate::incoming::{Caller, Incoming};
 use crate::stream::CallStream;

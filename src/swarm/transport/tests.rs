@@ -12,8 +12,7 @@ use super::*;
 use crate::codes::DUPLICATE;
 use crate::testing::{Host, TEST_TIMEOUT, UdpProxy, admitted, founder, member, now, with_timeout};
 use crate::tls::PinVerifier;
-use muster_model::Rng;
-use muster_model::WallSeconds;
+use muster_model::{Rng, WallSeconds};
 
 const REQUEST_TIMEOUT: Duration = TEST_TIMEOUT;
 
@@ -447,7 +446,7 @@ async fn row_35_invalid_certificates_are_rejected_in_both_directions() {
     let mut a = founder();
     let at = |days: i64| WallSeconds(now().0.checked_add_signed(days * DAY as i64).unwrap());
     let strangers = [
-        ("signed by another authority", a.identity.forged(now())),
+        ("signed by another CA", a.identity.forged(now())),
         ("of another cluster", Identity::make(now()).unwrap()),
         ("expired", admitted(&a, at(-31))),
         ("not yet valid", admitted(&a, at(2))),

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::keys;
 use crate::scope::Scope;
 use crate::service::items;
 use crate::verdict::Notes;
-use crate::{build, container, networks};
+use crate::{build, container, keys, networks};
 use muster_compose::project::Service;
 use muster_model::{
     Attachment, ContainerSpec, HealthSpec, Hook, Hooks, Mount, MountSource, NetworkName, Step,

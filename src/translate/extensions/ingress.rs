@@ -1,4 +1,4 @@
-//! Web addresses of services: reads `x-ingress`, or else the labels for Traefik and caddy-docker-proxy. Clusters and
+//! Sites of services: reads `x-ingress`, or else the labels for Traefik and caddy-docker-proxy. Clusters and
 //! exports to Kubernetes share the readers.
 //!
 //! Labels were written for another program, so they never prevent an app from running. What protects an address, such
@@ -41,7 +41,7 @@ const REMEDY: &str = "set the address with `x-ingress`, which replaces the label
 /// Cookie that keeps a client with a replica, if the file names none.
 const DEFAULT_COOKIE: &str = "muster_replica";
 
-/// A web address that a service asks for.
+/// A site that a service asks for.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Address {
     /// The route.

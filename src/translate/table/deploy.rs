@@ -12,7 +12,7 @@ pub(super) const ROWS: &[Row] = &[
     done("services.*.deploy.endpoint_mode"),
     ignored(
         "services.*.deploy.labels",
-        "only templates such as `{{.Service.Labels.tier}}` and web addresses use them",
+        "only templates such as `{{.Service.Labels.tier}}` and sites use them",
         "use `labels` of the service for its containers",
     ),
     nested("services.*.deploy.rollback_config"),

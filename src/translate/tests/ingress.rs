@@ -1,4 +1,4 @@
-//! Web addresses: what the settings of a service become, and what becomes of those that the ingress cannot serve.
+//! Sites: what the settings of a service become, and what becomes of those that the ingress cannot serve.
 
 use serde_json::{Value, json};
 
@@ -462,7 +462,7 @@ fn unreachable_services_get_no_route() {
             assert_eq!(translation.refusals, [], "{other}");
             let said = messages(&translation);
             let expected = format!("ignored services.web.{key}: ");
-            let is_it = |it: &String| it.starts_with(&expected) && it.ends_with("no web address");
+            let is_it = |it: &String| it.starts_with(&expected) && it.ends_with("no site");
             assert!(said.iter().any(is_it), "{said:?}");
         }
     }

@@ -362,7 +362,7 @@ fn ca_rotation_with_an_offline_host_keeps_operator_access() {
         check(&laptop.run("--context lab operator ls -q"), 0, "anna\n", "");
         // The offline host receives the new CA when it returns.
         two.start();
-        wait_until("the authority on the host that was away", || {
+        wait_until("the CA on the host that was away", || {
             two.ca_status() == (2, names(&["one", "two"])) && one.ca_status() == two.ca_status()
         });
         assert_eq!(two.run("nodes -q").stdout, "one\ntwo\n");

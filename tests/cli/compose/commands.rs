@@ -58,7 +58,10 @@ fn every_compose_option_is_supported_or_rejected_with_a_reason() {
             unknown.push(format!("{command} -{short}"));
         }
     }
-    assert!(unknown.is_empty(), "add them to `cli::foreign` with a reason: {unknown:?}");
+    assert!(
+        unknown.is_empty(),
+        "add them to `cli::compose_cli::unsupported` with a reason: {unknown:?}"
+    );
 }
 
 #[test]

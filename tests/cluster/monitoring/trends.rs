@@ -46,7 +46,7 @@ fn usage_history_persists_and_any_host_aggregates_it() {
         let view = trends(&cluster, "apps/graphs/trends");
         let [idle, page] = &view.series[..] else { panic!("{view:?}") };
         assert_eq!((idle.memory[0], idle.memory.len()), (None, 240));
-        assert_eq!(idle.requests, [None; 240], "it has no web address");
+        assert_eq!(idle.requests, [None; 240], "it has no site");
         idle.connections.contains(&Some(12.0))
             && [&idle.memory, &page.cpu, &page.requests].iter().all(|list| is_positive(list))
     });

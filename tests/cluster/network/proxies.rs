@@ -106,10 +106,7 @@ fn removing_a_proxy_publishes_nothing_until_its_sites_are_handed_over() {
 
     // The ingress has port 80 now.
     let up = run(&proxy, &["up"]);
-    assert!(
-        up.code == 0 && up.stderr.contains("stops serving the web addresses of `app`"),
-        "{up:?}"
-    );
+    assert!(up.code == 0 && up.stderr.contains("stops serving the sites of `app`"), "{up:?}");
     await_status(&cluster, &HOSTS, NOTES, "401");
     run(&proxy, &["down"]).success();
     for command in ["kill", "boot"] {

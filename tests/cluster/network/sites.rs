@@ -244,7 +244,7 @@ fn start_ca(cluster: &Cluster, folder: &Path, site: &str) -> String {
     ];
     cluster.spawn_in("outside", "pebble", folder, &pebble);
     let root = format!("https://{address}:{ROOT_CERT_PORT}/roots/0");
-    wait_for("the authority is ready", SHORT_TIMEOUT, || {
+    wait_for("the CA is ready", SHORT_TIMEOUT, || {
         let ended = cluster.exec("outside", &["curl", "-sk", "-m", "5", &root]);
         write("ca.pem", ended.stdout.clone() + "\n");
         ended.stdout.contains("BEGIN CERTIFICATE")

@@ -1,4 +1,4 @@
-//! A certificate authority for tests, Debian's `pebble`, and a DNS server whose records are files. Both are on loopback.
+//! A CA for tests, Debian's `pebble`, and a DNS server whose records are files. Both are on loopback.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};

@@ -1,5 +1,5 @@
 //! Finds the shared resources that a revision uses: the names of volumes, networks, containers and images,
-//! stored secrets, web addresses, ports and devices. Pure.
+//! stored secrets, sites, ports and devices. Pure.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use muster_model::{
     Revision, Route, ScaleMetric, ServiceName, VolumeSpec, normal_reference, registry_of_image,
 };
 
-/// Lowest port that a member may publish. Those below are for the hosts' own services and for web addresses.
+/// Lowest port that a member may publish. Those below are for the hosts' own services and for sites.
 const PORT_MIN: u16 = 1024;
 
 /// Something that a member may not add to a project.
@@ -213,7 +213,7 @@ impl<'s> Neighbors<'s> {
             let priority =
                 route.priority.map(|n| format!(" with priority {n}")).unwrap_or_default();
             let address = format!("`{host}{}`{priority}", paths.join(","));
-            let what = format!("the web address {address}, whose host name another project serves");
+            let what = format!("the site {address}, whose host name another project serves");
             let detail = route_share(route);
             is_taken.then(|| Claim { detail, ..claim(what, "choose another host name") })
         });

@@ -52,7 +52,7 @@ impl<'r> Locks<'r> {
         found.collect()
     }
 
-    /// Returns true if requests for a host name may reach a service, from inside the app or as a web address.
+    /// Returns true if requests for a host name may reach a service, from inside the app or as a site.
     fn answers_to(&self, name: &ServiceName, deployment: &Deployment, host: &str) -> bool {
         let bare = host.strip_suffix(".internal").unwrap_or(host);
         let bare = bare.strip_suffix(&format!(".{}", self.revision.app)).unwrap_or(bare);

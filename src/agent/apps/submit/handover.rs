@@ -1,4 +1,4 @@
-//! Checks and describes changes in who serves web addresses: the ingress, or a reverse proxy of the user. Pure.
+//! Checks and describes changes in who serves sites: the ingress, or a reverse proxy of the user. Pure.
 
 use muster_api::{Advice, ApiError, Principal, forbidden};
 use muster_logic::ingress::proxies::{has_label_routes, is_from_labels, is_web_port, proxy_app};
@@ -54,7 +54,7 @@ pub(super) fn advice(view: &ClusterView<'_>, revision: &Revision) -> Option<Advi
     let names: Vec<String> = served.map(|other| format!("`{}`", other.app)).collect();
     (!names.is_empty()).then(|| Advice {
         message: format!(
-            "this app takes port {port}, so muster stops serving the web addresses of {}",
+            "this app takes port {port}, so muster stops serving the sites of {}",
             names.join(", ")
         ),
         hint: Some("to keep them, use `x-ingress` instead of publishing the port".to_owned()),

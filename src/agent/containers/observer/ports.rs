@@ -12,7 +12,7 @@ use muster_model::{PortMode, Protocol, PublishedPort, WEB_PORTS};
 pub(super) async fn in_use(core: &CoreHandle, adoptions: &Adoptions) -> BTreeSet<(u16, Protocol)> {
     // The core only stops with the agent.
     let Ok(mut wanted) = core.query(host_ports).await else { return BTreeSet::new() };
-    // Even without web addresses: the first plan of an app depends on whether there is a reverse proxy.
+    // Even without sites: the first plan of an app depends on whether there is a reverse proxy.
     wanted.extend(WEB_PORTS.map(web_port));
     let looked =
         tokio::task::spawn_blocking(move || muster_network::conflicting_ports(&wanted)).await;

@@ -1,4 +1,4 @@
-//! The account with an ACME authority: registers it, and stores its settings with its key.
+//! The account with an ACME CA: registers it, and stores its settings with its key.
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use instant_acme::{Account, Error, ExternalAccountKey, LetsEncrypt, NewAccount, Problem};
@@ -13,7 +13,7 @@ use crate::subprocess::check_executable;
 use muster_api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
 use muster_model::AcmeAccount;
 
-/// Type of the error of an authority whose customers need an account elsewhere.
+/// Type of the error of a CA whose customers need an account elsewhere.
 const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";
 
 /// Returns the account for requests.
@@ -43,7 +43,7 @@ pub(super) fn view(settings: &AcmeAccount) -> AcmeView {
 }
 
 impl Agent {
-    /// Changes the settings. Registers an account if there is none with this authority.
+    /// Changes the settings. Registers an account if there is none with this CA.
     pub(super) async fn update_acme(
         &self,
         cluster: &Cluster,
@@ -105,8 +105,7 @@ fn next_settings(before: Option<AcmeAccount>, request: SetAcme) -> Result<AcmeAc
     }
     let email = email.or_else(|| before.as_ref().map(|before| before.email.clone()));
     let email = email.ok_or_else(|| {
-        ApiError::user("certificate authorities need an email address")
-            .hint("add `--email you@example.org`")
+        ApiError::user("CAs need an email address").hint("add `--email you@example.org`")
     })?;
     let is_address = |email: &str| {
         let ends = email.split_once('@');
@@ -136,7 +135,7 @@ pub(super) async fn register(
         let key = BASE64URL_NOPAD.decode(one.key.trim().trim_end_matches('=').as_bytes());
         key.map(|key| ExternalAccountKey::new(one.id, &key)).map_err(|_| {
             ApiError::user("the key of the external account is not in Base64")
-                .hint("store it in the file as the certificate authority shows it")
+                .hint("store it in the file as the CA shows it")
         })
     });
     let external = external.transpose()?;
@@ -154,7 +153,7 @@ pub(super) async fn register(
     Ok((account.id().to_owned(), key))
 }
 
-/// Tells the authority the new email address.
+/// Tells the CA the new email address.
 async fn update_contact(settings: &AcmeAccount) -> Result<(), ApiError> {
     let http = AcmeHttpClient::new(settings.directory_ca.as_deref()).map_err(ApiError::user)?;
     let account = open(settings, &http).await.map_err(ApiError::cluster)?;
@@ -167,7 +166,7 @@ fn api_error(settings: &AcmeAccount, error: &Error) -> ApiError {
     match error {
         Error::Api(Problem { r#type: Some(kind), .. }) if kind == EXTERNAL_ACCOUNT_REQUIRED => {
             ApiError::user(message).hint(
-                "create an account on the website of the authority, and use `--eab-key-id` and \
+                "create an account on the website of the CA, and use `--eab-key-id` and \
                  `--eab-key-file`",
             )
         }

@@ -1,4 +1,4 @@
-//! Gets one certificate from an ACME authority (RFC 8555). Does not know the cluster: a [`ChallengeSolver`] shows that it
+//! Gets one certificate from an ACME CA (RFC 8555). Does not know the cluster: a [`ChallengeSolver`] shows that it
 //! controls the name.
 
 use std::time::Duration;
@@ -13,7 +13,7 @@ use muster_logic::ingress::certificates::Order;
 use muster_model::{Challenge, KeyPair, Proof};
 use muster_runtime::telemetry::chain;
 
-/// How long to wait until the authority has checked a proof, and until it has issued a certificate.
+/// How long to wait until the CA has checked a proof, and until it has issued a certificate.
 const POLL_POLICY: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(250))
     .backoff(1.5)
@@ -36,16 +36,16 @@ pub(super) enum ChallengeResponse {
     },
 }
 
-/// Shows the authority that the cluster controls a name.
+/// Shows the CA that the cluster controls a name.
 #[async_trait]
 pub(super) trait ChallengeSolver: Sync {
-    /// Returns once the authority can see the evidence. The text says what may prevent that.
+    /// Returns once the CA can see the evidence. The text says what may prevent that.
     async fn present(&self, evidence: &ChallengeResponse) -> Result<Option<String>, String>;
     /// Removes the evidence.
     async fn withdraw(&self, evidence: &ChallengeResponse);
 }
 
-/// Gets a certificate. Tells the authority which one it `replaces`.
+/// Gets a certificate. Tells the CA which one it `replaces`.
 ///
 /// # Errors
 ///
@@ -62,7 +62,7 @@ pub(super) async fn obtain(
         Some(old) => account.new_order(&request().replaces(old.clone())).await,
         None => account.new_order(&request()).await,
     };
-    // The authority may not know the old certificate any more.
+    // The CA may not know the old certificate any more.
     if replaces.is_some() && begun.as_ref().is_err_and(|error| !is_rate_limit(error)) {
         begun = account.new_order(&request()).await;
     }
@@ -100,7 +100,7 @@ async fn authorize(
         let other = if order.proof == Proof::Http { Proof::Tls } else { Proof::Http };
         let possible = [order.proof, other].into_iter().find(|proof| offered(*proof));
         proof = possible.filter(|one| *one == order.proof || order.proof != Proof::Dns).ok_or(
-            "the authority offers no way to prove that the cluster controls the name: try \
+            "the CA offers no way to prove that the cluster controls the name: try \
              `muster ingress set --dns-command PROGRAM`",
         )?;
         let Some(mut challenge) = authorization.challenge(kind(proof)) else { continue };
@@ -127,7 +127,7 @@ async fn authorize(
     let reason = match (rejection_reason(begun).await, status) {
         (Some(reason), _) => reason,
         (None, Err(error)) => error_message(&error),
-        (None, Ok(_)) => "the authority refused the order without a reason".to_owned(),
+        (None, Ok(_)) => "the CA refused the order without a reason".to_owned(),
     };
     Err(std::iter::once(reason).chain(notes).collect::<Vec<_>>().join("; "))
 }
@@ -140,7 +140,7 @@ fn kind(proof: Proof) -> ChallengeType {
     }
 }
 
-/// Returns why the authority did not accept a proof.
+/// Returns why the CA did not accept a proof.
 async fn rejection_reason(begun: &mut AcmeOrder) -> Option<String> {
     let mut authorizations = begun.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
@@ -161,7 +161,7 @@ fn is_rate_limit(error: &Error) -> bool {
 pub(super) fn error_message(error: &Error) -> String {
     match error {
         Error::Api(problem) => explain(problem),
-        Error::Timeout(_) => "the authority did not finish in time".to_owned(),
+        Error::Timeout(_) => "the CA did not finish in time".to_owned(),
         // The enum is from another crate, which may add others.
         other => chain(other),
     }
@@ -169,7 +169,7 @@ pub(super) fn error_message(error: &Error) -> String {
 
 fn explain(problem: &Problem) -> String {
     let detail = problem.detail.as_ref().or(problem.r#type.as_ref());
-    let detail = detail.map_or("the authority refused without a reason", String::as_str);
+    let detail = detail.map_or("the CA refused without a reason", String::as_str);
     let parts = problem.subproblems.iter().filter_map(|part| part.detail.as_deref());
     std::iter::once(detail).chain(parts).collect::<Vec<_>>().join("; ")
 }

@@ -1,4 +1,4 @@
-//! The cluster's own authority for web addresses. Every host has its key, and signs certificates for itself.
+//! The cluster's own ingress CA. Every host has its key, and signs certificates for itself.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ use muster_model::{Certificate, LocalAuthority, WallSeconds};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much, to tolerate clock differences.
 const BACKDATE_PERIOD: Duration = DAY;
-/// Lifetime of the authority's certificate. Users install it by hand, so it should outlast their devices.
+/// Lifetime of the CA's certificate. Users install it by hand, so it should outlast their devices.
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// A new authority replaces one that expires within this time.
+/// A new CA replaces one that expires within this time.
 const CA_RENEWAL_WINDOW: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Lifetime of the certificates that it signs. They are renewed after half of it.
 const LEAF_LIFETIME: Duration = Duration::from_secs(8 * 24 * 3600);
 
-/// Returns true if there is no authority yet, or the current one expires soon.
+/// Returns true if there is no CA yet, or the current one expires soon.
 pub(super) fn is_due(authority: Option<&LocalAuthority>, now: WallSeconds) -> bool {
     authority.is_none_or(|authority| authority.ends.0 < now.0 + CA_RENEWAL_WINDOW.as_secs())
 }
 
-/// Creates an authority that is valid for servers with the names in `scope`.
+/// Creates a CA that is valid for servers with the names in `scope`.
 ///
 /// # Errors
 ///
@@ -62,7 +62,7 @@ pub(super) fn sign(
     x509::parse(pair, None)
 }
 
-/// Signs one certificate for those of several host names or addresses that the authority is valid for. If there are
+/// Signs one certificate for those of several host names or addresses that the CA is valid for. If there are
 /// none, the certificate is self-signed: browsers let users accept that, but not a violation of name constraints.
 pub(super) fn sign_pair(
     authority: &LocalAuthority,

@@ -14,7 +14,7 @@ use muster_model::{Certificate, Challenge, NetworkIntent, Sites};
 #[derive(Debug)]
 pub(crate) struct CertificateCache {
     intents: watch::Receiver<Option<NetworkIntent>>,
-    /// Signed by the cluster's authority, by host name.
+    /// Signed by the cluster's CA, by host name.
     local: Mutex<BTreeMap<String, Certificate>>,
     windows: Mutex<BTreeMap<String, Window>>,
     /// By host name.

@@ -1,4 +1,4 @@
-//! Shows a certificate authority that the cluster controls a name: all live hosts answer its challenge, because the DNS
+//! Shows a CA that the cluster controls a name: all live hosts answer its challenge, because the DNS
 //! may point to any of them, or a program of the user changes the DNS.
 
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl ChallengeSolver for ClusterSolver<'_> {
             }
         };
         if let Some(problem) = problem {
-            tracing::warn!(problem, "cannot withdraw a proof for a certificate authority");
+            tracing::warn!(problem, "cannot withdraw a proof for a CA");
         }
     }
 }
@@ -90,7 +90,7 @@ impl ClusterSolver<'_> {
     }
 }
 
-/// Returns all other live hosts that serve web addresses, with their names.
+/// Returns all other live hosts that serve sites, with their names.
 fn ingress_peers(core: &Core) -> Vec<(HostId, String)> {
     let view = core.view();
     let others = view.hosts.iter().filter(|(id, host)| {

@@ -1,4 +1,4 @@
-//! HTTPS client for certificate authorities. Limits the time of each request, and remembers how long the server wants
+//! HTTPS client for CAs. Limits the time of each request, and remembers how long the server wants
 //! to be left alone.
 
 use std::future::Future;
@@ -22,7 +22,7 @@ use muster_runtime::telemetry::chain;
 /// Timeout for the headers of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client for one authority.
+/// A client for one CA.
 #[derive(Clone)]
 pub(super) struct AcmeHttpClient {
     client: http_client::HttpClient<BodyWrapper<Bytes>>,

@@ -12,7 +12,7 @@ use muster_ingress::certificate;
 use muster_logic::ingress::certificates::Scope;
 use muster_model::LocalAuthority;
 
-/// Returns the extension for a new authority.
+/// Returns the extension for a new CA.
 pub(super) fn encode(scope: &Scope) -> NameConstraints {
     let Scope { domains, names, networks } = scope;
     let dns = domains.iter().chain(names).cloned().map(GeneralSubtree::DnsName);
@@ -26,7 +26,7 @@ pub(super) fn encode(scope: &Scope) -> NameConstraints {
     }
 }
 
-/// Returns the scope of an authority, or `None` if it has no constraints.
+/// Returns the scope of a CA, or `None` if it has no constraints.
 pub(super) fn decode(authority: &LocalAuthority) -> Option<Scope> {
     let der = x509::leaf(&authority.pair.chain).ok()?;
     let fields = certificate::fields(&der).ok()?;

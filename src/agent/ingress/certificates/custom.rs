@@ -84,12 +84,11 @@ fn validate(pair: KeyPair, now: WallSeconds) -> Result<Certificate, ApiError> {
     if size > max * 1024 {
         let message = format!("the certificate and its key are larger than {max} KiB");
         return Err(ApiError::user(message)
-            .hint("store only the certificate of the server and those of its authorities"));
+            .hint("store only the certificate of the server and those of its CAs"));
     }
     let certificate = x509::parse(pair, None).map_err(|message| {
-        ApiError::user(message).hint(
-            "use files in PEM: the certificate followed by those of its authorities, and the key",
-        )
+        ApiError::user(message)
+            .hint("use files in PEM: the certificate followed by those of its CAs, and the key")
     })?;
     let time = |seconds: WallSeconds| {
         let time = jiff::Timestamp::from_second(i64::try_from(seconds.0).unwrap_or(i64::MAX));

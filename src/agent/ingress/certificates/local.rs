@@ -1,4 +1,4 @@
-//! Creates and rotates the cluster's own authority, and signs certificates with it for servers other than the ingress.
+//! Creates and rotates the cluster's own CA, and signs certificates with it for servers other than the ingress.
 
 use super::ca;
 use super::stored::{self, StoredCertificates};
@@ -12,7 +12,7 @@ use muster_logic::ingress::certificates::{Scope, needed_with, relies_on_local};
 use muster_logic::state::State;
 use muster_model::{KeyPair, LocalAuthority};
 
-/// The names and addresses that the authority is for.
+/// The names and addresses that the CA is for.
 pub(super) struct Subjects {
     /// Of sites that get no certificate elsewhere.
     pub(super) sites: Vec<String>,
@@ -43,14 +43,14 @@ impl Subjects {
         Ok(Self { sites: sites.into_keys().collect(), dashboard, has_dashboard })
     }
 
-    /// Adds them to a scope. Hosts are always included, so that enabling the dashboard needs no new authority.
+    /// Adds them to a scope. Hosts are always included, so that enabling the dashboard needs no new CA.
     fn added_to(&self, mut scope: Scope) -> Scope {
         scope.include(self.sites.iter().chain(&self.dashboard));
         scope
     }
 }
 
-/// Creates the cluster's authority if there is none, or if it expires soon. It covers `names` and those in use.
+/// Creates the cluster's CA if there is none, or if it expires soon. It covers `names` and those in use.
 pub(crate) async fn ensure_authority(
     agent: &Agent,
     cluster: &Cluster,
@@ -68,7 +68,7 @@ pub(crate) async fn ensure_authority(
     Ok(())
 }
 
-/// Replaces the cluster's authority. Every host reissues its certificates when it receives the new one.
+/// Replaces the cluster's CA. Every host reissues its certificates when it receives the new one.
 pub(super) async fn rotate(
     agent: &Agent,
     cluster: &Cluster,
@@ -84,7 +84,7 @@ pub(super) async fn rotate(
     }
     if !only {
         if cluster.certificates.sites(|_| ()).is_none() {
-            let message = "this host has just started and does not know the web addresses yet";
+            let message = "this host has just started and does not know the sites yet";
             return Err(ApiError::cluster(message).hint("try again in a few seconds"));
         }
         scope =
@@ -100,17 +100,17 @@ async fn create(
     is_wanted: impl FnOnce(&State) -> bool + Send + 'static,
 ) -> Result<(LocalAuthority, StoredChanged), ApiError> {
     let created = ca::create(cluster.identity.cluster(), scope, cluster.core.now().wall);
-    let created = created
-        .map_err(|error| ApiError::cluster(format!("cannot create an authority: {error}")))?;
+    let created =
+        created.map_err(|error| ApiError::cluster(format!("cannot create a CA: {error}")))?;
     let stored =
         agent.write_stored(cluster, stored::authority(), Some(&created), is_wanted).await?;
     if stored.changed {
-        tracing::info!(subject = created.subject, "created an authority for web addresses");
+        tracing::info!(subject = created.subject, "created an ingress CA");
     }
     Ok((created, stored))
 }
 
-/// Returns the cluster's authority, once this host knows it.
+/// Returns the cluster's CA, once this host knows it.
 pub(crate) fn current(state: &State) -> Option<LocalAuthority> {
     decode(&state.stored_text(&stored::authority())?)
 }
@@ -122,7 +122,7 @@ pub(crate) fn sign(
     names: &[String],
 ) -> Result<KeyPair, ApiError> {
     let authority =
-        authority.ok_or_else(|| ApiError::cluster("the cluster's authority is not known yet"))?;
+        authority.ok_or_else(|| ApiError::cluster("the cluster's CA is not known yet"))?;
     ca::sign_pair(authority, names, cluster.core.now().wall)
         .map_err(|error| ApiError::user(format!("cannot sign a certificate: {error}")))
 }

@@ -20,9 +20,9 @@ use muster_model::{AcmeAccount, Certificate, CertificateEntry, Ordered, WallSeco
 const ORDER_TIMEOUT: Duration = Duration::from_secs(900);
 /// Pause before a result is written again after the disk refused it.
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// When to ask again after an authority did not say when to renew, or did not respond.
+/// When to ask again after a CA did not say when to renew, or did not respond.
 const RENEWAL_INFO_RETRY_DELAY: Duration = Duration::from_secs(12 * 3600);
-/// How often an authority may be asked: a server that wants hourly questions gets them, but no more.
+/// How often a CA may be asked: a server that wants hourly questions gets them, but no more.
 const RENEWAL_INFO_INTERVAL_MIN: Duration = Duration::from_secs(3600);
 
 /// Works on the certificate of one host name.
@@ -117,7 +117,7 @@ impl OrderWorker {
         }
     }
 
-    /// Asks the authority when the certificate should be renewed.
+    /// Asks the CA when the certificate should be renewed.
     async fn refresh_window(&self, host: String) {
         let Some(certificate) = &self.entry.certificate else { return };
         let now = self.cluster.core.now().wall;
@@ -127,7 +127,7 @@ impl OrderWorker {
                 pause.clamp(RENEWAL_INFO_INTERVAL_MIN, RENEWAL_INFO_RETRY_DELAY),
             ),
             Err(reason) => {
-                tracing::debug!(host, reason, "the authority does not say when to renew");
+                tracing::debug!(host, reason, "the CA does not say when to renew");
                 (None, RENEWAL_INFO_RETRY_DELAY)
             }
         };
@@ -138,7 +138,7 @@ impl OrderWorker {
     }
 }
 
-/// Returns start and end of the time in which the authority wants a certificate to be renewed, and when to ask again.
+/// Returns start and end of the time in which the CA wants a certificate to be renewed, and when to ask again.
 pub(super) async fn window(
     settings: &AcmeAccount,
     certificate: &Certificate,
@@ -154,7 +154,7 @@ pub(super) async fn window(
     Ok((seconds(start), seconds(end), pause))
 }
 
-/// Returns what identifies a certificate for its authority (RFC 9773).
+/// Returns what identifies a certificate for its CA (RFC 9773).
 pub(super) fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
     let first = x509::leaf(&certificate.pair.chain).ok()?;
     CertificateIdentifier::try_from(&first).ok().map(CertificateIdentifier::into_owned)

@@ -1,4 +1,4 @@
-//! Reads what all hosts share: the account, the cluster's authority, and certificates with their keys.
+//! Reads what all hosts share: the account, the cluster's CA, and certificates with their keys.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ pub(super) fn account() -> StoredName {
     StoredName { kind: StoredKind::Ingress, name: ACCOUNT.to_owned() }
 }
 
-/// Returns the name of the cluster's authority.
+/// Returns the name of the cluster's CA.
 pub(super) fn authority() -> StoredName {
     StoredName { kind: StoredKind::Ingress, name: AUTHORITY.to_owned() }
 }
@@ -75,7 +75,7 @@ impl StoredCertificates {
         stored
     }
 
-    /// Returns true if the cluster has no authority, or it expires soon. One that is still being received counts.
+    /// Returns true if the cluster has no CA, or it expires soon. One that is still being received counts.
     pub(super) fn needs_authority(&self, now: WallSeconds) -> bool {
         !self.missing.contains(&authority()) && is_due(self.authority.as_ref(), now)
     }

@@ -24,7 +24,7 @@ use muster_model::{Certificate, KeyPair, LocalAuthority, WallSeconds};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks for what is due, in seconds.
 const DUE_CHECK_SECONDS: u64 = 10;
-/// Maximum number of simultaneous orders, as authorities limit requests.
+/// Maximum number of simultaneous orders, as CAs limit requests.
 const ORDERS_MAX: usize = 4;
 /// How long a host must have been the one that orders before it does so: it may have just joined, and not know all
 /// certificates yet.
@@ -42,7 +42,7 @@ pub(crate) async fn run(agent: Agent, cluster: Arc<Cluster>) {
         look.tick().await;
         let problem = rounds.reconcile().await.err().map(|error| error.to_string());
         if let Some(problem) = problem.as_ref().filter(|_| problem != told) {
-            tracing::warn!(problem, "certificates of web addresses are not up to date");
+            tracing::warn!(problem, "certificates of sites are not up to date");
         }
         told = problem;
     }
@@ -70,7 +70,7 @@ struct Reconciler {
     /// Since when this host orders certificates, and whether it is alone in the cluster.
     orders: Option<(Instant, bool)>,
     done: Option<Input>,
-    /// The authority that was current when this host last signed.
+    /// The CA that was current when this host last signed.
     signer: Option<LocalAuthority>,
     /// The certificates of the ingress.
     served: Vec<KeyPair>,
@@ -223,7 +223,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Returns certificates of the cluster's authority for these names. Keeps those that are still good.
+    /// Returns certificates of the cluster's CA for these names. Keeps those that are still good.
     fn sign(&self, hosts: &[&String], now: WallSeconds) -> BTreeMap<String, Certificate> {
         let Some(authority) = &self.stored.authority else { return BTreeMap::new() };
         let mut known = self.cluster.certificates.local();

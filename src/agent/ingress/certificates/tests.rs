@@ -1,4 +1,4 @@
-//! Orders with a real authority on loopback, whose challenges a small server answers instead of the ingress.
+//! Orders with a real CA on loopback, whose challenges a small server answers instead of the ingress.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -66,7 +66,7 @@ impl Server {
             let mut config = config.with_cert_resolver(resolver);
             config.alpn_protocols = vec![b"acme-tls/1".to_vec()];
             let mut connection = ServerConnection::new(Arc::new(config)).unwrap();
-            // The authority disconnects once it has seen the certificate.
+            // The CA disconnects once it has seen the certificate.
             let _ = connection.complete_io(stream);
         });
         (server, Checks { http, tls, dns: Some(dns), external: None })
@@ -320,7 +320,7 @@ fn clients_verify_certificates_from_the_cluster_ca() {
     assert!(ca::sign(&own, "bücher.example", now).is_err());
 }
 
-/// Returns an authority without name constraints, as earlier versions created it.
+/// Returns a CA without name constraints, as earlier versions created it.
 fn unconstrained(subject: &str, key: &str) -> LocalAuthority {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, subject);

@@ -1,4 +1,4 @@
-//! What users see of web addresses and their certificates.
+//! What users see of sites and their certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use muster_model::{
     Certificate, HostFacts, LocalAuthority, RouteTls, SiteRoute, Sites, WallSeconds,
 };
 
-/// Returns all web addresses with their certificates.
+/// Returns all sites with their certificates.
 pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError> {
     let stored = StoredCertificates::load(cluster).await?;
     let sites = cluster.certificates.sites(Sites::clone).unwrap_or_default();
@@ -38,17 +38,17 @@ pub(crate) async fn view(cluster: &Cluster) -> Result<WebAddressesView, ApiError
     })
 }
 
-/// Returns the certificate of the cluster's authority.
+/// Returns the certificate of the cluster's CA.
 pub(super) async fn authority(cluster: &Cluster) -> Result<LocalAuthorityView, ApiError> {
     let authority = StoredCertificates::load(cluster).await?.authority.ok_or_else(|| ApiError {
         kind: ErrorKind::NotFound,
-        message: "the cluster has no authority for web addresses yet".to_owned(),
-        hint: Some("it is created with the first web address that needs a certificate".to_owned()),
+        message: "the cluster has no ingress CA yet".to_owned(),
+        hint: Some("it is created with the first site that needs a certificate".to_owned()),
     })?;
     authority_view(cluster, authority).await
 }
 
-/// Describes an authority, with the names in use that it is not valid for.
+/// Describes a CA, with the names in use that it is not valid for.
 pub(super) async fn authority_view(
     cluster: &Cluster,
     authority: LocalAuthority,

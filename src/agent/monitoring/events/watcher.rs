@@ -14,9 +14,9 @@ use self::takeovers::takeover_event;
 use muster_api::{ClusterEvent, ClusterEventKind};
 use muster_logic::core::Core;
 use muster_model::{
-    AppName, AuthorityId, Availability, Fact, FleetDecision, Generation, Health, HostBackups,
-    HostId, HostWanted, Liveness, Phase, Plan, RecordKey, ReplicaId, ReplicaStatus, RevisionId,
-    ScaleDecision, ServiceName, SizeDecision, Stage, WallSeconds,
+    AppName, AuthorityId, Availability, Fact, FleetDecision, Generation, HostBackups, HostId,
+    HostWanted, Liveness, Plan, RecordKey, ReplicaId, ReplicaStatus, RevisionId, ScaleDecision,
+    ServiceName, SizeDecision, Stage, WallSeconds,
 };
 
 /// Maximum length of a message in characters, as errors of the engine can be long.
@@ -272,7 +272,7 @@ impl Watcher {
                     if let Some(AuthorityId { number, .. }) = &facts.authority {
                         let (kind, subject) =
                             (ClusterEventKind::AuthorityChanged, facts.name.clone());
-                        let message = format!("`{subject}` uses authority {number}");
+                        let message = format!("`{subject}` uses CA {number}");
                         news.push(EventDraft { kind, subject, app: None, message });
                     }
                 }

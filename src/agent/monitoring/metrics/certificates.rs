@@ -1,4 +1,4 @@
-//! Metrics of web addresses.
+//! Metrics of sites.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ pub(super) fn write_certificates(text: &mut TextEncoder, expiries: &BTreeMap<Str
     if expiries.is_empty() {
         return;
     }
-    let help = "When the certificate of a web address expires, in seconds since 1970.";
+    let help = "When the certificate of a site expires, in seconds since 1970.";
     let mut metric = text.metric("muster_certificate_expiry_seconds", Kind::Gauge, help);
     for (host, expires) in expiries {
         metric.sample(&[("host", host)], *expires);

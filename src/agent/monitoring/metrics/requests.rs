@@ -1,19 +1,19 @@
-//! Metrics of requests to web addresses on this host.
+//! Metrics of requests to sites on this host.
 
 use super::text::{Kind, TextEncoder};
 use muster_ingress::report::{BOUNDS_MS, Report, SiteReport};
 
 pub(super) fn write_requests(text: &mut TextEncoder, report: &Report) {
-    let help = "Open connections of clients to web addresses on this host.";
+    let help = "Open connections of clients to sites on this host.";
     text.metric("muster_ingress_connections", Kind::Gauge, help).sample(&[], report.connections);
-    let help = "Requests to the web addresses of a service on this host, by status.";
+    let help = "Requests to the sites of a service on this host, by status.";
     let mut metric = text.metric("muster_ingress_requests_total", Kind::Counter, help);
     for site in &report.sites {
         for (n, code) in site.statuses.iter().zip(["1xx", "2xx", "3xx", "4xx", "5xx"]) {
             metric.sample(&[&labels(site)[..], &[("code", code)]].concat(), *n);
         }
     }
-    let help = "Requests to the web addresses of a service that wait for a ready replica.";
+    let help = "Requests to the sites of a service that wait for a ready replica.";
     let mut metric = text.metric("muster_ingress_requests_waiting", Kind::Gauge, help);
     for site in &report.sites {
         metric.sample(&labels(site), site.waiting);

@@ -1,4 +1,4 @@
-//! API for the cluster's certificate authority.
+//! API for the cluster's CA.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,11 +7,11 @@ use muster_model::{HostId, Liveness};
 
 endpoints! {
     impl Backend {
-        /// Returns the cluster's certificate authority, and which hosts use it.
+        /// Returns the cluster's CA, and which hosts use it.
         fn authority() -> Authority {
             GET "/v1/ca", Look, timeout: LOCAL_TIMEOUT;
         }
-        /// Creates a new authority and sends it to all members.
+        /// Creates a new CA and sends it to all members.
         fn rotate_authority(asker: &Principal) -> Authority {
             POST "/v1/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -29,7 +29,7 @@ pub struct Authority {
     pub begins: u64,
     /// End of the certificate's validity, in seconds since 1970.
     pub ends: u64,
-    /// Every member, and whether it uses this authority.
+    /// Every member, and whether it uses this CA.
     pub hosts: Vec<AuthorityHost>,
 }
 
@@ -42,6 +42,6 @@ pub struct AuthorityHost {
     pub name: String,
     /// Its liveness according to this agent.
     pub liveness: Liveness,
-    /// Whether it uses this authority.
+    /// Whether it uses this CA.
     pub has_it: bool,
 }

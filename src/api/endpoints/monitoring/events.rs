@@ -78,7 +78,7 @@ pub enum ClusterEventKind {
     HostChanged,
     /// The provider decided to add or remove hosts.
     FleetDecided,
-    /// A host uses a new certificate authority.
+    /// A host uses a new CA.
     AuthorityChanged,
     /// An app has a new revision.
     RevisionTaken,
@@ -110,11 +110,11 @@ pub enum ClusterEventKind {
     BackupFailed,
     /// A volume continues from a standby copy on another host.
     TookOver,
-    /// A web address got its first certificate from an authority.
+    /// A site got its first certificate from a CA.
     CertificateObtained,
-    /// The certificate of a web address was renewed.
+    /// The certificate of a site was renewed.
     CertificateRenewed,
-    /// An authority did not issue a certificate.
+    /// A CA did not issue a certificate.
     CertificateFailed,
     /// The image of a replica is being pulled.
     ReplicaPulling,

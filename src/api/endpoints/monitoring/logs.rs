@@ -57,7 +57,7 @@ pub struct LogsQuery {
     /// them from the start.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resume: BTreeMap<String, u64>,
-    /// Requests to web addresses in this form instead of the output of containers. Older agents ignore this.
+    /// Requests to sites in this form instead of the output of containers. Older agents ignore this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessForm>,
     /// Whether to return the output of removed containers. Older agents ignore this.

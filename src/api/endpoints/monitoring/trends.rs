@@ -62,7 +62,7 @@ pub struct Series {
     pub cpu: Vec<Option<f64>>,
     /// Memory usage in bytes.
     pub memory: Vec<Option<f64>>,
-    /// Requests to web addresses per second.
+    /// Requests to sites per second.
     pub requests: Vec<Option<f64>>,
     /// Open TCP connections of the containers, incoming and outgoing.
     pub connections: Vec<Option<f64>>,

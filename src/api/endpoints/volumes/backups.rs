@@ -61,7 +61,7 @@ pub struct SetBackups {
     /// Public keys of the SFTP server. By default, those that it has now.
     #[serde(default)]
     pub known_hosts: Option<String>,
-    /// Certificate of the authority that signed the server's certificate.
+    /// Certificate of the CA that signed the server's certificate.
     #[serde(default)]
     pub ca_certificate: Option<String>,
     /// Certificate and private key for the server.

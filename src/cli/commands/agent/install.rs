@@ -1,12 +1,11 @@
 //! `muster agent install` and `uninstall`: runs the agent as a systemd service.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::UnixStream;

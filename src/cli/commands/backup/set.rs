@@ -35,7 +35,7 @@ pub(super) struct SetArgs {
     /// SSH keys of the server as `ssh-keyscan SERVER` prints them, for `sftp:` [default: those that it has now]
     #[arg(long, value_name = "FILE")]
     known_hosts: Option<PathBuf>,
-    /// Certificate of the authority of an HTTPS server, if it is not a public one
+    /// Certificate of the CA of an HTTPS server, if it is not a public one
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
     /// Certificate and private key in one file, if an HTTPS server requires them

@@ -14,7 +14,7 @@ use muster_model::AppName;
 
 /// Save the cluster's state and keys to a file, encrypted with a passphrase
 ///
-/// Works on any host. The backup contains the cluster's authority, all apps with their revisions, configs and secrets,
+/// Works on any host. The backup contains the cluster's CA, all apps with their revisions, configs and secrets,
 /// jobs, operators and the settings of hosts. It does not contain volumes (see `muster backup`), images or join tokens.
 /// The file and its passphrase give full control over the cluster, including adding hosts, so store them separately.
 /// The `age` program can decrypt the file too.

@@ -5,9 +5,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 
-use age::scrypt;
 use age::secrecy::SecretString;
-use age::{DecryptError, EncryptError};
+use age::{DecryptError, EncryptError, scrypt};
 
 use crate::Context;
 use crate::errors::CliError;

@@ -16,7 +16,7 @@ use muster_model::{AppName, Backup};
 
 /// Restore a cluster from a backup, with this host as its first member
 ///
-/// Use this when all hosts are lost. This host must not belong to a cluster. The authority stays the same, so
+/// Use this when all hosts are lost. This host must not belong to a cluster. The CA stays the same, so
 /// operators' contexts keep working. Apps start here, and on other hosts once they join with `muster token create` and
 /// `muster join`. Old hosts are listed as dead: services with data wait for theirs, and an old host that comes back is
 /// a member again. In a running cluster, `--app` restores single apps.

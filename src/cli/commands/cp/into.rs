@@ -1,8 +1,7 @@
 //! Copies files from the disk, or a tar stream from standard input, into containers.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use bytes::Bytes;
 use indicatif::ProgressBar;

@@ -27,7 +27,7 @@ pub(super) struct PackOptions {
 ///
 /// # Errors
 ///
-/// If a file cannot be read, or `out` is closed: see [`super::wire::is_gone`].
+/// If a file cannot be read, or `out` is closed: see [`super::wire::is_receiver_closed`].
 pub(super) fn pack<W: Write>(packing: &PackOptions, out: W) -> Result<(CopyStats, W), CliError> {
     let PackOptions { from, name, owners, sparse } = packing;
     let mut packer = Packer {

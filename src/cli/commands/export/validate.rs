@@ -1,8 +1,7 @@
 //! `muster export --validate`: checks a folder of manifests.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use crate::Context;
 use crate::errors::{CliError, ErrorMessage, Kind, Outcome};

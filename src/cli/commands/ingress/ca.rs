@@ -5,7 +5,7 @@ use crate::deploy::stored;
 use crate::errors::{CliError, Outcome};
 use muster_api::{LocalAuthorityRotated, LocalAuthorityView, PermittedNames, RotateLocalAuthority};
 
-/// Print the certificate of the cluster's own authority
+/// Print the certificate of the cluster's own CA
 ///
 /// Install it on your devices, so that they trust the certificates that the cluster signs itself. They only trust it for
 /// the names that this command lists.
@@ -17,9 +17,9 @@ pub(super) struct CaArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum CaCommand {
-    /// Replace the authority, and the certificates that it has signed
+    /// Replace the CA, and the certificates that it has signed
     ///
-    /// The new one is valid for local names such as `.lan`, for private addresses, and for the hosts and web addresses
+    /// The new one is valid for local names such as `.lan`, for private addresses, and for the hosts and sites
     /// that need it now. Devices warn about these sites until you install it, and trust the old one until you remove it.
     Rotate {
         /// Also permit a domain with all names below it, an address or a network; can be repeated
@@ -58,7 +58,7 @@ async fn rotate(request: &RotateLocalAuthority, context: &Context) -> Result<(),
         context.printer.json(&rotated)?;
     }
     let LocalAuthorityRotated { authority, stored } = rotated;
-    stored::report(stored, "the new authority is stored", context);
+    stored::report(stored, "the new CA is stored", context);
     describe(&authority, context);
     context.printer.say(
         "hosts replace their certificates within seconds; on your devices, remove the old \
@@ -76,14 +76,14 @@ fn describe(authority: &LocalAuthorityView, context: &Context) {
     warn(authority, context);
 }
 
-/// Warns if the cluster has an authority that is valid for every name.
+/// Warns if the cluster has a CA that is valid for every name.
 pub(super) async fn warn_if_unconstrained(context: &Context) {
     if let Ok(authority) = context.client().local_authority().await {
         warn(&LocalAuthorityView { uncovered: Vec::new(), ..authority }, context);
     }
 }
 
-/// Warns if the cluster has an authority that is valid for every name, or not for all that need it.
+/// Warns if the cluster has a CA that is valid for every name, or not for all that need it.
 pub(crate) async fn warn_about_scope(context: &Context) {
     if let Ok(authority) = context.client().local_authority().await {
         warn(&authority, context);
@@ -93,13 +93,13 @@ pub(crate) async fn warn_about_scope(context: &Context) {
 fn warn(authority: &LocalAuthorityView, context: &Context) {
     if authority.permitted.is_none() {
         context.printer.warn(
-            "the cluster's authority has no name constraints, so its key can impersonate any site \
+            "the cluster's CA has no name constraints, so its key can impersonate any site \
              to devices that trust it; replace it with `muster ingress ca rotate`",
         );
     }
     if !authority.uncovered.is_empty() {
         context.printer.warn(&format!(
-            "the cluster's authority is not valid for `{}`, so browsers warn there; replace it \
+            "the cluster's CA is not valid for `{}`, so browsers warn there; replace it \
              with `muster ingress ca rotate`",
             authority.uncovered.join("`, `")
         ));

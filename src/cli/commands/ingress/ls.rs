@@ -68,7 +68,7 @@ fn fields(site: &SiteView) -> format::Row {
 fn report_state(all: &WebAddressesView, context: &Context) {
     let printer = &context.printer;
     if all.sites.is_empty() {
-        printer.say("no web addresses; give a service one with `x-ingress` in its Compose file");
+        printer.say("no sites; give a service one with `x-ingress` in its Compose file");
     }
     let withheld = all.sites.iter().filter_map(|site| site.withheld.as_ref());
     for reason in withheld.collect::<BTreeSet<_>>() {
@@ -85,7 +85,7 @@ fn report_state(all: &WebAddressesView, context: &Context) {
     }
     for (host, problems) in &all.problems {
         for problem in problems {
-            printer.warn(&format!("host `{host}` does not serve all web addresses: {problem}"));
+            printer.warn(&format!("host `{host}` does not serve all sites: {problem}"));
         }
     }
     for one in &all.certificates {

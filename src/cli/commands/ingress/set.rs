@@ -11,32 +11,32 @@ use muster_api::{ExternalAccount, SetAcme};
 /// Directory of Let's Encrypt for tests.
 const STAGING_DIRECTORY: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 
-/// Get certificates from a public authority
+/// Get certificates from a public CA
 ///
-/// Registers an account, which accepts the authority's terms of service. The cluster then orders and renews the
-/// certificates of all web addresses. The authority must reach port 80 or 443 of the hosts to which their DNS records
+/// Registers an account, which accepts the CA's terms of service. The cluster then orders and renews the
+/// certificates of all sites. The CA must reach port 80 or 443 of the hosts to which their DNS records
 /// point. What you leave out stays as it is. Orders that have failed are repeated at once.
 #[derive(Debug, clap::Args)]
 pub(super) struct SetArgs {
     /// Email address for the account
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// Directory of another authority that supports ACME [default: Let's Encrypt]
+    /// Directory of another CA that supports ACME [default: Let's Encrypt]
     #[arg(long, value_name = "URL")]
     directory: Option<String>,
     /// Use the test servers of Let's Encrypt, whose certificates no browser trusts
     #[arg(long, conflicts_with = "directory")]
     staging: bool,
-    /// Certificate in PEM that verifies the server of the authority [default: those of the system]
+    /// Certificate in PEM that verifies the server of the CA [default: those of the system]
     #[arg(long, value_name = "FILE")]
     directory_ca: Option<PathBuf>,
-    /// Key ID, for certificate authorities that require an existing account
+    /// Key ID, for CAs that require an existing account
     #[arg(long, value_name = "ID", requires = "eab_key_file")]
     eab_key_id: Option<String>,
     /// File with that key in its first line
     #[arg(long, value_name = "FILE", requires = "eab_key_id")]
     eab_key_file: Option<PathBuf>,
-    /// Program that changes DNS records, for wildcards and hosts that the authority cannot reach
+    /// Program that changes DNS records, for wildcards and hosts that the CA cannot reach
     ///
     /// It is called with `present NAME VALUE` to create the TXT record NAME, and with `cleanup NAME VALUE` to delete
     /// it. It has to be installed on every host. An empty text removes it.

@@ -8,8 +8,7 @@ use crate::deploy::exits::OnExit;
 use crate::deploy::lifecycle;
 use crate::errors::CliError;
 use crate::ui::printer;
-use muster_api::LogsQuery;
-use muster_api::edits;
+use muster_api::{LogsQuery, edits};
 use muster_model::{ReplicaId, Replicas, Revision, ServiceName};
 
 const HEADING: &str = "Output options";

@@ -1,10 +1,9 @@
 //! The kernel's freezer of a container. Docker pauses containers with it; this module only repairs a pause that has
 //! blocked Docker.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use tokio::time::{Instant, sleep};
 

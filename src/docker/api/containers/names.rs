@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use bollard::query_parameters::{ListContainersOptions, RenameContainerOptions};
 
-use super::inspect;
-use super::observe;
+use super::{inspect, observe};
 use crate::api::error::not_found_as_none;
 use crate::api::session::{Daemon, QUERY_TIMEOUT};
 use crate::{CreateContainer, EngineError, label};

@@ -7,9 +7,8 @@ use bollard::query_parameters::BuildImageOptions;
 use bytes::Bytes;
 use ipnet::Ipv4Net;
 
-use super::Progress;
 use super::buildkit::{self, Connections, EventSender};
-use super::registries;
+use super::{Progress, registries};
 use crate::api::containers::convert::hash_map;
 use crate::api::hijack;
 use crate::api::session::{Daemon, QUERY_TIMEOUT, system_info, uses_containerd_store};

@@ -8,14 +8,11 @@ use bollard::query_parameters::{
 };
 use serde::Deserialize;
 
-use super::no_image;
-use super::registries;
-use super::{Progress, drain};
+use super::{Progress, drain, no_image, registries};
 use crate::EngineError;
 use crate::api::error::not_found_as_none;
-use crate::api::hijack;
-use crate::api::images;
 use crate::api::session::{ApiVersion, CREATE_TIMEOUT, Daemon};
+use crate::api::{hijack, images};
 use muster_model::{
     LocalImage, RegistryLogin, WallSeconds, normal_reference, of_digest_tag, split_tag,
 };

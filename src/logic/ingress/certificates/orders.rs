@@ -1,4 +1,4 @@
-//! Decides which certificates to order from an ACME authority, when to renew them, and when to try again.
+//! Decides which certificates to order from an ACME CA, when to renew them, and when to try again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const RETRY_DELAYS: [Duration; 5] = [
     Duration::from_secs(6 * 3600),
     Duration::from_secs(24 * 3600),
 ];
-/// Longest pause that an authority can ask for. Let's Encrypt has limits per week.
+/// Longest pause that a CA can ask for. Let's Encrypt has limits per week.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// An order of a certificate.
@@ -27,7 +27,7 @@ pub struct Order {
     pub host: String,
     /// How the cluster proves that it controls the name.
     pub proof: Proof,
-    /// Whether the name has a certificate of the same authority.
+    /// Whether the name has a certificate of the same CA.
     pub renews: bool,
 }
 
@@ -36,7 +36,7 @@ pub struct Order {
 pub enum Step {
     /// Orders a certificate.
     Order(Order),
-    /// Asks the authority when it wants the certificate to be renewed.
+    /// Asks the CA when it wants the certificate to be renewed.
     AskWindow(String),
 }
 
@@ -50,12 +50,12 @@ impl Step {
     }
 }
 
-/// When an authority wants a certificate to be renewed (RFC 9773).
+/// When a CA wants a certificate to be renewed (RFC 9773).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
     /// When the certificate expires, which identifies it.
     pub of: WallSeconds,
-    /// Start and end; `None` if the authority does not say.
+    /// Start and end; `None` if the CA does not say.
     pub suggested: Option<(WallSeconds, WallSeconds)>,
     /// When to ask again.
     pub until: WallSeconds,
@@ -151,14 +151,14 @@ fn next_challenge(account: &AcmeAccount, entry: &CertificateEntry) -> Proof {
     if times.is_multiple_of(2) { usual } else { other }
 }
 
-/// Returns when to renew a certificate: within the window that the authority suggests, or else after two thirds of its
+/// Returns when to renew a certificate: within the window that the CA suggests, or else after two thirds of its
 /// time.
 fn renewal_time(certificate: &Certificate, window: Option<&Window>) -> WallSeconds {
     let Certificate { names, begins, ends, .. } = certificate;
     let life = ends.0.saturating_sub(begins.0);
     let within = |(start, end): (WallSeconds, WallSeconds)| {
         let names: Vec<&String> = names.iter().collect();
-        // A different time for each certificate, as the authority asks for.
+        // A different time for each certificate, as the CA asks for.
         start.0 + stable_hash(&names) % (end.0.saturating_sub(start.0) + 1)
     };
     let suggested = window.and_then(|window| window.suggested).map(within);

@@ -1,5 +1,5 @@
-//! Decides which names the cluster's own authority may sign: its X.509 name constraints. Devices that trust the
-//! authority enforce them, so a stolen key cannot impersonate other sites. They cannot change without a new authority.
+//! Decides which names the cluster's own CA may sign: its X.509 name constraints. Devices that trust the
+//! CA enforce them, so a stolen key cannot impersonate other sites. They cannot change without a new CA.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,7 +17,7 @@ const LOOPBACK: [&str; 2] = ["127.0.0.0/8", "::1/128"];
 const LOCAL_RANGES: [&str; 5] =
     ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
-/// The names that an authority may sign.
+/// The names that a CA may sign.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Scope {
     /// Domains, each with all names below it.
@@ -35,7 +35,7 @@ pub enum ScopeError {
     #[error("`{0}` is not a domain, an address or a network")]
     Invalid(String),
     /// There is no room for it.
-    #[error("an authority can have at most {SCOPE_MAX} domains and networks")]
+    #[error("a CA can have at most {SCOPE_MAX} domains and networks")]
     Full,
 }
 
@@ -46,7 +46,7 @@ impl Scope {
         Self { domains, names: BTreeSet::new(), networks: networks(&LOOPBACK).collect() }
     }
 
-    /// Returns the names and addresses that only exist in local networks, so that new local sites need no new authority.
+    /// Returns the names and addresses that only exist in local networks, so that new local sites need no new CA.
     pub fn local() -> Self {
         let networks = networks(&LOOPBACK).chain(networks(&LOCAL_RANGES)).collect();
         Self {
@@ -118,7 +118,7 @@ fn address(name: &str) -> Option<IpAddr> {
     name.trim_matches(['[', ']']).parse().ok()
 }
 
-/// Returns true if clients accept a name in a constraint. One that they cannot parse invalidates the whole authority.
+/// Returns true if clients accept a name in a constraint. One that they cannot parse invalidates the whole CA.
 fn is_domain(name: &str) -> bool {
     let is_label = |label: &str| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);

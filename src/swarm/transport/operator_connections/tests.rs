@@ -119,7 +119,7 @@ async fn invitation_grants_its_name_and_role_but_not_the_ca_key() {
         assert_eq!(credentials.cluster(), a.identity.cluster());
         assert_eq!((issuer, issuer_address), at(&a));
         assert_eq!(welcome, "hello");
-        // The credentials can be stored and loaded, and do not contain the authority's key.
+        // The credentials can be stored and loaded, and do not contain the CA's key.
         let text = serde_json::to_string(&credentials).unwrap();
         let file = std::fs::read_to_string({
             a.identity.save(a.dir(), &Encryption::default()).unwrap();

@@ -1,4 +1,4 @@
-//! Rotating the authority while hosts join and leave. A stolen old key admits nobody.
+//! Rotating the CA while hosts join and leave. A stolen old key admits nobody.
 
 use super::*;
 use crate::audit::Actor;
@@ -25,7 +25,7 @@ fn take(host: &mut Host, identity: Identity) -> Succession {
     host.identity.succession()
 }
 
-/// Passes an authority to a host. Returns whether the host adopted it.
+/// Passes a CA to a host. Returns whether the host adopted it.
 fn adopt(host: &mut Host, succession: &Succession) -> bool {
     let adopted = host.identity.adopting(succession, BTreeSet::new(), now()).unwrap();
     let is_new = adopted.is_some();
@@ -171,7 +171,7 @@ async fn concurrent_rotations_converge_on_one_ca() {
         let (mut b, mut c) = (member(&a), member(&a));
         let known = ids(&[&a, &b, &c]);
         let made = [rotate(&mut a, known.clone()), rotate(&mut b, known)];
-        // They connect before the new authority is sent.
+        // They connect before the new CA is sent.
         for host in [&mut a, &mut b] {
             close_connections(host).await;
         }

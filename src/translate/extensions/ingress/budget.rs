@@ -1,6 +1,7 @@
 //! Bounds the work for the labels of a project. A short file can multiply routers, host names and middlewares.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde::Serialize;
 

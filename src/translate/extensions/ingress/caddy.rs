@@ -1,4 +1,4 @@
-//! Labels of caddy-docker-proxy: sites that lead to the container as web addresses. Requests that reach a directive
+//! Labels of caddy-docker-proxy: sites that lead to the container as sites. Requests that reach a directive
 //! without an equivalent are refused, because the directive could protect them.
 
 mod directives;

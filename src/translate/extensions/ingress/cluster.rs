@@ -1,4 +1,4 @@
-//! Web addresses in a cluster: gives them to deployments, and reports those that the ingress cannot serve.
+//! Sites in a cluster: gives them to deployments, and reports those that the ingress cannot serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub(crate) fn add(
 ) {
     for (key, _) in project.jobs.iter().filter(|(_, job)| job.get(KEY).is_some()) {
         let path = format!("jobs.{key}.{KEY}");
-        notes.add(path, Verdict::Ignored, "jobs have no web addresses", "use a service");
+        notes.add(path, Verdict::Ignored, "jobs have no sites", "use a service");
     }
     let asks = |service: &Service| {
         extension_of(service).is_some() || labels::all(service).any(|(key, _)| is_proxy_label(key))
@@ -53,7 +53,7 @@ pub(crate) fn add(
             continue;
         }
         if let Some((reason, remedy)) = unreachable_reason(deployment) {
-            let reason = format!("{reason}, so it has no web address");
+            let reason = format!("{reason}, so it has no site");
             notes.add(place, Verdict::Ignored, reason, &remedy);
             // Routers of other services must not serve what these protect.
             let protected = found
@@ -82,7 +82,7 @@ fn is_proxy_label(key: &str) -> bool {
     ["traefik.", "caddy"].iter().any(|prefix| labels::starts_with(key, prefix))
 }
 
-/// The reverse proxy of a project. It serves the web addresses instead of the ingress.
+/// The reverse proxy of a project. It serves the sites instead of the ingress.
 struct Proxy {
     service: ServiceName,
     /// The port of the ingress that it publishes. `None` if it only reads labels.

@@ -1,4 +1,4 @@
-//! Labels of Traefik, versions 2 and 3: routers as web addresses.
+//! Labels of Traefik, versions 2 and 3: routers as sites.
 //!
 //! A router that cannot be translated becomes a closed route, so that no other router serves its requests.
 

@@ -1,4 +1,4 @@
-//! Values that appear in several settings of web addresses.
+//! Values that appear in several settings of sites.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -136,7 +136,7 @@ impl Cause {
                  SERVER`, check them, and run `muster backup set` with `--known-hosts FILE`"
             }
             Self::Certificate => {
-                "if it is from an authority of your own, run `muster backup set` with `--cacert \
+                "if it is from a CA of your own, run `muster backup set` with `--cacert \
                  FILE`"
             }
             Self::ClientCertificate => "run `muster backup set` with `--tls-client-cert FILE`",

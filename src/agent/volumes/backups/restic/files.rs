@@ -7,7 +7,7 @@ use muster_model::{BackupSettings, FileSpec};
 
 /// Variables for restic, which a shell reads.
 pub(super) const ENV_FILE: &str = "/run/secrets/restic";
-/// Certificate of the server's authority.
+/// Certificate of the server's CA.
 const CA_FILE: &str = "/run/secrets/restic-ca.pem";
 /// Certificate and private key for the server.
 const CLIENT_CERT_FILE: &str = "/run/secrets/restic-client.pem";

@@ -267,7 +267,7 @@ fn backend(
     }
 }
 
-/// Translates a router for TCP. Only those that leave TLS to the container are web addresses.
+/// Translates a router for TCP. Only those that leave TLS to the container are sites.
 pub(super) fn passthrough(options: &Options<'_>, services: &Services<'_>) -> RouterOutcome {
     let hosts = match passthrough_hosts(options) {
         Ok(hosts) => hosts,
