@@ -125,7 +125,7 @@ impl ConcurrencyLimiter {
         Self { each_max, total_max, total: 0, sources: HashMap::new() }
     }
 
-    /// Reserves a slot for `source`, which must be released with [`release`](Self::leave).
+    /// Reserves a slot for `source`, which must be released with [`release`](Self::release).
     pub(crate) fn acquire(&mut self, source: IpAddr, is_known: bool) -> bool {
         let count = self.sources.get(&source).copied().unwrap_or(0);
         let total_max = if is_known { self.total_max } else { self.total_max.div_ceil(2) };
