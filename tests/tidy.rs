@@ -1,4 +1,4 @@
-//! Rules that a compiler cannot check: what `logic` may use, where tasks start, and how large files and folders may be.
+//! Rules that a compiler cannot check: what `logic` may use, where tasks start, and how large files and crates may be.
 //! Reads the source as text.
 
 #[path = "tidy/cycles.rs"]
@@ -11,10 +11,13 @@ use std::path::{Path, PathBuf};
 /// Lines of a file that are neither blank nor tests.
 const LINES_MAX: usize = 400;
 
+/// Lines of a crate, including its tests.
+const CRATE_LINES_MAX: usize = 35_000;
+
 /// Files that may be longer, each with its reason. One that no longer is must leave the list.
 const LONG_FILES: &[(&str, &str)] = &[
-    ("src/logic/host.rs", "the diff of one host is one table of cases"),
-    ("src/logic/membership.rs", "one state machine; its handlers share every field"),
+    ("src/reconcile/lib.rs", "the diff of one host is one table of cases"),
+    ("src/gossip/membership.rs", "one state machine; its handlers share every field"),
     ("src/logic/plan.rs", "one pure function and the steps of it, read top down"),
     ("src/swarm/transport.rs", "one table of peers and all that changes it"),
 ];
@@ -188,12 +191,12 @@ fn every_file_has_a_module_doc() {
 #[test]
 fn logic_has_no_side_effects() {
     let mut found = Vec::new();
-    for source in sources(&["src/logic"]) {
+    for source in sources(&["src/gossip", "src/logic", "src/reconcile"]) {
         for word in FORBIDDEN_IN_LOGIC {
             found.extend(source.lines_with(word));
         }
     }
-    assert_none("`logic` may not use this", found);
+    assert_none("the pure crates may not use this", found);
 }
 
 #[test]
@@ -302,6 +305,18 @@ fn long_files_are_listed_with_a_reason() {
         .map(|path| (*path).to_owned())
         .collect();
     assert_none("no longer long; take it off the list", stale);
+}
+
+#[test]
+fn crates_stay_within_the_line_limit() {
+    let mut sizes: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for Source { path, text, .. } in sources(&["src", "dns"]) {
+        let is_crate = |folder: &&Path| root().join(folder).join("Cargo.toml").is_file();
+        let folder = Path::new(&path).ancestors().find(is_crate).expect("it is in a crate");
+        *sizes.entry(folder.to_owned()).or_default() += text.lines().count();
+    }
+    sizes.retain(|_, n_lines| *n_lines > CRATE_LINES_MAX);
+    assert!(sizes.is_empty(), "more than {CRATE_LINES_MAX} lines; split along a seam: {sizes:?}");
 }
 
 #[test]

@@ -2,8 +2,6 @@
 //! connections it creates; the host of a replica runs metric commands in it; the coordinator fetches pages. Makes no
 //! scaling decisions.
 
-pub(crate) mod custom_metrics;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,9 +10,8 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
-use self::custom_metrics::{Source, fetch};
 use super::ingress::Ingress;
-use crate::containers::usage::{ResourceUsage, UsageMonitor};
+use crate::containers::usage::UsageMonitor;
 use crate::event_loop::core_handle::CoreHandle;
 use muster_docker::dynamic::Engine;
 use muster_logic::autoscale::vertical::with_sizes;
@@ -26,6 +23,8 @@ use muster_model::{
     MeasuredReplica, Moment, Peak, Plan, ReplicaId, Resources, Revision, ScaleMetric, ServiceName,
     Size, Vertical,
 };
+use muster_monitoring::custom_metrics::{Source, fetch};
+use muster_monitoring::trends::sample::ResourceUsage;
 use muster_runtime::supervisor::Supervisor;
 
 /// Reporting interval: a third of the decision interval, within these bounds.

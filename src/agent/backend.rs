@@ -13,7 +13,6 @@ use super::hosts;
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::access::{operators, tokens};
-use crate::apps::{history, networks, views};
 use crate::hosts::setup;
 use muster_api::{
     ApiError, AppDetail, AppStats, AppSummary, AuditLog, Authority, AutoscaleView, Backend,
@@ -28,6 +27,7 @@ use muster_docker::{BoxStream, BuildEvent, BuildImage};
 use muster_logic::core::Core;
 use muster_model::{AppName, HostId, SealedRevision, WallSeconds};
 use muster_swarm::{Caller, Purpose};
+use muster_views::{self as views, history, networks};
 
 #[async_trait]
 impl Backend for Agent {

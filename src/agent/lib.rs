@@ -18,13 +18,11 @@ mod exec;
 pub mod fuzzing;
 mod git;
 mod handle;
-mod http_client;
 mod images;
 mod ingress;
 mod monitoring;
 mod rpc;
 mod startup;
-mod subprocess;
 mod volumes;
 
 pub mod hosts;

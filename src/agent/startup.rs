@@ -32,11 +32,7 @@ use crate::hosts::renewal::Keys;
 use crate::hosts::{boot, ca_rotation, location, provider, removal, renewal, renumber};
 use crate::ingress::certificates;
 use crate::ingress::certificates::cache::CertificateCache;
-use crate::monitoring::delivery_failures::Failures;
-use crate::monitoring::events::Events;
-use crate::monitoring::logs::archive::Archive;
 use crate::monitoring::trends::sampler;
-use crate::monitoring::trends::shared::SharedTrends;
 use crate::monitoring::{alerts, log_sinks};
 use crate::rpc::inbox::Inbox;
 use crate::volumes::backups::coordinator::BackupCoordinator;
@@ -48,6 +44,10 @@ use muster_logic::core::{Core, Event, Start};
 use muster_logic::membership::Timing;
 use muster_logic::state::quarantine;
 use muster_model::{Fact, HostFacts, HostId, NameTable, Overlay, stable_hash};
+use muster_monitoring::delivery_failures::Failures;
+use muster_monitoring::events::Events;
+use muster_monitoring::logs::archive::Archive;
+use muster_monitoring::trends::shared::SharedTrends;
 use muster_network::{Applied, overlay};
 use muster_runtime::telemetry::chain;
 use muster_runtime::version::Version;
@@ -127,7 +127,7 @@ pub(super) fn start(agent: &Agent, member: Member) -> Result<Arc<Cluster>, ApiEr
         adoptions: Arc::clone(&adoptions),
         cluster: identity.cluster().to_owned(),
     };
-    let events = Events::new();
+    let events = Events::default();
     let counts = Arc::new(GossipCounters::default());
     let hands = EffectHandlers {
         executor: Arc::new(executor),

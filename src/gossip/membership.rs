@@ -10,7 +10,6 @@ pub mod coordinator;
 pub mod location;
 mod silence;
 mod spread;
-pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -18,8 +17,8 @@ use std::time::Duration;
 
 use self::silence::Silence;
 use self::spread::GossipQueue;
-use super::{MemberUpdate, Probe, ProbeKind, Rng};
-use muster_model::{HostId, Liveness, Moment, stable_hash};
+use crate::message::{MemberUpdate, Probe, ProbeKind};
+use muster_model::{HostId, Liveness, Moment, Rng, stable_hash};
 
 /// Timing. With the defaults, a small cluster detects a dead host in about 3 s.
 #[derive(Debug, Clone, Copy)]

@@ -167,12 +167,13 @@ impl Want {
         self.records.is_empty() && self.revisions.is_empty()
     }
 
-    pub(super) fn extend(&mut self, other: Self) {
+    /// Adds the records and revisions of `other`.
+    pub fn extend(&mut self, other: Self) {
         self.records.extend(other.records);
         self.revisions.extend(other.revisions);
     }
 
-    pub(super) fn remove(&mut self, other: &Self) {
+    pub(crate) fn remove(&mut self, other: &Self) {
         self.records.retain(|record| !other.records.contains(record));
         self.revisions.retain(|revision| !other.revisions.contains(revision));
     }
@@ -249,8 +250,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::{deployment, revision};
     use muster_model::OtherKey;
+    use muster_model::testing::{deployment, revision};
 
     #[test]
     fn row_44_unreadable_items_do_not_block_the_message() {

@@ -3,30 +3,28 @@
 //! Merging keeps the higher version of each record, and the union of all revisions. So any order and repetition of
 //! messages leads to the same state. Uses no clock and performs no I/O.
 
-pub mod backup;
 pub mod chunks;
 mod facts;
 mod ignored;
 mod merge;
 pub mod parts;
-pub mod quarantine;
 mod registers;
 mod removed;
 mod revisions;
 mod stored;
-pub(crate) mod suspect;
+pub mod suspect;
 mod sync;
-pub(crate) mod transfers;
+pub mod transfers;
 pub mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::facts::body;
 pub use self::merge::Merged;
-pub(super) use self::merge::is_republished;
+use self::merge::is_republished;
 use self::suspect::Suspect;
-pub(super) use self::sync::PAGE_BYTES;
-use super::Delta;
+use self::sync::PAGE_BYTES;
+use crate::message::Delta;
 use muster_model::{
     AppName, Fact, HostFacts, HostId, Plan, Record, RecordBody, RecordKey, RevisionId,
     SealedRevision, StoreWrite, Version, stable_hash,

@@ -8,9 +8,8 @@
 use std::collections::BTreeMap;
 
 use crate::core::Core;
-use crate::state::State;
 use crate::view::ClusterView;
-use muster_model::{AppName, HostId, Record, Scaling, ServiceName, Sizing};
+use muster_model::{AppName, HostId, Scaling, ServiceName, Sizing};
 
 pub(crate) mod logic_core {
     #[doc(hidden)]
@@ -85,14 +84,6 @@ impl Core {
     }
 }
 
-impl State {
-    #[doc(hidden)]
-    #[deprecated = "use `records`"]
-    pub fn rows(&self) -> impl Iterator<Item = &Record> {
-        self.records()
-    }
-}
-
 impl<'a> ClusterView<'a> {
     #[doc(hidden)]
     #[deprecated = "`Core` sets these when it plans an app"]
@@ -119,34 +110,10 @@ pub(crate) mod backup {
     pub use crate::state::backup::{BootstrapState as Founding, ExcludedData as Left};
 }
 
-pub(crate) mod busy {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::load::LoadAverage as Busy;
-}
-
-pub(crate) mod chunks {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::state::chunks::{ChunkCache as Cutter, ChunkedRevision as Cut};
-}
-
 pub(crate) mod drain {
     #[doc(hidden)]
     #[deprecated = "renamed"]
     pub use crate::placement::drain::{DrainOutcome as Fate, drain_outcomes as leavers};
-}
-
-pub(crate) mod health {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::health::{ProbeResult as Answer, ProbeTarget as Followed};
-}
-
-pub(crate) mod host {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::KnownApp as Known;
 }
 
 pub(crate) mod host_autoscaler {
@@ -161,26 +128,6 @@ pub(crate) mod locate {
     #[doc(hidden)]
     #[deprecated = "renamed"]
     pub use crate::placement::locate::{LocateError as Unplaced, LocateInput as Question};
-}
-
-pub(crate) mod operation {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::operation::StandbyPromotion as Continue;
-}
-
-pub(crate) mod restart {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::backoff::{
-        STABLE_PERIOD as STEADY, backoff as pause, stable_period as watch,
-    };
-}
-
-pub(crate) mod room {
-    #[doc(hidden)]
-    #[deprecated = "renamed"]
-    pub use crate::host::disk_pressure::DiskPressure as Room;
 }
 
 pub(crate) mod standby {

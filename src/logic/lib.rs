@@ -7,18 +7,14 @@
 pub mod core;
 mod deprecated;
 pub mod ingress;
-mod message;
 pub mod network;
 pub mod placement;
 
-pub mod membership;
 pub mod state;
 pub mod view;
 
 pub mod autoscale;
 pub mod plan;
-
-pub mod host;
 
 pub mod alerts;
 pub mod volumes;
@@ -26,7 +22,9 @@ pub mod volumes;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use message::*;
+pub use muster_gossip::membership;
+pub use muster_gossip::message::*;
 pub use muster_model::{Rng, addresses, cron};
+pub use muster_reconcile as host;
 
 pub use crate::deprecated::logic::*;

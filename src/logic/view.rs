@@ -1,6 +1,7 @@
 //! A host's view of the cluster at one point in time: the input for planning and names.
 
 mod host;
+pub(crate) mod zones;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,9 +10,9 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 
 pub use self::host::HostView;
+use self::zones::zones;
 use super::membership::Membership;
 use super::state::State;
-use crate::membership::zones::zones;
 use muster_model::{
     AppName, Assignment, Fact, Generation, Health, HostId, HostWanted, Liveness, Moment, Phase,
     Plan, RecordKey, ReplicaId, ReplicaStatus, RunRequest, Scaling, ServiceName, Sizing,

@@ -3,7 +3,6 @@
 //! the current one ([`handover`]). [`admission`] applies them to a submitted revision.
 
 pub mod admission;
-pub mod aside;
 pub mod backups;
 pub mod handover;
 pub mod moves;
@@ -20,6 +19,7 @@ use super::view::ClusterView;
 use muster_model::{
     AppName, Assignment, Intent, ReplicaId, Replicas, Revision, SealedRevision, ServiceName,
 };
+pub use muster_reconcile::aside;
 
 /// Returns the last revision in which an app ran, unless it was removed with its volumes.
 pub fn last_run<'a>(view: &ClusterView<'a>, app: &AppName) -> Option<&'a SealedRevision> {

@@ -19,7 +19,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Source of a metric.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Source {
+pub enum Source {
     /// HTTP pages at these addresses, whose values are added up. Without addresses, the host name is resolved with the
     /// host's resolver.
     Pages {
@@ -40,7 +40,7 @@ pub(crate) enum Source {
 }
 
 /// Fetches the value of a metric.
-pub(crate) async fn fetch(engine: &dyn Engine, metric: &ScaleMetric, source: &Source) -> Fetched {
+pub async fn fetch(engine: &dyn Engine, metric: &ScaleMetric, source: &Source) -> Fetched {
     let number = match source {
         Source::Nowhere(reason) => Err(reason.clone()),
         Source::Command { container, command } => run(engine, container, command).await,

@@ -12,7 +12,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The last failure of each channel and sink, with the number of failures in a row.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Mutex<BTreeMap<StoredName, (String, u32)>>);
+pub struct Failures(Mutex<BTreeMap<StoredName, (String, u32)>>);
 
 impl Failures {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StoredName, (String, u32)>> {
@@ -20,7 +20,7 @@ impl Failures {
     }
 
     /// Records a failure, and logs it unless it repeats the last one. Returns the backoff.
-    pub(crate) fn add(&self, name: &StoredName, reason: String) -> Duration {
+    pub fn add(&self, name: &StoredName, reason: String) -> Duration {
         let mut all = self.lock();
         let (last, count) = all.entry(name.clone()).or_default();
         if *last != reason {
@@ -32,12 +32,12 @@ impl Failures {
     }
 
     /// Forgets the failures of those for which `is_over` returns true.
-    pub(crate) fn clear(&self, is_over: impl Fn(&StoredName) -> bool) {
+    pub fn clear(&self, is_over: impl Fn(&StoredName) -> bool) {
         self.lock().retain(|name, _| !is_over(name));
     }
 
     /// Returns all failures.
-    pub(crate) fn all(&self) -> Vec<(StoredName, String)> {
+    pub fn all(&self) -> Vec<(StoredName, String)> {
         self.lock().iter().map(|(name, (reason, _))| (name.clone(), reason.clone())).collect()
     }
 }

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use self::watcher::Watcher;
 use super::spans;
-use crate::rpc::write_line;
 use muster_api::{ApiError, ClusterEvent, ClusterEventKind, EventsQuery, FollowItem, HostNote};
 use muster_logic::core::Core;
 use muster_model::WallSeconds;
@@ -22,13 +21,13 @@ const HISTORY_SIZE: usize = 1_000;
 /// Events buffered for a follower. One that falls further behind reads from the kept events.
 const LAG_MAX: usize = 512;
 /// Capacity of the channel to a reader.
-pub(crate) const QUEUE_SIZE: usize = 256;
+pub const QUEUE_SIZE: usize = 256;
 /// Timeout for a host's past events, after which the others are shown without them.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Events of this host. Clones share the same list.
 #[derive(Debug, Clone)]
-pub(crate) struct Events {
+pub struct Events {
     kept: Arc<Mutex<EventBuffer>>,
     live: broadcast::Sender<(u64, ClusterEvent)>,
 }
@@ -49,7 +48,7 @@ struct Subscription {
 }
 
 /// An item from one of several hosts.
-pub(crate) enum Item {
+pub enum Item {
     /// An event.
     Happened(ClusterEvent),
     /// All past events were sent.
@@ -66,25 +65,26 @@ impl From<HostNote> for Item {
 
 /// Records events of the core.
 #[derive(Debug)]
-pub(crate) struct Reporter {
+pub struct Reporter {
     watcher: Watcher,
     events: Events,
 }
 
-impl Events {
-    /// Creates an empty list.
-    pub(crate) fn new() -> Self {
+impl Default for Events {
+    fn default() -> Self {
         let (live, _) = broadcast::channel(LAG_MAX);
         Self { kept: Arc::default(), live }
     }
+}
 
+impl Events {
     /// Returns the recorder for the core.
-    pub(crate) fn reporter(&self) -> Reporter {
+    pub fn reporter(&self) -> Reporter {
         Reporter { watcher: Watcher::default(), events: self.clone() }
     }
 
     /// Adds an event that does not follow from the core's state.
-    pub(crate) fn report(&self, happening: ClusterEvent) {
+    pub fn report(&self, happening: ClusterEvent) {
         self.add(vec![happening]);
     }
 
@@ -116,7 +116,7 @@ impl Events {
 
 impl Reporter {
     /// Records the changes after the core has processed an event.
-    pub(crate) fn record(&mut self, core: &Core, wall: WallSeconds) {
+    pub fn record(&mut self, core: &Core, wall: WallSeconds) {
         let events = self.watcher.diff(core, wall);
         events.iter().for_each(|event| log_rollout_step(core, event));
         self.events.add(events);
@@ -150,11 +150,7 @@ fn matches_query(query: &EventsQuery, happening: &ClusterEvent) -> bool {
 }
 
 /// Sends the requested events to `to`, until the reader disconnects or there are no more.
-pub(crate) async fn send_to(
-    events: Events,
-    query: EventsQuery,
-    to: mpsc::Sender<Result<Item, ApiError>>,
-) {
+pub async fn send_to(events: Events, query: EventsQuery, to: mpsc::Sender<Result<Item, ApiError>>) {
     let mut next = 0;
     let mut is_first = true;
     loop {
@@ -203,7 +199,7 @@ pub(crate) async fn send_to(
 
 /// Sends events to another host as JSON lines, with `null` after the past ones. Omits events that every host observes,
 /// as the requesting host reports them itself.
-pub(crate) async fn serve(
+pub async fn serve(
     mut items: mpsc::Receiver<Result<Item, ApiError>>,
     mut to: impl AsyncWrite + Unpin,
 ) {
@@ -217,7 +213,8 @@ pub(crate) async fn serve(
             // The stream ends early, which the other side detects.
             Err(_) => return,
         };
-        if write_line(&mut to, &line).await.is_err() {
+        let json = serde_json::to_string(&line).expect("events are plain data") + "\n";
+        if to.write_all(json.as_bytes()).await.is_err() {
             return;
         }
     }
@@ -226,7 +223,7 @@ pub(crate) async fn serve(
 }
 
 /// Parses a line from another host. Returns `None` for an event type that this version does not know.
-pub(crate) fn parse_line(line: &str) -> Option<Item> {
+pub fn parse_line(line: &str) -> Option<Item> {
     match serde_json::from_str::<Option<ClusterEvent>>(line) {
         Ok(Some(happening)) => Some(Item::Happened(happening)),
         Ok(None) => Some(Item::CaughtUp),
@@ -239,7 +236,7 @@ pub(crate) fn parse_line(line: &str) -> Option<Item> {
 
 /// Merges the events of `n` hosts from `from`: first past events sorted by time, then new ones as they arrive. Slow or
 /// missing hosts do not delay the others.
-pub(crate) async fn merge(
+pub async fn merge(
     n: usize,
     mut from: mpsc::Receiver<Result<Item, ApiError>>,
     to: mpsc::Sender<Result<FollowItem<ClusterEvent>, ApiError>>,

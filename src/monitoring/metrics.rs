@@ -16,133 +16,73 @@ use self::network::{write_resolver, write_tunnels};
 use self::requests::write_requests;
 use self::scalings::write_scalings;
 use self::text::{Kind, TextEncoder};
-use crate::apps::views;
-use crate::cluster::Cluster;
-use crate::event_loop::counters::MessageCounter;
-use crate::handle::Agent;
-use crate::ingress::certificates as web;
-use muster_api::{ApiError, HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
+use muster_api::{HostBackupsView, HostStats, ReplicaStats, ReplicaView, ServiceView};
 use muster_ingress::report::Report;
-use muster_logic::core::Core;
-use muster_model::{AppName, Liveness, ReplicaId, WallSeconds};
-use muster_network::overlay::{PeerState, Tunnels};
+use muster_model::{AppName, Liveness, ReplicaId};
+use muster_network::overlay::PeerState;
 
 /// Labels of a sample.
 type Labels<'a> = [(&'a str, &'a str)];
 
 /// Input for all metrics.
 #[derive(Debug, Default)]
-struct Snapshot {
+pub struct Snapshot {
     /// Start time in seconds since 1970.
-    started: f64,
+    pub started: f64,
     /// Memory usage of the agent in bytes.
-    memory: Option<u64>,
+    pub memory: Option<u64>,
     /// Number of open file descriptors.
-    files: Option<usize>,
+    pub files: Option<usize>,
     /// Data that is available once the host belongs to a cluster.
-    member: Option<MemberSnapshot>,
+    pub member: Option<MemberSnapshot>,
 }
 
+/// Input for the metrics of a cluster member.
 #[derive(Debug, Default)]
-struct MemberSnapshot {
-    cluster: String,
-    host: String,
-    id: String,
-    seen: CoreSnapshot,
-    stats: HostStats,
+pub struct MemberSnapshot {
+    /// Id of the cluster.
+    pub cluster: String,
+    /// Name of this host.
+    pub host: String,
+    /// Id of this host.
+    pub id: String,
+    /// The core's view.
+    pub seen: CoreSnapshot,
+    /// Usage and connections of the containers on this host.
+    pub stats: HostStats,
     /// Interactive sessions with programs on this host, and from here with those on other hosts.
-    consoles: [usize; 2],
+    pub consoles: [usize; 2],
     /// Messages and bytes: probes sent, other messages sent, received.
-    gossip: [(u64, u64); 3],
+    pub gossip: [(u64, u64); 3],
     /// Number of writes, number of syncs, and whether the last write failed.
-    store: (u64, u64, bool),
-    resolver: Option<muster_dns::Counts>,
+    pub store: (u64, u64, bool),
+    /// Counters of the DNS resolver, if it runs.
+    pub resolver: Option<muster_dns::Counts>,
     /// By name of the other host.
-    tunnels: BTreeMap<String, PeerState>,
+    pub tunnels: BTreeMap<String, PeerState>,
     /// Requests to sites, if there are any.
-    requests: Option<Report>,
+    pub requests: Option<Report>,
     /// When the certificate of each site expires, in seconds since 1970.
-    certificates: BTreeMap<String, u64>,
+    pub certificates: BTreeMap<String, u64>,
 }
 
 /// The core's view.
 #[derive(Debug, Default)]
-struct CoreSnapshot {
-    hosts: Vec<(String, Liveness)>,
-    services: Vec<(AppName, Vec<ServiceView>)>,
+pub struct CoreSnapshot {
+    /// Name and liveness of each host.
+    pub hosts: Vec<(String, Liveness)>,
+    /// Services of each app.
+    pub services: Vec<(AppName, Vec<ServiceView>)>,
     /// Replicas on this host.
-    replicas: Vec<ReplicaView>,
-    backups: Vec<HostBackupsView>,
-    n_state_problems: usize,
-}
-
-impl Agent {
-    /// Returns the metrics in the Prometheus text format.
-    ///
-    /// # Errors
-    ///
-    /// When the agent is stopping.
-    pub(crate) async fn metrics_text(&self, cluster: Option<&Cluster>) -> Result<String, ApiError> {
-        let (memory, files) = process_usage();
-        let member = match cluster {
-            Some(cluster) => Some(self.member_snapshot(cluster).await?),
-            None => None,
-        };
-        Ok(render(&Snapshot { started: self.started, memory, files, member }))
-    }
-
-    async fn member_snapshot(&self, cluster: &Cluster) -> Result<MemberSnapshot, ApiError> {
-        let (name, wall) = (cluster.settings.name.clone(), cluster.core.now().wall);
-        let names = |core: &Core| -> BTreeMap<_, String> {
-            let view = core.view();
-            let hosts = view.hosts.iter();
-            hosts.map(|(id, host)| ((*id).clone(), host.facts.name.clone())).collect()
-        };
-        let look = move |core: &Core| (names(core), core_snapshot(core, &name, wall));
-        let (names, seen) = cluster.core.query(look).await?;
-        let states = cluster.tunnels.as_ref().map(Tunnels::states).unwrap_or_default();
-        let tunnels = states.into_iter().map(|state| {
-            let id = state.host.to_string();
-            (names.get(&state.host).cloned().unwrap_or(id), state)
-        });
-        let counts = &cluster.counts;
-        let (writes, syncs) = cluster.store.counts();
-        let gossip = [&counts.probes_sent, &counts.messages_sent, &counts.received];
-        Ok(MemberSnapshot {
-            cluster: cluster.identity.cluster().to_owned(),
-            host: cluster.settings.name.clone(),
-            id: cluster.host.to_string(),
-            seen,
-            stats: self.local_stats(cluster, None).await,
-            consoles: self.seats.in_use(),
-            gossip: gossip.map(MessageCounter::read),
-            store: (writes, syncs, cluster.store.is_failing()),
-            resolver: cluster.resolver.counts(),
-            tunnels: tunnels.collect(),
-            requests: cluster.ingress.report().await,
-            certificates: web::expiries(cluster).await?,
-        })
-    }
-}
-
-fn core_snapshot(core: &Core, host: &str, wall: WallSeconds) -> CoreSnapshot {
-    let view = core.view();
-    let mut hosts: Vec<_> =
-        view.hosts.values().map(|host| (host.facts.name.clone(), host.liveness)).collect();
-    hosts.sort();
-    // Two hosts may have the same name until somebody renames one; then report the one with the better state.
-    hosts.dedup_by(|later, first| later.0 == first.0);
-    CoreSnapshot {
-        hosts,
-        services: views::all_services(core),
-        replicas: views::replicas_on(core, host, wall),
-        backups: crate::volumes::backups::views(core),
-        n_state_problems: core.state_problems().len(),
-    }
+    pub replicas: Vec<ReplicaView>,
+    /// Volume backups of each host.
+    pub backups: Vec<HostBackupsView>,
+    /// Number of parts of the state that cannot be read or processed.
+    pub n_state_problems: usize,
 }
 
 /// Returns the resource usage of the agent itself.
-fn process_usage() -> (Option<u64>, Option<usize>) {
+pub fn process_usage() -> (Option<u64>, Option<usize>) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
@@ -150,7 +90,8 @@ fn process_usage() -> (Option<u64>, Option<usize>) {
     (kib.map(|kib| kib * 1024), files)
 }
 
-fn render(facts: &Snapshot) -> String {
+/// Returns the metrics in the Prometheus text format.
+pub fn render(facts: &Snapshot) -> String {
     let Snapshot { started, memory, files, member } = facts;
     let mut text = TextEncoder::default();
     let version = env!("CARGO_PKG_VERSION");
@@ -376,7 +317,7 @@ fn write_usage(text: &mut TextEncoder, replicas: &[ReplicaStats]) {
 }
 
 #[cfg(test)]
-#[path = "../../../tests/cluster/support/prometheus.rs"]
+#[path = "../../tests/cluster/support/prometheus.rs"]
 mod prometheus;
 #[cfg(test)]
 mod tests;

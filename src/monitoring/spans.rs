@@ -8,13 +8,13 @@ use tracing::{Level, Span, info_span};
 use muster_model::{AppName, HostId, RevisionId};
 
 /// Returns the span for work on a revision. Its id is the one that `muster history` shows.
-pub(crate) fn rollout(app: &AppName, revision: &RevisionId) -> Span {
+pub fn rollout(app: &AppName, revision: &RevisionId) -> Span {
     info_span!("rollout", id = %revision.short(), %app)
 }
 
 /// Returns the span of a request, for both the sender and the receiver, and logs the request at `level`. The id does
 /// not depend on the body, which may contain secrets.
-pub(crate) fn rpc(tag: &str, level: Level, from: &HostId, to: &HostId) -> Span {
+pub fn rpc(tag: &str, level: Level, from: &HostId, to: &HostId) -> Span {
     let span = info_span!("rpc", id = %format_args!("{tag}@{from}"));
     span.in_scope(|| match level {
         Level::INFO => tracing::info!(%to, "request between hosts"),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::Rng;
 pub use crate::deprecated::restart::*;
+use muster_model::Rng;
 
 /// Initial delay, as in Docker's restart policy.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);

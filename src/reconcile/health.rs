@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::Rng;
 pub use crate::deprecated::health::*;
 use muster_model::{
-    Check, Checks, Deployment, Moment, ProbeAction, Protocol, SealedRevision, ServiceName,
+    Check, Checks, Deployment, Moment, ProbeAction, Protocol, Rng, SealedRevision, ServiceName,
 };
 
 /// Maximum number of ports of a replica to wait for. Most ports of a range are only opened on demand.
@@ -303,7 +302,7 @@ impl HealthMachine {
 /// Returns the TCP ports on which a replica has to listen before it receives traffic: published and exposed ones.
 /// Returns none if `x-health` determines readiness, if the replica runs to completion, or if several containers of its
 /// pod could be the one that listens.
-pub(crate) fn awaited_ports(
+pub fn awaited_ports(
     revision: &SealedRevision,
     service: &ServiceName,
     deployment: &Deployment,

@@ -1,17 +1,21 @@
 //! Reconciles this host: compares the replicas assigned to it with the state of its engine, and returns the operations
 //! that resolve the differences.
 //!
-//! Handles restarts. Does not access the engine, and does not choose where a replica runs.
+//! Handles restarts. Does not access the engine, and does not choose where a replica runs. Pure like
+//! `muster-logic`, which re-exports it as `host`.
 
 pub mod adoption;
+pub mod aside;
 pub mod backoff;
 mod by_hand;
+mod deprecated;
 pub mod disk_pressure;
 mod exit_reasons;
 pub mod health;
 mod hold;
 mod hooks;
 pub mod image_cleanup;
+pub mod limits;
 pub mod load;
 mod names;
 mod networks;
@@ -19,7 +23,6 @@ pub mod operation;
 mod pod;
 mod reload;
 mod size;
-pub mod spare_images;
 mod status;
 mod volumes;
 
@@ -35,14 +38,13 @@ pub use self::names::usual_name;
 use self::operation::{Failure, Observation, Operation, OperationId, RunReplica};
 use self::reload::ReloadFailure;
 use self::size::ResizeFailure;
+pub use self::volumes::RemovalOrder;
 use self::volumes::VolumeRemovals;
-use super::Rng;
-use super::volumes::removal::Order;
 pub use crate::deprecated::host::*;
 use muster_model::{
     AppName, Assignment, Capacity, Container, ContainerRequest, ContainerState, Deployment,
     Generation, Health, Held, Hold, Intent, Moment, NetworkName, Phase, ReplicaId, ReplicaStatus,
-    RestartPolicy, ServiceName, Size, Step, WallSeconds,
+    RestartPolicy, Rng, ServiceName, Size, Step, WallSeconds,
 };
 
 /// Maximum number of concurrent starts. More than four do not increase the throughput of `docker run`.
@@ -58,7 +60,7 @@ const ENDPOINT_REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between attempts of a start that waits, for example for a file server.
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between repeated requests for confirmation, as hosts may have restarted.
-pub(super) const ACK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub const ACK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A replica that should run on this host.
 #[derive(Debug, Clone)]
@@ -92,7 +94,7 @@ pub struct Desired<'a> {
 
 impl Desired<'_> {
     /// Stops it within `timeout` seconds, unless a user has already stopped or removed it.
-    pub(super) fn keep_stopped(&mut self, timeout: Option<u32>) {
+    pub fn keep_stopped(&mut self, timeout: Option<u32>) {
         let stopped = self.hold.filter(|hold| hold.state.is_stopped());
         self.hold = Some(stopped.unwrap_or(Hold { state: Held::Stopped, timeout }));
     }
@@ -121,7 +123,7 @@ pub struct KnownApp {
     /// Connection draining time by service and spec, if configured.
     pub drains: BTreeMap<(ServiceName, String), Duration>,
     /// The order to remove its volumes, if it has any on this host.
-    pub removal: Option<Order>,
+    pub removal: Option<RemovalOrder>,
 }
 
 /// A container to stop.

@@ -29,7 +29,7 @@ impl HostMachine {
 
     /// Returns the networks whose removal keeps failing. Either a container outside of muster is attached, or Docker
     /// counts an endpoint that no longer exists, which lasts until it restarts.
-    pub(crate) fn stuck_networks(&self) -> BTreeMap<String, AppName> {
+    pub fn stuck_networks(&self) -> BTreeMap<String, AppName> {
         let is_stuck = |name: &str| {
             let refused = self.refused.get(&Target::Object(key(name)));
             refused.is_some_and(|(failures, _)| *failures >= STUCK_THRESHOLD)

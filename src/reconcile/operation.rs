@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
+use crate::aside::Reason;
 pub use crate::deprecated::operation::*;
-use crate::volumes::aside::Reason;
 pub use muster_model::Failure;
 use muster_model::{
     AppName, Container, ContainerSpec, ContainerState, DeviceRequest, FileSpec, Generation, Hook,

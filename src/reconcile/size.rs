@@ -4,7 +4,7 @@
 use super::backoff::backoff;
 use super::operation::{Failure, Operation, OperationId};
 use super::{Desired, HostMachine, Target};
-use crate::autoscale::vertical;
+use crate::limits;
 use muster_model::{Container, ContainerState, Moment, Resize};
 
 /// A container whose limits could not be changed.
@@ -42,7 +42,7 @@ impl HostMachine {
         }
         let Desired { deployment, size, capacity, .. } = desired;
         let spec = &deployment.container;
-        let Some(to) = vertical::resize(spec, *size, *capacity, container.limits) else {
+        let Some(to) = limits::resize(spec, *size, *capacity, container.limits) else {
             self.not_resized.remove(&container.id);
             return;
         };

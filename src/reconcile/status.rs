@@ -85,7 +85,7 @@ impl HostMachine {
     }
 
     /// Returns all replicas that are being started, with their generations.
-    pub(crate) fn all_starting(&self) -> impl Iterator<Item = (&ReplicaId, Generation)> {
+    pub fn all_starting(&self) -> impl Iterator<Item = (&ReplicaId, Generation)> {
         self.busy.values().filter_map(|busy| match &busy.target {
             Target::Replica(replica, generation) if busy.starts => Some((replica, *generation)),
             _ => None,

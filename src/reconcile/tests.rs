@@ -9,7 +9,7 @@ mod reload;
 mod size;
 
 use super::*;
-use crate::testing::{app, deployment, host};
+use muster_model::testing::{app, deployment, host};
 use muster_model::{
     Capacity, ContainerSpec, FileSpec, Limits, Phase, PreStopHooks, ReplicaStatus, RevisionId,
     ServiceName, Size, WallSeconds,
@@ -239,7 +239,7 @@ fn missing_replica_is_started_once() {
 #[test]
 fn replica_with_mounts_waits_for_predecessor_being_created() {
     let mut bench = Harness::new(&[assignment(1, 1)]);
-    bench.deployment.container.mounts = vec![crate::testing::volume("data")];
+    bench.deployment.container.mounts = vec![muster_model::testing::volume("data")];
     let first = bench.observe(&[])[0].0;
     bench.want(&[assignment(1, 2)]);
     assert_eq!(describe(&bench.step()), [""; 0]);
@@ -498,7 +498,7 @@ fn app_objects_are_removed_after_its_containers() {
         let mut bench = Harness::new(&[]);
         bench.known.insert(
             app(),
-            KnownApp { intent, removal: Some(Order::default()), ..KnownApp::default() },
+            KnownApp { intent, removal: Some(RemovalOrder::default()), ..KnownApp::default() },
         );
         let mut seen = Observation {
             containers: vec![container(1, 1, EXITED)],
@@ -552,7 +552,7 @@ fn anonymous_volumes_live_as_long_as_their_replica() {
 }
 
 /// Returns a host with the volume `v` of an app that was removed with its volumes.
-fn removed_with_volumes(order: Order, containers: Vec<Container>) -> Harness {
+fn removed_with_volumes(order: RemovalOrder, containers: Vec<Container>) -> Harness {
     let mut bench = Harness::new(&[]);
     let (intent, removal) = (Intent::RemoveWithVolumes, Some(order));
     bench.known.insert(app(), KnownApp { intent, removal, ..KnownApp::default() });
@@ -563,9 +563,9 @@ fn removed_with_volumes(order: Order, containers: Vec<Container>) -> Harness {
 
 #[test]
 fn down_with_volumes_skips_spared_ones_and_reports_failures() {
-    let spared = Order { spared: ["v".to_owned()].into(), is_late: false };
+    let spared = RemovalOrder { spared: ["v".to_owned()].into(), is_late: false };
     assert_eq!(describe(&removed_with_volumes(spared, Vec::new()).step()), [""; 0]);
-    let mut bench = removed_with_volumes(Order::default(), Vec::new());
+    let mut bench = removed_with_volumes(RemovalOrder::default(), Vec::new());
     let (id, _) = bench.step()[0];
     bench.machine.handle_finished(Moment(0), id, Err("volume is in use".to_owned().into()));
     assert!(bench.machine.take_failed_removals().iter().eq(["v"]));
@@ -573,11 +573,11 @@ fn down_with_volumes_skips_spared_ones_and_reports_failures() {
 
 #[test]
 fn late_down_with_volumes_sets_them_aside() {
-    let late = Order { is_late: true, ..Order::default() };
+    let late = RemovalOrder { is_late: true, ..RemovalOrder::default() };
     let mut bench = removed_with_volumes(late.clone(), Vec::new());
     assert_eq!(describe(&bench.step()), ["set v aside: Removed"]);
     // Here it is only late because a container was slow to stop.
-    let mut bench = removed_with_volumes(Order::default(), vec![container(1, 1, EXITED)]);
+    let mut bench = removed_with_volumes(RemovalOrder::default(), vec![container(1, 1, EXITED)]);
     assert_eq!(describe(&bench.step()), ["remove c1.1"]);
     bench.known.get_mut(&app()).unwrap().removal = Some(late);
     let seen = Observation { containers: Vec::new(), ..bench.machine.seen().clone() };

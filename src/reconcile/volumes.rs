@@ -5,8 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::operation::{Operation, OperationId};
 use super::{Desired, HostMachine, KnownApp, Target};
-use crate::volumes::aside::Reason;
+use crate::aside::Reason;
 use muster_model::{AppName, Held, Intent, Moment, ReplicaId};
+
+/// The order to remove the volumes of an app, as it applies to this host.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RemovalOrder {
+    /// Volumes that stay.
+    pub spared: BTreeSet<String>,
+    /// Whether it is too old for volumes to be deleted outright.
+    pub is_late: bool,
+}
 
 /// Progress of `down -v`.
 #[derive(Debug, Clone, Default)]

@@ -22,10 +22,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::{Host, Url};
 
-use muster_runtime::telemetry::chain;
+use crate::telemetry::chain;
 
 /// Timeout for one delivery.
-pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
+pub const DELIVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response that is read, in bytes.
 const RESPONSE_MAX: usize = 64 << 10;
 /// Number of characters of a response in an error message.
@@ -33,7 +33,7 @@ const EXCERPT_MAX: usize = 200;
 
 /// Why a delivery failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SendError {
+pub enum SendError {
     /// Another attempt may succeed.
     #[error("{0}")]
     Failed(String),
@@ -44,13 +44,13 @@ pub(super) enum SendError {
 
 impl SendError {
     /// Describes an error with its causes.
-    pub(super) fn from_error(error: impl std::error::Error + 'static) -> Self {
+    pub fn from_error(error: impl std::error::Error + 'static) -> Self {
         Self::Failed(chain(&error))
     }
 }
 
 /// Runs a delivery with its timeout.
-pub(super) async fn with_timeout(
+pub async fn with_timeout(
     delivery: impl Future<Output = Result<(), SendError>>,
 ) -> Result<(), SendError> {
     let late =
@@ -63,7 +63,7 @@ pub(super) async fn with_timeout(
 /// # Errors
 ///
 /// A message for users, if it is invalid or has none of the `schemes`.
-pub(super) fn parse(text: &str, schemes: &[&str]) -> Result<Url, String> {
+pub fn parse(text: &str, schemes: &[&str]) -> Result<Url, String> {
     let url = Url::parse(text).ok().filter(|url| schemes.contains(&url.scheme()));
     url.filter(|url| url.host_str().is_some_and(|host| !host.is_empty())).ok_or_else(|| {
         let starts: Vec<String> = schemes.iter().map(|scheme| format!("`{scheme}://`")).collect();
@@ -72,14 +72,14 @@ pub(super) fn parse(text: &str, schemes: &[&str]) -> Result<Url, String> {
 }
 
 /// Returns the scheme, host and port of a URL. Everything else may be secret.
-pub(super) fn origin(text: &str) -> String {
+pub fn origin(text: &str) -> String {
     let Ok(url) = Url::parse(text) else { return String::new() };
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}://{}{port}", url.scheme(), url.host_str().unwrap_or_default())
 }
 
 /// Returns the host of a URL, without the brackets of IPv6 addresses.
-pub(super) fn host(url: &Url) -> String {
+pub fn host(url: &Url) -> String {
     match url.host() {
         Some(Host::Ipv6(address)) => address.to_string(),
         Some(_) | None => url.host_str().unwrap_or_default().to_owned(),
@@ -87,17 +87,17 @@ pub(super) fn host(url: &Url) -> String {
 }
 
 /// Returns the user name and the password in a URL.
-pub(super) fn credentials(url: &Url) -> Option<(String, String)> {
+pub fn credentials(url: &Url) -> Option<(String, String)> {
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let (user, password) = (url.username(), url.password().unwrap_or_default());
     (!user.is_empty() || !password.is_empty()).then(|| (decode(user), decode(password)))
 }
 
 /// An HTTP/1.1 client that follows no redirects and uses no proxy. Callers set their own time and size limits.
-pub(super) type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
+pub type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
 
 /// Which servers a client connects to.
-pub(super) enum TlsPolicy {
+pub enum TlsPolicy {
     /// Plain HTTP: no certificate is trusted.
     Plain,
     /// HTTPS only, with the system's root certificates.
@@ -121,9 +121,7 @@ impl TlsPolicy {
 }
 
 /// Creates a client. Fails if it needs the system's root certificates and cannot load them.
-pub(super) fn new<B: Body<Data: Send> + Send>(
-    tls: TlsPolicy,
-) -> Result<HttpClient<B>, rustls::Error> {
+pub fn new<B: Body<Data: Send> + Send>(tls: TlsPolicy) -> Result<HttpClient<B>, rustls::Error> {
     let is_plain = matches!(tls, TlsPolicy::Plain);
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls.config()?);
     let connector = if is_plain { connector.https_or_http() } else { connector.https_only() };
@@ -131,10 +129,7 @@ pub(super) fn new<B: Body<Data: Send> + Send>(
 }
 
 /// Starts TLS on a connection to `host`.
-pub(super) async fn start_tls(
-    host: String,
-    stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, SendError> {
+pub async fn start_tls(host: String, stream: TcpStream) -> Result<TlsStream<TcpStream>, SendError> {
     let name = ServerName::try_from(host).map_err(SendError::from_error)?;
     let config = TlsPolicy::SystemRoots.config().map_err(SendError::from_error)?;
     TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(SendError::from_error)
@@ -142,20 +137,20 @@ pub(super) async fn start_tls(
 
 /// Sends requests to one URL, with its credentials as basic authentication.
 #[derive(Debug)]
-pub(super) struct Endpoint {
+pub struct Endpoint {
     client: HttpClient<Full<Bytes>>,
     url: Url,
 }
 
 impl Endpoint {
     /// Does not connect yet.
-    pub(super) fn new(url: Url) -> Result<Self, SendError> {
+    pub fn new(url: Url) -> Result<Self, SendError> {
         let tls = if url.scheme() == "https" { TlsPolicy::SystemRoots } else { TlsPolicy::Plain };
         Ok(Self { client: new(tls).map_err(SendError::from_error)?, url })
     }
 
     /// Sends a body. Follows no redirects, which could pass the credentials to others.
-    pub(super) async fn post(
+    pub async fn post(
         &self,
         content_type: &str,
         headers: &[(&str, &str)],

@@ -15,13 +15,13 @@ const OUTPUT_MAX: u64 = 64 * 1024;
 
 /// Result of a program.
 #[derive(Debug)]
-pub(super) struct ProgramOutput {
+pub struct ProgramOutput {
     /// Its exit code; `None` if it was killed by a signal.
-    pub(super) code: Option<i32>,
+    pub code: Option<i32>,
     /// Its standard output.
-    pub(super) stdout: Vec<u8>,
+    pub stdout: Vec<u8>,
     /// Its error output.
-    pub(super) stderr: Vec<u8>,
+    pub stderr: Vec<u8>,
 }
 
 /// Checks whether the agent may run a program.
@@ -29,7 +29,7 @@ pub(super) struct ProgramOutput {
 /// # Errors
 ///
 /// If it does not exist, is not executable, or could be modified by a user other than root.
-pub(super) fn check_executable(program: &str) -> Result<(), String> {
+pub fn check_executable(program: &str) -> Result<(), String> {
     let found = Path::new(program).metadata();
     let found = found.map_err(|error| format!("cannot use `{program}` here: {error}"))?;
     let mode = found.permissions().mode();
@@ -47,11 +47,11 @@ pub(super) fn check_executable(program: &str) -> Result<(), String> {
 }
 
 /// A value to remove from output; empty if there is none.
-pub(super) struct Secret(pub(super) String);
+pub struct Secret(pub String);
 
 impl Secret {
     /// Returns the output without the secret. Applied before the output is truncated or logged.
-    pub(super) fn redact(&self, ended: ProgramOutput) -> ProgramOutput {
+    pub fn redact(&self, ended: ProgramOutput) -> ProgramOutput {
         if self.0.is_empty() {
             return ended;
         }
@@ -82,7 +82,7 @@ impl Drop for ProcessGroup {
 /// # Errors
 ///
 /// An error message if it cannot be started, times out or writes too much. It may already have had effects.
-pub(super) async fn call(
+pub async fn call(
     program: &str,
     arguments: &[&str],
     input: &str,
@@ -98,7 +98,7 @@ pub(super) async fn call(
 /// # Errors
 ///
 /// See [`call`].
-pub(super) async fn run(
+pub async fn run(
     mut command: Command,
     program: &str,
     input: &str,

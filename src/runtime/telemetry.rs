@@ -54,11 +54,17 @@ pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), TelemetryErro
     set.map_err(|_| TelemetryError::Twice)
 }
 
-/// Rewrites targets such as `muster::agent`, the public path of a crate, to the name that it logs under.
+/// Rewrites targets such as `muster::agent`, the public path of a crate, to the name that it logs under. The level of
+/// the agent also applies to its monitoring, unless the filter names that crate.
 fn with_crate_targets(filter: &str) -> String {
-    ["agent", "api", "cli", "dashboard", "doctor"].iter().fold(filter.to_owned(), |filter, name| {
+    let crates = ["agent", "api", "cli", "dashboard", "doctor"];
+    let filter = crates.iter().fold(filter.to_owned(), |filter, name| {
         filter.replace(&format!("muster::{name}"), &format!("muster_{name}"))
-    })
+    });
+    let agent = filter.split(',').filter_map(|directive| directive.strip_prefix("muster_agent"));
+    let whole = agent.filter(|rest| !rest.starts_with("::"));
+    // Of two directives for the same target, the later one applies.
+    whole.fold(String::new(), |all, rest| all + "muster_monitoring" + rest + ",") + &filter
 }
 
 /// Returns the filter in `MUSTER_LOG`, if it is set.
@@ -93,7 +99,9 @@ mod tests {
     #[test]
     fn filter_accepts_public_paths_as_targets() {
         let filter = with_crate_targets("muster=warn,muster::agent=debug,muster::api::server");
-        assert_eq!(filter, "muster=warn,muster_agent=debug,muster_api::server");
+        let expected = "muster_monitoring=debug,muster=warn,muster_agent=debug,muster_api::server";
+        assert_eq!(filter, expected);
+        assert_eq!(with_crate_targets("muster::agent::git=debug"), "muster_agent::git=debug");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Formats the age of copies.
 
 /// Formats a duration for users.
-pub(crate) fn format_age(seconds: u64) -> String {
+pub fn format_age(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),

@@ -177,7 +177,7 @@ fn objects(revision: &Revision) -> KeyValues {
 }
 
 /// Hashes a revision's content. Two revisions have the same hash if [`differences`] finds none.
-pub(crate) fn fingerprint(revision: &Revision) -> String {
+pub fn fingerprint(revision: &Revision) -> String {
     let services: BTreeMap<_, _> =
         revision.all_deployments().map(|(name, one)| (name, flatten_deployment(one))).collect();
     let all = serde_json::json!([revision.intent, objects(revision), services]);

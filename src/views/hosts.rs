@@ -1,99 +1,26 @@
-//! The hosts of a cluster. This file previews, applies and tracks drains and label changes; the submodules handle
-//! joining, removal, reboots, certificates and cluster backups.
-
-pub(crate) mod admission;
-pub(crate) mod backup;
-pub(crate) mod boot;
-pub(crate) mod ca_rotation;
-pub(crate) mod lifecycle;
-pub(crate) mod location;
-pub(crate) mod provider;
-pub(crate) mod reboot;
-pub(crate) mod removal;
-pub(crate) mod renewal;
-pub(crate) mod renumber;
-pub(crate) mod setup;
-pub(crate) mod shutdown;
+//! Finds and describes hosts, and previews drains and label changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster::Cluster;
-use super::handle::Agent;
-use crate::access::audit::AuditChange;
-use crate::apps::{preview, views};
+use crate::{nodes, preview, replicas_on};
 use muster_api::{
-    Action, ApiError, Change, ErrorKind, HostChange, HostChanged, HostDetail, HostPlan,
-    PinnedReplica, did_you_mean,
+    Action, ApiError, Change, ErrorKind, HostChange, HostDetail, HostPlan, PinnedReplica,
+    did_you_mean,
 };
-use muster_logic::core::{Core, Event};
+use muster_logic::core::Core;
 use muster_logic::placement::drain::{DrainOutcome, drain_outcomes};
 use muster_logic::plan::plan;
 use muster_logic::view::{ClusterView, HostView};
 use muster_model::{
     Availability, HostId, HostWanted, Liveness, ReplicaId, WallSeconds, declared_resource,
 };
-use muster_swarm::Actor;
-
-impl Agent {
-    /// Writes the desired state of a host to the disk of this host and another one.
-    pub(super) async fn handle_host_change(
-        &self,
-        cluster: &Cluster,
-        by: &Actor,
-        change: HostChange,
-    ) -> Result<HostChanged, ApiError> {
-        let what = audit_command(&change);
-        let result = self.apply_host_change(cluster, change).await;
-        // Without an effect, it is not a mutation.
-        if !result.as_ref().is_ok_and(|result| !result.changed) {
-            self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;
-        }
-        result
-    }
-
-    async fn apply_host_change(
-        &self,
-        cluster: &Cluster,
-        change: HostChange,
-    ) -> Result<HostChanged, ApiError> {
-        let asked = change.clone();
-        let written = cluster.changes.apply_with(move |core| {
-            let next = next_desired(core, &change)?;
-            let changed = next.is_some();
-            Ok((next.map(|(host, wanted)| Event::Wanted(host, wanted)), changed))
-        });
-        let (changed, delta) = written.await?;
-        let name = cluster.core.query(move |core| {
-            let view = core.view();
-            find(&view, &asked.host).map(|(_, host)| host.facts.name.clone())
-        });
-        let host = name.await??;
-        let (stored, alive) = if changed { self.replicate(cluster, delta).await? } else { (0, 0) };
-        Ok(HostChanged { host, changed, stored, alive })
-    }
-}
-
-/// Returns the command for the audit log.
-fn audit_command(change: &HostChange) -> String {
-    let HostChange { host, availability, labels } = change;
-    let verb = match availability {
-        Some(Availability::Drain) => "drain",
-        Some(Availability::Active) => "activate",
-        None => "label",
-    };
-    let labels = labels.iter().map(|(key, value)| match value {
-        Some(value) => format!(" {key}={value}"),
-        None => format!(" {key}-"),
-    });
-    format!("node {verb} {host}{}", labels.collect::<String>())
-}
 
 /// Returns the new desired state of a host, or `None` if it does not change.
 ///
 /// # Errors
 ///
 /// If the host does not exist.
-fn next_desired(
+pub fn next_desired(
     core: &Core,
     change: &HostChange,
 ) -> Result<Option<(HostId, HostWanted)>, ApiError> {
@@ -132,13 +59,13 @@ fn apply_change(host: &HostView<'_>, change: &HostChange) -> Option<HostWanted> 
 }
 
 /// Returns the hint for an unknown host.
-pub(super) fn unknown_host_hint(view: &ClusterView<'_>, host: &str) -> String {
+pub fn unknown_host_hint(view: &ClusterView<'_>, host: &str) -> String {
     let known = view.hosts.values().map(|host| host.facts.name.as_str());
     did_you_mean(host, known, "run `muster nodes` to see all hosts")
 }
 
 /// Returns a host by its name or id.
-pub(super) fn find<'v, 'a>(
+pub fn find<'v, 'a>(
     view: &'v ClusterView<'a>,
     host: &str,
 ) -> Result<(&'a HostId, &'v HostView<'a>), ApiError> {
@@ -296,10 +223,10 @@ pub fn host_detail(core: &Core, host: &str, wall: WallSeconds) -> Result<HostDet
     leaving.extend(out.map(|((replica, _), _)| (*replica).clone()));
     let to_leave = fates.iter().filter(|(_, fate)| fate.leaves());
     leaving.extend(to_leave.map(|(replica, _)| replica.clone()));
-    let node = views::nodes(core).into_iter().find(|node| node.id == *id);
+    let node = nodes(core).into_iter().find(|node| node.id == *id);
     let node = node.ok_or_else(|| ApiError::cluster("bug: a known host is not listed"))?;
     Ok(HostDetail {
-        replicas: views::replicas_on(core, &node.name, wall),
+        replicas: replicas_on(core, &node.name, wall),
         node,
         leaving: leaving.into_iter().collect(),
         stays: pinned_replicas(&view, &fates, view.liveness(id)),

@@ -1,8 +1,14 @@
-//! Converts the agent's state into the API's types. Pure.
+//! Pure functions from the state of a cluster to the responses of the API. This file describes apps and their replicas.
 
+mod age;
+mod deprecated;
 mod end;
+pub mod history;
+pub mod hosts;
 mod inventory;
+pub mod networks;
 mod nodes;
+pub mod preview;
 mod reach;
 mod replicas;
 mod rollouts;
@@ -11,6 +17,7 @@ mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::age::format_age;
 use self::end::{
     RolloutProgress, all_started, has_failed, leftover_replicas, monitored_services,
     rollout_progress, stuck_networks,
@@ -23,7 +30,7 @@ use self::scalings::scaling;
 use self::standbys::annotate_standbys;
 pub use crate::deprecated::views::*;
 use muster_api::{ApiError, AppDetail, AppSummary, ReplicaView, ServiceView};
-use muster_logic::autoscale::hosts;
+use muster_logic::autoscale::hosts as host_autoscaler;
 use muster_logic::core::Core;
 use muster_logic::placement::drain::{DrainOutcome, drain_outcomes};
 use muster_logic::placement::schedule::lost_port;
@@ -53,7 +60,7 @@ fn annotate_pending_hosts(view: &ClusterView<'_>, replicas: &mut [ReplicaView]) 
     if !replicas.iter().any(|replica| replica.stuck) {
         return;
     }
-    let awaited = hosts::awaited(view, view.state.provider(), view.state.fleet());
+    let awaited = host_autoscaler::awaited(view, view.state.provider(), view.state.fleet());
     for replica in replicas.iter_mut().filter(|one| awaited.contains(&one.replica.to_string())) {
         replica.stuck = false;
         replica.reason.get_or_insert_default().push_str("; the provider adds a host");
@@ -100,7 +107,7 @@ pub fn app(core: &Core, app: &AppName, wall: WallSeconds) -> Result<AppDetail, A
 }
 
 /// Returns every replica on a host, by host name.
-pub(crate) fn replicas_on(core: &Core, host: &str, wall: WallSeconds) -> Vec<ReplicaView> {
+pub fn replicas_on(core: &Core, host: &str, wall: WallSeconds) -> Vec<ReplicaView> {
     let view = core.view();
     let mut all = Vec::new();
     for app in core.state().apps() {
@@ -113,7 +120,7 @@ pub(crate) fn replicas_on(core: &Core, host: &str, wall: WallSeconds) -> Vec<Rep
 }
 
 /// Returns the services of every running app.
-pub(crate) fn all_services(core: &Core) -> Vec<(AppName, Vec<ServiceView>)> {
+pub fn all_services(core: &Core) -> Vec<(AppName, Vec<ServiceView>)> {
     let view = core.view();
     let apps = core.state().apps().filter_map(|app| {
         let revision = core.state().winner(app).filter(|winner| winner.intent == Intent::Run)?;
@@ -158,7 +165,7 @@ pub fn revision(state: &State, app: &AppName) -> Result<SealedRevision, ApiError
 }
 
 /// The error for a request that a host of an older version would ignore.
-pub(crate) fn too_old(host: &str) -> ApiError {
+pub fn too_old(host: &str) -> ApiError {
     ApiError::user(format!("host `{host}` runs an older version, which cannot do this"))
         .hint("upgrade muster on all hosts and try again")
 }

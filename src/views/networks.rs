@@ -6,7 +6,7 @@ use muster_logic::view::ClusterView;
 use muster_model::{AppName, Attachment, Intent, NetworkName, Plan, SealedRevision, ServiceName};
 
 /// Returns every network of every running app, by app and name.
-pub(crate) fn networks(core: &Core) -> Vec<NetworkView> {
+pub fn networks(core: &Core) -> Vec<NetworkView> {
     let view = core.view();
     let mut all = Vec::new();
     for app in core.state().apps() {

@@ -1,7 +1,7 @@
 //! What standby copies mean for replicas: which one a waiting replica could use, and how old the data was from which
 //! another one continued. Pure.
 
-use crate::volumes::standby::format_age;
+use crate::format_age;
 use muster_api::ReplicaView;
 use muster_logic::view::ClusterView;
 use muster_logic::volumes::standby::{groups, successor};

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 
 use super::submit::check_extras;
-use super::views::too_old;
 use crate::access::audit::AuditChange;
 use crate::access::projects::{confine, limits};
 use crate::cluster::Cluster;
@@ -24,6 +23,7 @@ use muster_model::{
     AppName, Cause, Extras, MountSource, Plan, ReplicaId, Run, RunAction, RunRequest, Runs,
     SealedRevision, ServiceName, Variant,
 };
+use muster_views::too_old;
 
 /// Timeout for the coordinator's response. Long enough for another host to take over if it has just died.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,9 +1,7 @@
-//! Previews, accepts and describes the revisions of apps, with their jobs, configs and secrets.
+//! Accepts the revisions of apps, with their jobs, configs and secrets. [`muster_views`] describes them.
 
-pub mod history;
 pub(crate) mod jobs;
-pub(crate) mod networks;
-pub mod preview;
 pub(crate) mod stored;
 pub(crate) mod submit;
-pub mod views;
+
+pub use muster_views::{self as views, history, preview};

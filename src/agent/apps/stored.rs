@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use data_encoding::BASE64;
 
-use super::preview::unseal;
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -24,6 +23,7 @@ use muster_model::{
     AppName, FileSpec, Intent, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind,
     StoredName, WallSeconds,
 };
+use muster_views::preview::unseal;
 
 #[async_trait]
 impl StoredFiles for Agent {

@@ -20,14 +20,11 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, stream};
 use tracing::Instrument;
 
-use super::preview::{self, SubmitOptions, next_revision, unseal};
-use super::views;
 use crate::access::audit::AuditChange;
 use crate::access::projects::confine;
 use crate::cluster::Cluster;
 use crate::event_loop::changes::Draft;
 use crate::handle::Agent;
-use crate::monitoring::spans;
 use crate::rpc::calls;
 use crate::rpc::client::{RPC_TIMEOUT, RpcError, live_members};
 use crate::volumes::locate::PathOrigin;
@@ -41,7 +38,10 @@ use muster_model::{
     HANDOVER_COMMAND, Intent, ProjectRole, Revision, RevisionId, SealedRevision, WallSeconds,
     limits,
 };
+use muster_monitoring::spans;
 use muster_swarm::Actor;
+use muster_views as views;
+use muster_views::preview::{self, SubmitOptions, next_revision, unseal};
 
 /// Total timeout of a submit. A dead coordinator is detected much earlier.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -13,7 +13,6 @@ use crate::event_loop::core_handle::CoreHandle;
 use crate::event_loop::progress::Progress;
 use crate::images::logins::login;
 use crate::images::{ImageFetcher, ImageRequest};
-use crate::monitoring::logs::archive::Archive;
 use crate::volumes::aside::set_aside;
 use crate::volumes::shares::{check_restart, check_start};
 use crate::volumes::standby::takeover;
@@ -25,6 +24,7 @@ use muster_logic::core::Core;
 use muster_logic::host::operation::{Failure, Operation, RunReplica};
 use muster_logic::plan::runs::is_run_name;
 use muster_model::{Hook, Phase, PreStopHooks, Resize};
+use muster_monitoring::logs::archive::Archive;
 
 /// Timeout of a `post_start` hook. Longer work does not belong into the startup.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(600);

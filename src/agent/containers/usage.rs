@@ -19,6 +19,7 @@ use muster_model::addresses::service_range;
 use muster_model::{
     AppName, Container, ContainerState, Moment, Peak, ReplicaId, ServiceName, Usage,
 };
+use muster_monitoring::trends::sample::ResourceUsage;
 use muster_runtime::supervisor::Supervisor;
 
 /// Interval between periodic measurements. Each costs the daemon a few milliseconds per container. Requests return the
@@ -53,15 +54,6 @@ struct UsageState {
     observed: BTreeMap<(AppName, ServiceName), Observed>,
     /// Time of the last connection count.
     counted: Option<Moment>,
-}
-
-/// Resource usage of a container.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(crate) struct ResourceUsage {
-    /// CPU usage in CPUs; `None` before the second measurement.
-    pub(crate) cpus: Option<f64>,
-    /// Memory usage in bytes.
-    pub(crate) memory: Option<f64>,
 }
 
 /// A running container.

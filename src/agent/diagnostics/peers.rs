@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::apps::views;
 use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
@@ -14,6 +13,7 @@ use muster_logic::core::Core;
 use muster_model::HostId;
 use muster_network::overlay::{PeerState, Tunnels};
 use muster_swarm::{Path, Route};
+use muster_views as views;
 
 impl Agent {
     /// Contacts every other host in parallel.

@@ -19,14 +19,14 @@ use super::stop_reason::ExitReason;
 use crate::containers::executor::Executor;
 use crate::containers::observer::ObserverHandle;
 use crate::containers::probes::Prober;
-use crate::monitoring::events::Reporter;
-use crate::monitoring::spans;
 use crate::rpc::encode;
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply};
 use muster_logic::core::{Core, Effect, Event};
 use muster_logic::host::operation::{Failure, Operation, OperationId};
 use muster_logic::state::quarantine::{self, Suspect, attempt};
 use muster_model::{HostId, NameTable, NetworkIntent, StoreWrite};
+use muster_monitoring::events::Reporter;
+use muster_monitoring::spans;
 use muster_runtime::supervisor::Supervisor;
 use muster_swarm::{Durability, Store, Transport, tcp_probe};
 

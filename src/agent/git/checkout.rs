@@ -11,9 +11,9 @@ use super::confined;
 use super::remote::folder_name;
 use super::repository::{Repository, with_clean_environment};
 use crate::handle::Agent;
-use crate::subprocess;
 use muster_api::{ApiError, CheckoutJob, CheckoutResult, GitRequest};
 use muster_model::AppName;
+use muster_runtime::subprocess;
 
 /// Timeout for planning a commit.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(5 * 60);

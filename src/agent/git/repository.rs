@@ -13,8 +13,8 @@ use tokio::process::Command;
 
 use super::remote::Remote;
 use super::server::Server;
-use crate::subprocess::{self, Secret};
 use muster_api::{ApiError, GitCredential, GitRequest};
+use muster_runtime::subprocess::{self, Secret};
 
 /// Timeout for looking up a branch.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,12 +4,12 @@ use super::checkout::Checkout;
 use super::records::{self, Deployed, Failure, Part, Pending, Status, TrackedApp};
 use super::repository::Repository;
 use super::{steps, view};
-use crate::apps::history::fingerprint;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{ApiError, short_commit};
 use muster_logic::core::Core;
 use muster_logic::state::State;
+use muster_views::history::fingerprint;
 
 /// Maximum length of a stored error in characters.
 const REASON_MAX: usize = 4000;

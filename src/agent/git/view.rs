@@ -2,12 +2,12 @@
 
 use super::records::{self, Deployed, TrackedApp};
 use super::{settings, steps};
-use crate::apps::history::{differences, fingerprint};
-use crate::apps::views;
 use muster_api::{AppDetail, GitState, GitView, short_commit};
 use muster_logic::core::Core;
 use muster_logic::state::State;
 use muster_model::{AppName, Intent, Phase, SealedRevision, Stage, WallSeconds};
+use muster_views as views;
+use muster_views::history::{differences, fingerprint};
 
 /// Maximum number of listed differences.
 const DRIFT_MAX: usize = 50;

@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
 use crate::cluster::Cluster;
-use crate::subprocess::{Secret, call, check_executable};
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
 use muster_logic::core::Event;
+use muster_runtime::subprocess::{Secret, call, check_executable};
 use muster_swarm::{Actor, Purpose};
 
 /// Capacity of the request queue. The core sends one request at a time.

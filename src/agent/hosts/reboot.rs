@@ -6,13 +6,13 @@ use super::boot;
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::hosts;
 use crate::rpc::calls;
 use muster_api::{Action, ApiError, Change, RebootPlan, RebootRequest};
 use muster_logic::placement::shutdown::{Outcome, outcomes};
 use muster_logic::view::ClusterView;
 use muster_model::{Liveness, ReplicaId};
 use muster_swarm::Actor;
+use muster_views::hosts;
 
 /// Timeout for a host to start its reboot.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -5,8 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::unknown_host_hint;
-use crate::apps::preview;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -18,6 +16,8 @@ use muster_logic::view::ClusterView;
 use muster_logic::volumes::handover::moved_to;
 use muster_logic::volumes::uses::current_on;
 use muster_model::{HostId, Plan};
+use muster_views::hosts::unknown_host_hint;
+use muster_views::preview;
 
 /// Interval between attempts to notify removed hosts.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(15);

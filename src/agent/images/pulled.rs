@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::ApiError;
@@ -16,6 +15,7 @@ use muster_model::{
     ContainerSpec, Revision, SealedRevision, StoredChange, StoredInfo, StoredKind, StoredName,
     WallSeconds, normal_reference, stable_hash,
 };
+use muster_views::preview::unseal;
 
 /// Commands whose revision comes from the Compose file. The others keep the images of an existing revision.
 const FILE_COMMANDS: [&str; 4] = ["up", "create", "plan", "apply"];

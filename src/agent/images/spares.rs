@@ -1,5 +1,5 @@
 //! Has another host copy each image that apps need and that is only on this host and in no registry.
-//! [`muster_logic::host::spare_images`] decides which, when and where.
+//! [`muster_logic::placement::spare_images`] decides which, when and where.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use muster_api::ApiError;
-use muster_logic::host::spare_images::{Schedule, Single, unreplicated};
+use muster_logic::placement::spare_images::{Schedule, Single, unreplicated};
 use muster_model::PullPolicy;
 
 /// How often this host looks for such images.

@@ -1,12 +1,8 @@
 //! Alerts. [`muster_logic::alerts`] decides when they are sent.
 //!
-//! `problems` finds what is wrong in the cluster, `rounds` sends it from one host, `message` formats it, `markup`
-//! escapes it, and `send` delivers it. This file manages the channels.
+//! `problems` finds what is wrong in the cluster, and `task` sends it from one host. This file manages the channels.
 
-mod markup;
-mod message;
 pub(crate) mod problems;
-mod send;
 pub(crate) mod task;
 
 use async_trait::async_trait;
@@ -16,7 +12,6 @@ use crate::apps::stored::managed::read_all;
 use crate::apps::stored::not_found;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::http_client::DELIVERY_TIMEOUT;
 use crate::rpc::calls;
 use muster_api::{
     AddChannel, Alerts, AlertsView, ApiError, ChannelTested, ChannelView, Principal, StoredChanged,
@@ -24,6 +19,8 @@ use muster_api::{
 use muster_logic::alerts::Notice;
 use muster_logic::core::Core;
 use muster_model::{Alert, AlertKind, Channel, OpenAlert, Receiver, StoredKind, StoredName};
+use muster_monitoring::alerts::send;
+use muster_runtime::http_client::DELIVERY_TIMEOUT;
 
 #[async_trait]
 impl Alerts for Agent {

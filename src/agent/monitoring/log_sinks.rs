@@ -1,23 +1,19 @@
 //! Forwards the output of containers to syslog, Loki or a file. Every host forwards its own.
 //!
-//! `forward` follows the containers, `cursors` remembers what has arrived, `sink` delivers lines, and `formats` encodes
-//! them. This file manages the sinks.
+//! `forward` follows the containers. This file manages the sinks.
 
-mod cursors;
-mod formats;
 pub(crate) mod forward;
-mod sink;
 
 use async_trait::async_trait;
 
-use self::formats::Entry;
-use self::sink::{Sink, Target};
 use super::destinations::check_local;
 use crate::apps::stored::managed::read_all;
 use crate::handle::Agent;
 use muster_api::{AddLogSink, ApiError, LogLine, LogSinkView, LogSinks, Principal, StoredChanged};
 use muster_logic::core::Core;
 use muster_model::{LogSink, ReplicaId, StoredKind, StoredName};
+use muster_monitoring::log_sinks::formats::Entry;
+use muster_monitoring::log_sinks::sink::{self, Sink, Target};
 
 #[async_trait]
 impl LogSinks for Agent {

@@ -1,10 +1,5 @@
 //! Streams the output of this host's containers line by line, across restarts of containers and Docker. The
-//! `archive` keeps that of removed containers.
-
-mod access;
-pub(crate) mod archive;
-mod container;
-mod previous;
+//! [`Archive`] keeps that of removed containers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,9 +7,6 @@ use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
-use self::archive::Archive;
-pub(crate) use self::container::QUEUE_SIZE;
-use self::container::{POLL_INTERVAL, Reader, short_id};
 use crate::cluster::Cluster;
 use crate::event_loop::core_handle::CoreHandle;
 use crate::rpc::write_line;
@@ -22,6 +14,10 @@ use muster_api::{ApiError, Grep, LogLine, LogsQuery, LogsReader, Previous};
 use muster_docker::dynamic::Engine;
 use muster_logic::core::Core;
 use muster_model::{AppName, Container, ReplicaId};
+use muster_monitoring::logs::archive::Archive;
+pub(crate) use muster_monitoring::logs::container::QUEUE_SIZE;
+use muster_monitoring::logs::container::{POLL_INTERVAL, Reader, short_id};
+use muster_monitoring::logs::{access, previous};
 use muster_runtime::supervisor::Supervisor;
 
 /// Streams the requested lines of this host's containers, or of its access logs.

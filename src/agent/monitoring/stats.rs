@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::apps::views;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -11,6 +10,7 @@ use muster_api::{
     ApiError, AppDetail, AppStats, HostStats, ReplicaStats, ServiceStats, SilentHost,
 };
 use muster_model::{AppName, ReplicaId};
+use muster_views as views;
 
 impl Agent {
     /// Returns the resource usage of an app on all live hosts.

@@ -1,25 +1,19 @@
-//! Resource usage over the last day. Each host keeps its own [`history`], which [`sampler`] fills; the host that is asked
+//! Resource usage over the last day. Each host keeps its own history, which [`sampler`] fills; the host that is asked
 //! merges those of all hosts.
 
-mod connections;
-pub(crate) mod history;
-mod ring;
 pub(crate) mod sampler;
-pub(crate) mod shared;
-
-use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
-use self::history::{Window, accumulate};
-use self::ring::rounded;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
-use muster_api::{ApiError, Series, Trends, TrendsView};
+use muster_api::{ApiError, Trends, TrendsView};
 use muster_logic::core::Core;
 use muster_model::AppName;
+use muster_monitoring::trends::history::Window;
+use muster_monitoring::trends::{last, merge};
 
 #[async_trait]
 impl Trends for Agent {
@@ -64,39 +58,3 @@ fn services(core: &Core, app: &AppName) -> Result<Vec<String>, ApiError> {
     let revision = core.state().winner(app).ok_or_else(|| ApiError::unknown_app(app))?;
     Ok(revision.deployments.keys().map(ToString::to_string).collect())
 }
-
-/// Sums series with the same name. The result has a gap only where all of them do.
-fn merge(
-    window: Window,
-    expected: &[String],
-    parts: impl Iterator<Item = Series>,
-    missing: Vec<String>,
-) -> TrendsView {
-    let unknown = |name: &String| Series::unknown(name.clone(), window.n_steps());
-    let mut sums: BTreeMap<_, _> =
-        expected.iter().map(|name| (name.clone(), unknown(name))).collect();
-    for mut part in parts {
-        let sum = sums.entry(part.name.clone()).or_insert_with_key(unknown);
-        for (sums, values) in sum.lists().into_iter().zip(part.lists()) {
-            accumulate(sums, values);
-        }
-    }
-    let mut series: Vec<Series> = sums.into_values().collect();
-    for value in series.iter_mut().flat_map(Series::lists).flatten().flatten() {
-        *value = rounded(*value);
-    }
-    TrendsView { start: window.start(), step_seconds: window.step_seconds(), series, missing }
-}
-
-/// Returns the steps that cover the last `seconds`.
-fn last(mut view: TrendsView, window: Window, seconds: u32) -> TrendsView {
-    let n_older = window.n_steps().saturating_sub(seconds.div_ceil(view.step_seconds) as usize);
-    view.start += n_older as u64 * u64::from(view.step_seconds);
-    for list in view.series.iter_mut().flat_map(Series::lists) {
-        list.drain(..n_older);
-    }
-    view
-}
-
-#[cfg(test)]
-mod tests;

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use tracing::Level;
 
 use super::peer_call::{PeerCall, peer_calls, split_tag};
-use crate::monitoring::trends::history::Window;
 use muster_api::{
     ApiError, Finding, HostBackedUp, HostStats, ImageView, PathResults, RemovedImage,
     RemovedVolume, Series, SubmitRequest, Submitted, TokenView, VolumeCopied, VolumeView,
@@ -20,6 +19,7 @@ use muster_model::{
     AppName, DataCopies, HostId, PublishedPort, Receiver, ServiceName, Snapshot, StoredName,
     WallSeconds,
 };
+use muster_monitoring::trends::history::Window;
 use muster_swarm::{Actor, IssuedToken, Succession};
 
 // Log level, JSON tag and type of the request => JSON tag and type of the response.

@@ -9,11 +9,11 @@ use super::large_requests;
 use super::peer_call::PeerCall;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::monitoring::spans;
 use muster_api::{ApiError, SilentHost};
 use muster_logic::core::Core;
 use muster_logic::membership::Member;
 use muster_model::{HostId, Liveness};
+use muster_monitoring::spans;
 use muster_swarm::TransportError;
 
 /// Timeout for storing a revision or checking ports.

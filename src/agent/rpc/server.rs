@@ -11,11 +11,11 @@ use crate::cluster::Cluster;
 use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
 use crate::monitoring::alerts::send_test_local;
-use crate::monitoring::spans;
 use muster_api::ApiError;
 use muster_logic::Delta;
 use muster_logic::core::{Core, Event};
 use muster_model::HostId;
+use muster_monitoring::spans;
 use muster_swarm::Actor;
 
 impl Agent {

@@ -9,11 +9,9 @@ use tokio::sync::mpsc;
 
 use self::hosts::{PeerReader, RemoteStream, members};
 use super::{StreamHeader, decode};
-use crate::apps::views;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::monitoring::events::Item;
-use crate::monitoring::{events, logs};
+use crate::monitoring::logs;
 use crate::volumes::standby::serving;
 use crate::{images, volumes};
 use muster_api::{
@@ -22,7 +20,9 @@ use muster_api::{
 };
 use muster_docker::{BoxStream, stream_of};
 use muster_model::HostId;
+use muster_monitoring::events::{self, Item};
 use muster_swarm::{RecvStream, SendStream};
+use muster_views as views;
 
 impl RemoteStream for LogsReader {
     type Item = FollowItem<LogLine>;

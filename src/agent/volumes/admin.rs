@@ -244,7 +244,7 @@ fn describe(aside: &SetAsideVolume, now: WallSeconds) -> String {
     let what = aside.reason.describe();
     match aside.expires() {
         Some(at) => {
-            format!("{what}; deleted in {}", standby::format_age(at.0.saturating_sub(now.0)))
+            format!("{what}; deleted in {}", muster_views::format_age(at.0.saturating_sub(now.0)))
         }
         None => what.to_owned(),
     }
@@ -255,7 +255,7 @@ fn copies(core: &Core, now: WallSeconds) -> BTreeMap<String, String> {
     let (view, own) = (core.view(), core.state().standbys_of(core.me()));
     let copies = own.into_iter().flat_map(|own| &own.copies);
     let words = copies.map(|(name, copy)| {
-        let age = standby::format_age(now.0.saturating_sub(copy.at.0));
+        let age = muster_views::format_age(now.0.saturating_sub(copy.at.0));
         (name.clone(), format!("standby copy from `{}`, {age} old", view.host_name(&copy.from)))
     });
     words.collect()

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -25,6 +24,7 @@ use muster_model::{
     VolumeSpec,
 };
 use muster_swarm::Caller;
+use muster_views::preview::unseal;
 
 /// Time limit for reading content to compare. A host has to respond within [`RPC_TIMEOUT`].
 const READ_TIMEOUT: Duration = Duration::from_secs(2);

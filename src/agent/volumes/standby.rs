@@ -5,7 +5,6 @@
 //! their volumes, `copies` knows the volumes with the copies, `takeover` turns a copy into the actual volume, and
 //! `promotion` does this for users.
 
-mod age;
 mod copies;
 pub(crate) mod pauses;
 mod promotion;
@@ -13,6 +12,5 @@ pub(crate) mod serving;
 pub(crate) mod takeover;
 pub(crate) mod task;
 
-pub(crate) use self::age::format_age;
 pub(crate) use self::copies::name_of;
 pub(crate) use self::promotion::advice;

@@ -210,7 +210,7 @@ fn split(text: &str, range: Range<usize>, ranges: &mut Vec<Range<usize>>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{deployment, revision};
+    use muster_model::testing::{deployment, revision};
     use muster_model::{FileSpec, Revision};
 
     /// A Revision with configs of these lengths. Each repeats a different character.

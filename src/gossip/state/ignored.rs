@@ -1,4 +1,4 @@
-//! Records and apps that are kept and forwarded but otherwise ignored. See [`quarantine`](super::quarantine).
+//! Records and apps that are kept and forwarded but otherwise ignored. See `muster_logic::state::quarantine`.
 
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::State;
-use crate::{Delta, Want};
+use crate::message::{Delta, Want};
 use muster_model::{
     Fact, Plan, Record, RecordKey, RevisionId, SealedRevision, StoreWrite, Version,
 };

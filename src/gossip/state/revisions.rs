@@ -1,7 +1,7 @@
 //! The revisions of each app: which one is current, and which ones are kept.
 
 use super::{AppRevisions, HISTORY_MAX, Merged, State};
-use crate::Delta;
+use crate::message::Delta;
 use muster_model::{AppName, RevisionId, SealedRevision, StoreWrite, stable_hash};
 
 impl AppRevisions {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::State;
 use super::parts::Parts;
-use crate::{Delta, Digest, Have, MemberUpdate, Want};
+use crate::message::{Delta, Digest, Have, MemberUpdate, Want};
 use muster_model::{AppName, HostId, RecordKey, RevisionId, SealedRevision, Version};
 
 /// Maximum size of a page in bytes, unless a single record is larger. At 1 Mbit/s, it takes two seconds, so that the

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::State;
-use crate::testing::{app, deployment, host, revision};
-use crate::{Delta, Want};
+use crate::message::{Delta, Want};
+use muster_model::testing::{app, deployment, host, revision};
 use muster_model::{
     Fact, Generation, HostId, Intent, Plan, Record, RecordBody, RecordKey, Revision, RevisionId,
     SealedRevision, StoreWrite, Version,

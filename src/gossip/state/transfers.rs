@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::PAGE_BYTES;
 use super::chunks::{ChunkId, ChunkedRevision, Outline, Partial};
-use crate::{Delta, Fetch, Message, Want};
+use crate::message::{Delta, Fetch, Message, Want};
 use muster_model::{AppName, HostId, Moment, RecordKey, RevisionId, SealedRevision};
 
 /// Timeout for a page, after which another host is asked.
@@ -31,7 +31,7 @@ struct PendingRequest {
 
 /// See the module documentation.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Transfers {
+pub struct Transfers {
     /// Whether hosts support pages, as far as known. Older agents do not.
     take_pages: BTreeMap<HostId, bool>,
     /// State that other hosts have and this one lacks.
@@ -45,66 +45,61 @@ pub(crate) struct Transfers {
 
 impl Transfers {
     /// Records whether a host supports pages.
-    pub(crate) fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
+    pub fn set_paging(&mut self, host: &HostId, takes_pages: bool) {
         self.take_pages.insert(host.clone(), takes_pages);
     }
 
     /// Returns whether a host supports pages, if known.
-    pub(crate) fn supports_paging(&self, host: &HostId) -> Option<bool> {
+    pub fn supports_paging(&self, host: &HostId) -> Option<bool> {
         self.take_pages.get(host).copied()
     }
 
     /// Records everything that a host has and this one lacks.
-    pub(crate) fn offer(&mut self, host: &HostId, want: Want) {
+    pub fn offer(&mut self, host: &HostId, want: Want) {
         if self.lacking.len() < SOURCES_MAX || self.lacking.contains_key(host) {
             self.lacking.insert(host.clone(), want);
         }
     }
 
     /// Records that a host has nothing that this one lacks.
-    pub(crate) fn mark_synced(&mut self, host: &HostId) {
+    pub fn mark_synced(&mut self, host: &HostId) {
         self.lacking.remove(host);
     }
 
     /// Records more state that a host has and this one lacks.
-    pub(crate) fn add(&mut self, host: &HostId, want: Want) {
+    pub fn add(&mut self, host: &HostId, want: Want) {
         if !want.is_empty() {
             self.lacking.entry(host.clone()).or_default().extend(want);
         }
     }
 
     /// Drops hosts that are dead or removed.
-    pub(crate) fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
+    pub fn retain_hosts(&mut self, alive: &BTreeSet<HostId>) {
         self.take_pages.retain(|host, _| alive.contains(host));
         self.lacking.retain(|host, _| alive.contains(host));
         self.asked.retain(|_, asked| alive.contains(&asked.host));
     }
 
     /// Returns when the next request times out.
-    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+    pub fn next_deadline(&self) -> Option<Moment> {
         self.asked.values().map(|asked| asked.until).min()
     }
 
     /// Starts to receive a large revision. Chunks that are also in `similar` are reused.
-    pub(crate) fn begin(
-        &mut self,
-        host: &HostId,
-        outline: Outline,
-        similar: Option<&ChunkedRevision>,
-    ) {
+    pub fn begin(&mut self, host: &HostId, outline: Outline, similar: Option<&ChunkedRevision>) {
         let name = (outline.app.clone(), outline.id.clone());
         self.lacking.entry(host.clone()).or_default().revisions.insert(name.clone());
         self.partial.entry(name).or_insert_with(|| Partial::new(outline, similar));
     }
 
     /// Adds a chunk. Returns false if it is not missing.
-    pub(crate) fn add_chunk(&mut self, id: ChunkId, text: String) -> bool {
+    pub fn add_chunk(&mut self, id: ChunkId, text: String) -> bool {
         let partial = self.partial.get_mut(&(id.app, id.revision));
         partial.is_some_and(|partial| partial.take(id.index, text))
     }
 
     /// Returns the large revisions that are now complete.
-    pub(crate) fn complete(&mut self) -> Vec<SealedRevision> {
+    pub fn complete(&mut self) -> Vec<SealedRevision> {
         let texts = self.partial.iter().filter_map(|(name, partial)| Some((name, partial.text()?)));
         let complete: Vec<_> = texts.map(|(name, text)| (name.clone(), text)).collect();
         let read = complete.into_iter().filter_map(|(name, text)| {
@@ -117,7 +112,7 @@ impl Transfers {
     }
 
     /// Completes a [`Fetch`], given the useful items of the answer. Returns the revisions that the host does not have.
-    pub(crate) fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
+    pub fn handle_response(&mut self, number: u64, used: Want) -> BTreeSet<RevisionName> {
         let Some(PendingRequest { host, names: mut gone, .. }) = self.asked.remove(&number) else {
             return BTreeSet::new();
         };
@@ -129,7 +124,7 @@ impl Transfers {
     }
 
     /// Records state that arrived from a host. Returns the hosts that have nothing more that this one lacks.
-    pub(crate) fn received(&mut self, from: &HostId, delta: &Delta) -> Vec<HostId> {
+    pub fn received(&mut self, from: &HostId, delta: &Delta) -> Vec<HostId> {
         let names = delta.names();
         for revision in &names.revisions {
             self.partial.remove(revision);
@@ -148,7 +143,7 @@ impl Transfers {
     }
 
     /// Returns the requests to send now.
-    pub(crate) fn next(&mut self, now: Moment) -> Vec<(HostId, Message)> {
+    pub fn next(&mut self, now: Moment) -> Vec<(HostId, Message)> {
         self.asked.retain(|_, asked| asked.until > now);
         if self.lacking.is_empty() {
             self.partial.clear();

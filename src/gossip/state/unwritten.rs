@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::is_republished;
-use crate::{Delta, Message};
+use crate::message::{Delta, Message};
 use muster_model::{HostId, Record, RecordKey, StoreWrite};
 
 /// Records of this host that are not on its disk. Only their keys are stored, so no limit is necessary: the records
@@ -72,7 +72,7 @@ mod tests {
     use std::slice;
 
     use super::*;
-    use crate::{Page, Want};
+    use crate::message::{Page, Want};
     use muster_model::{RecordBody, Version};
 
     fn record(owner: &str, key: RecordKey) -> Record {

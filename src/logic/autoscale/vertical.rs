@@ -6,11 +6,8 @@
 //!
 //! Does not measure, and does not access containers: the plan contains the limits, and hosts apply them.
 
-mod limits;
-
 use std::collections::BTreeMap;
 
-pub use self::limits::{fits, reserve, resize, size_spec};
 use super::recommender::{SAFETY_FACTOR, recommended};
 use super::{live_reports, peaks_of, service_replicas};
 use crate::view::ClusterView;
@@ -18,6 +15,7 @@ use muster_model::{
     AppName, Bounds, Deployment, Life, Moment, Peak, Revision, ServiceName, Size, SizeDecision,
     Sizing, Vertical, WallSeconds,
 };
+pub use muster_reconcile::limits::{fits, reserve, resize, size_spec};
 
 /// Relative changes below this are ignored.
 const TOLERANCE: f64 = 0.1;

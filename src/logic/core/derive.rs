@@ -267,7 +267,7 @@ impl Core {
             let spared = spared.insert(removal::spared(&view, &machine.seen().volumes, &failed));
             let owners: BTreeSet<_> = machine.seen().volumes.iter().map(|(_, app)| app).collect();
             for (app, known) in known.iter_mut().filter(|(app, _)| owners.contains(app)) {
-                known.removal = removal::Order::of(&view, app, spared, now.wall);
+                known.removal = removal::order(&view, app, spared, now.wall);
             }
             for (app, known) in &mut known {
                 let live = self.membership.members().iter();

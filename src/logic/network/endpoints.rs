@@ -7,10 +7,10 @@ use ipnet::Ipv4Net;
 
 use crate::ingress::proxies::withheld;
 use crate::ingress::sites::sites;
-use crate::membership::zones::prefer_nearby;
 use crate::placement::shutdown;
 use crate::plan::targets::{deployment_of, deployments_of, spec_of};
 use crate::view::ClusterView;
+use crate::view::zones::prefer_nearby;
 use muster_model::{
     Affinity, AppName, Assignment, Deployment, NetworkBlock, NetworkIntent, NetworkName, NextHop,
     Plan, PortMode, Published, PublishedPort, Run, ServiceName, ipv6_address,

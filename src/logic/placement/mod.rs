@@ -1,4 +1,4 @@
-//! Where replicas may run: the scheduler, data locality, drains and project quotas.
+//! Where replicas may run: the scheduler, data locality, drains, spare images and project quotas.
 
 pub mod drain;
 pub(crate) mod groups;
@@ -6,3 +6,4 @@ pub mod locate;
 pub mod quota;
 pub mod schedule;
 pub mod shutdown;
+pub mod spare_images;

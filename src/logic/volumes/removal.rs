@@ -10,6 +10,7 @@ use super::standby::SUFFIX;
 use super::{last_run, mounted, running_revisions, used_by_other_apps};
 use crate::view::ClusterView;
 use muster_model::{AppName, Intent, Liveness, Revision, VolumeSpec, WallSeconds};
+use muster_reconcile::RemovalOrder;
 
 /// A host that learns of a removal later than this sets the volumes aside instead of deleting them.
 const DELETE_WINDOW: Duration = Duration::from_secs(60);
@@ -99,29 +100,17 @@ fn is_last_copy(view: &ClusterView<'_>, name: &str, removal: &Revision) -> bool 
     })
 }
 
-/// The order to remove the volumes of an app, as it applies to this host.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Order {
-    /// Volumes that stay.
-    pub spared: BTreeSet<String>,
-    /// Whether it is too old for volumes to be deleted outright.
-    pub is_late: bool,
-}
-
-impl Order {
-    /// Returns the order for an app, or `None` unless its current revision removes its volumes.
-    pub fn of(
-        view: &ClusterView<'_>,
-        app: &AppName,
-        spared: &BTreeMap<String, u64>,
-        now: WallSeconds,
-    ) -> Option<Self> {
-        let removal =
-            view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes)?;
-        let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
-        Some(Self {
-            spared: spared.map(|(name, _)| name.clone()).collect(),
-            is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
-        })
-    }
+/// Returns the order for an app, or `None` unless its current revision removes its volumes.
+pub fn order(
+    view: &ClusterView<'_>,
+    app: &AppName,
+    spared: &BTreeMap<String, u64>,
+    now: WallSeconds,
+) -> Option<RemovalOrder> {
+    let removal = view.state.winner(app).filter(|one| one.intent == Intent::RemoveWithVolumes)?;
+    let spared = spared.iter().filter(|(_, sequence)| **sequence == removal.sequence);
+    Some(RemovalOrder {
+        spared: spared.map(|(name, _)| name.clone()).collect(),
+        is_late: now.0.saturating_sub(removal.origin.at.0) > DELETE_WINDOW.as_secs(),
+    })
 }

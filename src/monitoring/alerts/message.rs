@@ -16,7 +16,7 @@ const SUPPRESS_EMBEDS: u32 = 1 << 2;
 
 /// One message. Webhooks and commands get it as JSON.
 #[derive(Debug, Serialize)]
-pub(super) struct Message {
+pub struct Message {
     /// Id of the cluster.
     cluster: String,
     /// Name of the sending host.
@@ -42,7 +42,8 @@ struct Item {
 }
 
 impl Message {
-    pub(super) fn new(cluster: &str, host: &str, notices: &[Notice]) -> Self {
+    /// Formats the notices that `host` sends together.
+    pub fn new(cluster: &str, host: &str, notices: &[Notice]) -> Self {
         let lines: Vec<String> = notices.iter().map(|one| line(one, str::to_owned)).collect();
         let n_resolved = notices.iter().filter(|notice| notice.is_resolved).count();
         let title = match (lines.as_slice(), notices.len() - n_resolved) {

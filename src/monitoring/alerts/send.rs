@@ -9,9 +9,9 @@ use url::Url;
 
 use super::markup;
 use super::message::Message;
-use crate::http_client::{self, DELIVERY_TIMEOUT, Endpoint, SendError};
-use crate::subprocess;
 use muster_model::Receiver;
+use muster_runtime::http_client::{self, DELIVERY_TIMEOUT, Endpoint, SendError};
+use muster_runtime::subprocess;
 
 const HTTP_SCHEMES: &[&str] = &["https", "http"];
 /// With STARTTLS, with TLS from the start, and without encryption.
@@ -24,7 +24,7 @@ type Smtp = AsyncSmtpTransport<Tokio1Executor>;
 /// # Errors
 ///
 /// A message for users.
-pub(super) fn check(receiver: &Receiver) -> Result<(), String> {
+pub fn check(receiver: &Receiver) -> Result<(), String> {
     match receiver {
         Receiver::Webhook { url } => http_client::parse(url, HTTP_SCHEMES).map(drop),
         Receiver::Ntfy { url } => match http_client::parse(url, HTTP_SCHEMES)?.path() {
@@ -46,7 +46,7 @@ pub(super) fn check(receiver: &Receiver) -> Result<(), String> {
 }
 
 /// Returns the type and the target of a receiver, without credentials.
-pub(super) fn describe(receiver: &Receiver) -> (&'static str, String) {
+pub fn describe(receiver: &Receiver) -> (&'static str, String) {
     match receiver {
         Receiver::Webhook { url } => ("webhook", http_client::origin(url)),
         Receiver::Ntfy { url } => ("ntfy", http_client::origin(url)),
@@ -56,7 +56,7 @@ pub(super) fn describe(receiver: &Receiver) -> (&'static str, String) {
 }
 
 /// Sends a message once.
-pub(super) async fn send(receiver: &Receiver, message: &Message) -> Result<(), SendError> {
+pub async fn send(receiver: &Receiver, message: &Message) -> Result<(), SendError> {
     let parse = |url, schemes| http_client::parse(url, schemes).map_err(SendError::Failed);
     let delivery = async {
         match receiver {

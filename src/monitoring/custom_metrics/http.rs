@@ -7,8 +7,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode, header};
 
-use crate::http_client::{self, TlsPolicy};
 use muster_model::HttpUrl;
+use muster_runtime::http_client::{self, TlsPolicy};
 use muster_runtime::telemetry::chain;
 
 /// Maximum size of a page in bytes. Metrics of a busy server take several hundred kilobytes.

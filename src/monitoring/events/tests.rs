@@ -38,7 +38,7 @@ async fn all(events: &Events, query: EventsQuery) -> Vec<String> {
 
 #[tokio::test]
 async fn oldest_events_are_evicted_and_queries_filter() {
-    let events = Events::new();
+    let events = Events::default();
     events.add((0..HISTORY_SIZE as u64 + 3).map(ready).collect());
     let lines = all(&events, EventsQuery::default()).await;
     assert_eq!(lines.len(), HISTORY_SIZE + 1);
@@ -85,7 +85,7 @@ async fn past_events_are_sorted_and_precede_live_ones() {
 
 #[tokio::test]
 async fn slow_reader_misses_no_retained_event() {
-    let events = Events::new();
+    let events = Events::default();
     let (items, mut inbox) = mpsc::channel(1);
     let follow = EventsQuery { follow: true, ..EventsQuery::default() };
     let told = tokio::spawn(send_to(events.clone(), follow, items));

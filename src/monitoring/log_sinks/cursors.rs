@@ -12,28 +12,29 @@ use muster_swarm::write_private;
 
 /// The time of the last line of standard output and standard error, by the short id of the container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Cursors(BTreeMap<String, [Timestamp; 2]>);
+pub struct Cursors(BTreeMap<String, [Timestamp; 2]>);
 
 impl Cursors {
     /// Returns the file for the cursors of a sink.
-    pub(super) fn file(data_dir: &Path, sink: &str) -> PathBuf {
+    pub fn file(data_dir: &Path, sink: &str) -> PathBuf {
         data_dir.join(format!("log-sink-{sink}.json"))
     }
 
     /// Reads the cursors. Without them, lines are sent again.
-    pub(super) async fn load(file: &Path) -> Self {
+    pub async fn load(file: &Path) -> Self {
         let bytes = tokio::fs::read(file).await.unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
-    pub(super) async fn save(&self, file: &Path) -> io::Result<()> {
+    /// Writes the cursors to a file.
+    pub async fn save(&self, file: &Path) -> io::Result<()> {
         let (file, text) = (file.to_owned(), serde_json::to_vec(self)?);
         let write = move || write_private(&file.with_extension("new"), &file, &text);
         tokio::task::spawn_blocking(write).await?
     }
 
     /// Returns the second from which to read each container.
-    pub(super) fn resume(&self) -> BTreeMap<String, u64> {
+    pub fn resume(&self) -> BTreeMap<String, u64> {
         // The two outputs are written concurrently, so their lines may be slightly out of order.
         let from = |[out, err]: &[Timestamp; 2]| out.max(err).as_second().saturating_sub(1);
         let second = |times| u64::try_from(from(times)).unwrap_or_default();
@@ -41,13 +42,13 @@ impl Cursors {
     }
 
     /// Returns true if a line is not newer than the last one of its output.
-    pub(super) fn covers(&self, entry: &Entry) -> bool {
+    pub fn covers(&self, entry: &Entry) -> bool {
         let times = entry.line.container.as_ref().and_then(|container| self.0.get(container));
         times.is_some_and(|times| entry.time <= times[usize::from(entry.line.stderr)])
     }
 
     /// Records that a line has arrived.
-    pub(super) fn advance(&mut self, entry: &Entry) {
+    pub fn advance(&mut self, entry: &Entry) {
         if let Some(container) = &entry.line.container {
             let times = self.0.entry(container.clone()).or_default();
             times[usize::from(entry.line.stderr)] = entry.time;
@@ -55,7 +56,7 @@ impl Cursors {
     }
 
     /// Forgets containers whose output no longer exists.
-    pub(super) fn retain(&mut self, containers: &BTreeSet<String>) {
+    pub fn retain(&mut self, containers: &BTreeSet<String>) {
         self.0.retain(|container, _| containers.contains(container));
     }
 }

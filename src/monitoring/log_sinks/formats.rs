@@ -17,15 +17,16 @@ const APP_MAX: usize = 48;
 
 /// A line with its time.
 #[derive(Debug, Clone)]
-pub(super) struct Entry {
-    pub(super) time: Timestamp,
+pub struct Entry {
+    /// When the line was written.
+    pub time: Timestamp,
     /// The line, without the time in its text.
-    pub(super) line: LogLine,
+    pub line: LogLine,
 }
 
 impl Entry {
     /// Takes the time from the start of a line. Parts of a very long line may have none, and get `otherwise`.
-    pub(super) fn new(mut line: LogLine, otherwise: Timestamp) -> Self {
+    pub fn new(mut line: LogLine, otherwise: Timestamp) -> Self {
         let (time, length) = leading_time(line.line.as_bytes()).unwrap_or((otherwise, 0));
         line.line.drain(..length);
         Self { time, line }

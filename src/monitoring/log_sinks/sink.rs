@@ -11,8 +11,8 @@ use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use url::Url;
 
 use super::formats::{self, Entry};
-use crate::http_client::{self, Endpoint, SendError};
 use muster_api::client::Duplex;
+use muster_runtime::http_client::{self, Endpoint, SendError};
 
 /// Supported URL schemes, besides `file`.
 const SCHEMES: &[&str] = &["syslog+tcp", "syslog+tls", "syslog+udp", "loki+http", "loki+https"];
@@ -28,10 +28,21 @@ const DATAGRAM_MAX: usize = 8096;
 
 /// A parsed sink URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Target {
+pub enum Target {
+    /// Syslog over UDP, to a host and port.
     SyslogUdp(String, u16),
-    SyslogTcp { host: String, port: u16, tls: bool },
+    /// Syslog over TCP.
+    SyslogTcp {
+        /// Name or address of the server.
+        host: String,
+        /// Its port.
+        port: u16,
+        /// Whether to use TLS.
+        tls: bool,
+    },
+    /// Loki's push API.
     Loki(Url),
+    /// A file on this host.
     File(PathBuf),
 }
 
@@ -39,7 +50,7 @@ impl Target {
     /// # Errors
     ///
     /// A message for users.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         if let Some(path) = text.strip_prefix("file://").filter(|path| path.starts_with('/')) {
             return Ok(Self::File(path.into()));
         }
@@ -77,24 +88,25 @@ fn tenant(url: &Url) -> Option<String> {
 }
 
 /// Returns the URL of a sink without credentials.
-pub(super) fn redacted_url(url: &str) -> String {
+pub fn redacted_url(url: &str) -> String {
     if url.starts_with("file://") { url.to_owned() } else { http_client::origin(url) }
 }
 
 /// A target with its connection.
-pub(super) struct Sink {
+pub struct Sink {
     target: Target,
     stream: Option<Box<dyn Duplex>>,
     endpoint: Option<Endpoint>,
 }
 
 impl Sink {
-    pub(super) fn new(target: Target) -> Self {
+    /// Creates a sink without connecting to it.
+    pub fn new(target: Target) -> Self {
         Self { target, stream: None, endpoint: None }
     }
 
     /// Sends lines once. After an error, some of them may have arrived.
-    pub(super) async fn send(&mut self, entries: &[Entry]) -> Result<(), SendError> {
+    pub async fn send(&mut self, entries: &[Entry]) -> Result<(), SendError> {
         let Self { target, stream, endpoint } = self;
         let delivery = async {
             match &*target {

@@ -22,7 +22,7 @@ const TIME_FORMAT: &str = "%d/%b/%Y:%H:%M:%S %z";
 const SOURCE: &str = "access";
 
 /// Streams the requests to the services of an app from the previous and the current log.
-pub(super) async fn read(
+pub async fn read(
     [old, new]: [PathBuf; 2],
     (query, form): (LogsQuery, AccessForm),
     host: String,

@@ -42,7 +42,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The saved output on this host. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct Archive {
+pub struct Archive {
     folder: Arc<Path>,
     limits: KeepLogs,
     supervisor: Supervisor,
@@ -50,13 +50,14 @@ pub(crate) struct Archive {
 
 /// A part of a container's output.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Part {
+pub struct Part {
     /// When it was saved.
     saved: SystemTime,
     /// Short id of the container.
-    pub(crate) container: String,
+    pub container: String,
     number: u32,
-    pub(super) replica: ReplicaId,
+    /// The replica that the container belonged to.
+    pub replica: ReplicaId,
     size: u64,
     path: PathBuf,
 }
@@ -95,7 +96,7 @@ impl Part {
 
 impl Archive {
     /// Opens the archive, and deletes old files from now on.
-    pub(crate) fn start(data_dir: &Path, limits: KeepLogs, supervisor: &Supervisor) -> Self {
+    pub fn start(data_dir: &Path, limits: KeepLogs, supervisor: &Supervisor) -> Self {
         let folder = data_dir.join(FOLDER).into();
         let archive = Self { folder, limits, supervisor: supervisor.clone() };
         supervisor.keep_running_with("old logs", &archive, |archive| async move {
@@ -108,13 +109,13 @@ impl Archive {
     }
 
     /// Returns all parts, oldest first.
-    pub(crate) async fn parts(&self) -> Vec<Part> {
+    pub async fn parts(&self) -> Vec<Part> {
         self.blocking(Self::list).await.unwrap_or_default()
     }
 
     /// Saves the output of a stopped container. Returns when the container may be removed. Errors are only logged, so
     /// that a full disk does not prevent that.
-    pub(crate) async fn save(&self, engine: Arc<dyn Engine>, container: Container) {
+    pub async fn save(&self, engine: Arc<dyn Engine>, container: Container) {
         if self.limits.size == 0 || self.limits.age.is_zero() {
             return;
         }

@@ -13,22 +13,26 @@ use muster_docker::{EngineError, LogOptions};
 use muster_model::{Container, ContainerState};
 
 /// Capacity of the channel to the reader. A slow reader slows down the containers' log streams.
-pub(crate) const QUEUE_SIZE: usize = 256;
+pub const QUEUE_SIZE: usize = 256;
 /// Polling interval for new and restarted containers while following.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum length of a line; longer ones are split.
 const LINE_MAX: usize = 64 * 1024;
 /// Length of a short container id, as Docker displays it.
 const SHORT_ID_LENGTH: usize = 12;
 
 /// The log of one container.
-pub(super) struct Reader {
-    pub(super) engine: Arc<dyn Engine>,
-    pub(super) container: Container,
+pub struct Reader {
+    /// The engine that has the container.
+    pub engine: Arc<dyn Engine>,
+    /// The container to read.
+    pub container: Container,
     /// Name of the host.
-    pub(super) host: String,
-    pub(super) reader: LogsReader,
-    pub(super) lines: mpsc::Sender<LogLine>,
+    pub host: String,
+    /// The query, and how far it was read.
+    pub reader: LogsReader,
+    /// Receives the lines.
+    pub lines: mpsc::Sender<LogLine>,
 }
 
 /// How a log stream from Docker ended.
@@ -53,7 +57,7 @@ struct PartialLine {
 impl Reader {
     /// Reads until the reader disconnects, or to the end of the log unless it is followed. `now` returns the last
     /// known state of the container, or `None` if it was removed.
-    pub(super) async fn run(mut self, now: impl Fn(&str) -> Option<Container>) {
+    pub async fn run(mut self, now: impl Fn(&str) -> Option<Container>) {
         loop {
             let query = self.reader.ask();
             let resume = query.resume.get(short_id(&self.container.id)).copied();
@@ -145,7 +149,7 @@ impl Reader {
 }
 
 /// Returns the short id of a container.
-pub(super) fn short_id(id: &str) -> &str {
+pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID_LENGTH).unwrap_or(id)
 }
 

@@ -9,7 +9,7 @@ use muster_api::{LogLine, LogsQuery};
 use muster_docker::leading_time;
 
 /// Sends the requested lines of `parts`, one container after the other. Stops when the reader disconnects.
-pub(super) async fn read(
+pub async fn read(
     mut parts: Vec<Part>,
     query: &LogsQuery,
     host: &str,

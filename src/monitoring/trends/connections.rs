@@ -6,11 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A container's id and the time of its last start.
-pub(super) type ContainerStart = (String, i64);
+pub type ContainerStart = (String, i64);
 
 /// Remembers a process of each container.
 #[derive(Debug, Default)]
-pub(super) struct Connections {
+pub struct Connections {
     /// Its folder in `/proc`, or `None` if the container has no visible process.
     processes: BTreeMap<ContainerStart, Option<PathBuf>>,
 }
@@ -18,11 +18,7 @@ pub(super) struct Connections {
 impl Connections {
     /// Returns the number of established connections by container id. Skips containers that use the host network or
     /// have no process in `proc`. Blocks on file I/O.
-    pub(super) fn count(
-        &mut self,
-        proc: &Path,
-        running: &[ContainerStart],
-    ) -> BTreeMap<String, u64> {
+    pub fn count(&mut self, proc: &Path, running: &[ContainerStart]) -> BTreeMap<String, u64> {
         // Process ids are reused.
         self.processes.retain(|container, process| {
             running.contains(container)

@@ -10,7 +10,7 @@ use muster_api::{Series, TREND_SECONDS_MAX};
 use muster_model::{AppName, ServiceName, WallSeconds};
 
 /// Time between two samples in seconds. Slot `n` starts `n` such steps after 1970, so all hosts use the same slots.
-pub(super) const STEP_SECONDS: u32 = 15;
+pub const STEP_SECONDS: u32 = 15;
 /// Number of samples that are kept: one hour.
 const N_SAMPLES: usize = 240;
 /// Number of samples in an average: five minutes.
@@ -35,7 +35,7 @@ pub(super) fn accumulate(sums: &mut [Option<f64>], values: &[Option<f64>]) {
 
 /// The usage during one slot.
 #[derive(Debug, Default)]
-pub(super) struct Sample {
+pub struct Sample {
     /// Of all replicas on this host, and its ingress.
     pub(super) host: Values,
     /// The share of each service.
@@ -44,16 +44,16 @@ pub(super) struct Sample {
 
 /// The last hour or day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Window {
+pub struct Window {
     /// The last slot that it includes.
-    pub(super) slot: u64,
+    pub slot: u64,
     /// Whether it has the averages of a day instead of the samples of an hour.
     is_day: bool,
 }
 
 impl Window {
     /// Returns the shortest window that covers the last `seconds` for which all hosts have taken their samples.
-    pub(super) fn covering(seconds: u32, now: WallSeconds) -> Self {
+    pub fn covering(seconds: u32, now: WallSeconds) -> Self {
         let slot = last_slot(WallSeconds(now.0.saturating_sub(GRACE_SECONDS)));
         Self { slot, is_day: seconds > STEP_SECONDS * N_SAMPLES as u32 }
     }
@@ -81,7 +81,7 @@ impl Window {
 }
 
 /// Returns the last slot that has ended.
-pub(super) fn last_slot(now: WallSeconds) -> u64 {
+pub fn last_slot(now: WallSeconds) -> u64 {
     (now.0 / u64::from(STEP_SECONDS)).saturating_sub(1)
 }
 

@@ -22,7 +22,7 @@ type CacheEntry = Arc<OnceCell<TrendsView>>;
 
 /// The trends of this host.
 #[derive(Debug, Default)]
-pub(crate) struct SharedTrends {
+pub struct SharedTrends {
     history: Mutex<History>,
     /// Whether this process has added a sample.
     has_changed: AtomicBool,
@@ -33,7 +33,7 @@ pub(crate) struct SharedTrends {
 impl SharedTrends {
     /// Reads the history from the agent's folder. It starts empty if the file is damaged, or was written under a
     /// previous host id.
-    pub(crate) fn load(folder: &Path, host: &HostId) -> Self {
+    pub fn load(folder: &Path, host: &HostId) -> Self {
         let Ok(text) = std::fs::read(folder.join(FILE)) else { return Self::default() };
         match serde_json::from_slice::<(HostId, History)>(&text) {
             Ok((owner, history)) if owner == *host => {
@@ -48,7 +48,7 @@ impl SharedTrends {
     }
 
     /// Writes the history to the agent's folder, if it has changed. Blocks.
-    pub(super) fn save(&self, folder: &Path, host: &HostId) -> io::Result<()> {
+    pub fn save(&self, folder: &Path, host: &HostId) -> io::Result<()> {
         if !self.has_changed.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -58,14 +58,14 @@ impl SharedTrends {
     }
 
     /// Adds a sample, and frees answers that no request will use again.
-    pub(super) fn add(&self, slot: u64, sample: &Sample) {
+    pub fn add(&self, slot: u64, sample: &Sample) {
         lock(&self.history).add(slot, sample);
         self.has_changed.store(true, Ordering::Relaxed);
         lock(&self.cache).retain(|(_, window), _| window.slot + 1 == slot);
     }
 
     /// Returns this host's share of an app's services, or the usage of the whole host under the name `host`.
-    pub(crate) fn read(&self, app: Option<&AppName>, window: Window, host: &str) -> Vec<Series> {
+    pub fn read(&self, app: Option<&AppName>, window: Window, host: &str) -> Vec<Series> {
         let history = lock(&self.history);
         app.map_or_else(
             || vec![history.host_series(host, window)],
@@ -74,7 +74,7 @@ impl SharedTrends {
     }
 
     /// Returns the cache entry for the merged answer. It expires when the window advances.
-    pub(super) fn cached(&self, app: Option<&AppName>, window: Window) -> CacheEntry {
+    pub fn cached(&self, app: Option<&AppName>, window: Window) -> CacheEntry {
         let (mut cache, key) = (lock(&self.cache), (app.cloned(), window));
         cache.retain(|(_, other), _| other.slot == window.slot);
         if cache.len() >= CACHED_MAX && !cache.contains_key(&key) {

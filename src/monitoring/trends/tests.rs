@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use super::history::{History, SERVICES_MAX, Sample};
-use super::sampler::{RequestCounters, sample};
+use super::sample::{RequestCounters, ResourceUsage, sample};
 use super::shared::SharedTrends;
 use super::*;
-use crate::containers::usage::ResourceUsage;
 use muster_ingress::report::{Report, SiteReport};
-use muster_model::{Moment, ServiceName, WallSeconds};
+use muster_model::{AppName, Moment, ServiceName, WallSeconds};
 
 /// A slot with which an average starts.
 const FIRST_SLOT: u64 = 120_000_000;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::apps::history::differences;
+use crate::history::differences;
 use muster_api::Difference;
 use muster_logic::state::State;
 use muster_model::{Assignment, RevisionId, SealedRevision};

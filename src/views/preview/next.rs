@@ -1,6 +1,6 @@
 //! Builds the revision for a submit. Pure.
 
-use crate::apps::views::too_old;
+use crate::too_old;
 use muster_api::{ApiError, ErrorKind, RolloutDecision};
 use muster_logic::state::State;
 use muster_model::{

@@ -6,11 +6,11 @@ use super::stored::{self, Session, Settings};
 use crate::access::operators;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::hosts;
 use muster_api::{ApiError, Link, LinkRequest, Principal, forbidden};
 use muster_dashboard::secret;
 use muster_logic::core::Core;
 use muster_model::{HostId, Role, WallSeconds};
+use muster_views::hosts;
 
 /// Maximum number of links and sessions that one host creates.
 const SLOTS_MAX: usize = 200;

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::{join_all, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::apps::preview::unseal;
 use crate::cluster::Cluster;
 use crate::handle::{Agent, with_short_timeout};
 use crate::images::logins::login;
@@ -16,6 +15,7 @@ use muster_docker::EngineError;
 use muster_model::{
     HostId, Intent, Liveness, PullPolicy, Revision, SealedRevision, normal_reference,
 };
+use muster_views::preview::unseal;
 
 /// Maximum number of registry requests in parallel.
 const CONCURRENCY: usize = 8;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::apps::views::too_old;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_logic::plan::targets::run_ports;
 use muster_model::{AppName, Extras, PublishedPort, ServiceName};
+use muster_views::too_old;
 
 impl Agent {
     /// Checks that the ports of a new one-off container are available.

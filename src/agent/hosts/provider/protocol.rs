@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::subprocess::ProgramOutput;
 use muster_logic::autoscale::hosts::{ProviderRequest, Reply, Verb};
 use muster_model::{Capacity, PROVIDER_LABEL};
+use muster_runtime::subprocess::ProgramOutput;
 
 /// The protocol version.
 const VERSION: u32 = 1;

@@ -3,7 +3,6 @@
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::subprocess::check_executable;
 use muster_api::{
     ApiError, Machines, Principal, ProviderChange, ProviderDecisionView, ProviderStepView,
     ProviderView,
@@ -11,6 +10,7 @@ use muster_api::{
 use muster_logic::autoscale::hosts::decider;
 use muster_logic::core::{Core, Event};
 use muster_model::{Fleet, FleetStep, Provider};
+use muster_runtime::subprocess::check_executable;
 
 #[async_trait::async_trait]
 impl Machines for Agent {

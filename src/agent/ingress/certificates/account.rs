@@ -9,9 +9,9 @@ use super::client::AcmeHttpClient;
 use super::stored::{self, StoredCertificates};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::subprocess::check_executable;
 use muster_api::{AcmeView, ApiError, ErrorKind, ExternalAccount, Principal, SetAcme};
 use muster_model::AcmeAccount;
+use muster_runtime::subprocess::check_executable;
 
 /// Type of the error of a CA whose customers need an account elsewhere.
 const EXTERNAL_ACCOUNT_REQUIRED: &str = "urn:ietf:params:acme:error:externalAccountRequired";

@@ -10,10 +10,10 @@ use super::acme::{ChallengeResponse, ChallengeSolver};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
-use crate::subprocess::{call, check_executable};
 use muster_api::ApiError;
 use muster_logic::core::Core;
 use muster_model::{Challenge, HostId, Liveness};
+use muster_runtime::subprocess::{call, check_executable};
 
 /// Timeout for another host, whose ingress has to apply the change.
 const HOST_TIMEOUT: Duration = Duration::from_secs(15);

@@ -16,7 +16,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::time::timeout;
 
-use crate::http_client::{self, TlsPolicy};
+use muster_runtime::http_client::{self, TlsPolicy};
 use muster_runtime::telemetry::chain;
 
 /// Timeout for the headers of a response.

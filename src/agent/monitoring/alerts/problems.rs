@@ -1,9 +1,7 @@
 //! Detects cluster problems that need attention. Pure.
 
-use crate::apps::views;
 use crate::git::view::blocked;
 use crate::volumes::backups;
-use crate::volumes::standby::format_age;
 use muster_api::{AppDetail, HostBackupsView, Node, ReplicaView, ServiceView, WebAddressesView};
 use muster_logic::alerts::standbys::{Overdue, overdue};
 use muster_logic::core::Core;
@@ -11,6 +9,8 @@ use muster_model::{
     Alert, AlertKind, AppName, Cause, Health, Liveness, Phase, Plan, ReplicaId, ReplicaStatus,
     RunState, Stage, WallSeconds,
 };
+use muster_views as views;
+use muster_views::format_age;
 
 /// Maximum length of a message in characters; Docker errors can be long.
 const MESSAGE_MAX: usize = 300;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::message::Message;
-use super::{problems, send};
+use super::problems;
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -17,6 +16,8 @@ use muster_logic::alerts::crashes::Crashes;
 use muster_logic::alerts::{self, Notice, OpenAlerts, Tracker};
 use muster_logic::core::Core;
 use muster_model::{Channel, HostId, Moment, StoredKind, StoredName};
+use muster_monitoring::alerts::message::Message;
+use muster_monitoring::alerts::send;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

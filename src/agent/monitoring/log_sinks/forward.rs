@@ -12,15 +12,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::cursors::Cursors;
-use super::formats::Entry;
-use super::sink::{Sink, Target};
 use crate::apps::stored::managed::read_all;
 use crate::cluster::Cluster;
-use crate::http_client::SendError;
 use crate::monitoring::logs;
 use muster_api::{LogLine, LogsQuery, Previous};
 use muster_model::{LogSink, StoredKind, StoredName};
+use muster_monitoring::log_sinks::cursors::Cursors;
+use muster_monitoring::log_sinks::formats::Entry;
+use muster_monitoring::log_sinks::sink::{Sink, Target};
+use muster_runtime::http_client::SendError;
 
 /// Polling interval for changes to sinks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

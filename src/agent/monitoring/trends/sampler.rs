@@ -8,15 +8,14 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::connections::{Connections, ContainerStart};
-use super::history::{STEP_SECONDS, Sample, accumulate, last_slot};
 use crate::cluster::Cluster;
-use crate::containers::usage::ResourceUsage;
 use crate::event_loop::clock::wall_millis;
 use crate::handle::Agent;
-use muster_ingress::report::Report;
 use muster_logic::core::Core;
-use muster_model::{AppName, Container, ContainerState, Moment, ServiceName};
+use muster_model::{Container, ContainerState, Moment};
+use muster_monitoring::trends::connections::{Connections, ContainerStart};
+use muster_monitoring::trends::history::{STEP_SECONDS, Sample, last_slot};
+use muster_monitoring::trends::sample::{RequestCounters, sample};
 
 /// Maximum age of a container's measurement in milliseconds. An older one means that the engine does not respond.
 const AGE_MAX_MS: u64 = 30_000;
@@ -24,8 +23,6 @@ const AGE_MAX_MS: u64 = 30_000;
 const DELAY_MS: u64 = 100;
 /// Time between two writes to disk, and so the history that a crash can lose.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30 * 60);
-
-type ServiceKey = (AppName, ServiceName);
 
 /// Samples until the agent stops, and then saves the history.
 pub(crate) fn start(agent: &Agent, cluster: &Arc<Cluster>) {
@@ -95,54 +92,4 @@ impl Sampler {
 fn running(core: &Core) -> Vec<Container> {
     let containers = core.machine().seen().containers.iter();
     containers.filter(|container| container.state == ContainerState::Running).cloned().collect()
-}
-
-/// Adds up the usage and open connections of replicas, and the request rates of services.
-pub(super) fn sample(
-    replicas: Vec<(ServiceKey, ResourceUsage, Option<u64>)>,
-    requests: BTreeMap<ServiceKey, f64>,
-) -> Sample {
-    let mut sample = Sample::default();
-    if replicas.is_empty() {
-        // Zero rather than a gap: the host is known to be idle.
-        sample.host = [Some(0.0), Some(0.0), None, Some(0.0)];
-    }
-    let replicas = replicas.into_iter().map(|(place, ResourceUsage { cpus, memory }, open)| {
-        (place, [cpus, memory, None, open.map(|open| open as f64)])
-    });
-    let requests =
-        requests.into_iter().map(|(place, rate)| (place, [None, None, Some(rate), None]));
-    for (place, values) in replicas.chain(requests) {
-        accumulate(&mut sample.host, &values);
-        accumulate(sample.services.entry(place).or_default(), &values);
-    }
-    sample
-}
-
-/// The counters of the ingress at the last sample.
-#[derive(Debug, Default)]
-pub(super) struct RequestCounters {
-    before: Option<(Moment, BTreeMap<ServiceKey, u64>)>,
-}
-
-impl RequestCounters {
-    /// Returns the requests per second since the last call. Skips services whose counter is new or was reset.
-    pub(super) fn rates(
-        &mut self,
-        now: Moment,
-        report: Option<Report>,
-    ) -> BTreeMap<ServiceKey, f64> {
-        let sites = report.iter().flat_map(|report| &report.sites);
-        let totals: BTreeMap<ServiceKey, u64> =
-            sites.map(|site| ((site.app.clone(), site.service.clone()), site.requests())).collect();
-        let Some((then, before)) = self.before.replace((now, totals.clone())) else {
-            return BTreeMap::new();
-        };
-        let seconds = now.since(then).as_secs_f64().max(1.0);
-        let rates = totals.into_iter().filter_map(|(place, total)| {
-            let new = total.checked_sub(*before.get(&place)?)?;
-            Some((place, new as f64 / seconds))
-        });
-        rates.collect()
-    }
 }

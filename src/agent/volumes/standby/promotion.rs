@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::age::format_age;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
-use crate::hosts::unknown_host_hint;
 use crate::rpc::calls;
 use crate::rpc::client::RPC_TIMEOUT;
 use muster_api::{Advice, ApiError, PromoteVolume, VolumePromoted, did_you_mean};
@@ -18,6 +16,8 @@ use muster_logic::volumes::uses::other_user;
 use muster_model::{
     AppName, HostId, Intent, Liveness, Plan, SealedRevision, StandbyCopy, WallSeconds,
 };
+use muster_views::format_age;
+use muster_views::hosts::unknown_host_hint;
 
 /// Maximum time until the coordinator has planned the change.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Which version applies, and what is left of the others.
 
 use super::*;
-use crate::testing::host;
-use crate::{Delta, Want};
+use crate::message::{Delta, Want};
+use muster_model::testing::host;
 use muster_model::{StoredKind, WallSeconds};
 
 fn name() -> StoredName {

@@ -1,7 +1,7 @@
 //! What a host of a large cluster sends, and how often it derives names and rules.
 
 use super::*;
-use crate::message::Have;
+use crate::Have;
 use muster_model::Version;
 
 const HOSTS: usize = 100;

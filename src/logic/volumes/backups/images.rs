@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Source;
-use crate::host::spare_images::is_local;
 use crate::membership::coordinator::weight;
+use crate::placement::spare_images::is_local;
 use crate::view::ClusterView;
 use muster_model::{AppName, HostFacts, Intent, Liveness, Revision, normal_reference};
 

@@ -1,10 +1,10 @@
 //! Events about volumes that continue from standby copies.
 
 use super::EventDraft;
-use crate::volumes::standby::format_age;
 use muster_api::ClusterEventKind;
 use muster_logic::view::ClusterView;
 use muster_model::{AppName, Takeover};
+use muster_views::format_age;
 
 pub(super) fn takeover_event(
     view: &ClusterView<'_>,

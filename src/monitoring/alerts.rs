@@ -1,0 +1,5 @@
+//! Formats alerts and delivers them to channels.
+
+mod markup;
+pub mod message;
+pub mod send;

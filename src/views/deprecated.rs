@@ -1,0 +1,19 @@
+//! Names from earlier releases, so that programs which use them still compile. muster itself uses none of them.
+
+pub(crate) mod preview {
+    #[doc(hidden)]
+    #[deprecated = "renamed"]
+    pub use crate::preview::{SubmitOptions as Wish, plan_changes as shown, unseal as opened};
+}
+
+pub(crate) mod views {
+    use muster_api::ApiError;
+    use muster_logic::state::State;
+    use muster_model::AppName;
+
+    #[doc(hidden)]
+    #[deprecated = "use `ApiError::unknown_app`"]
+    pub fn unknown_app(_: &State, app: &AppName) -> ApiError {
+        ApiError::unknown_app(app)
+    }
+}
