@@ -7,7 +7,7 @@ mod fill;
 mod forward;
 pub(crate) mod limiter;
 mod pump;
-mod relay;
+pub(crate) mod relay;
 mod target;
 
 use std::sync::Arc;
@@ -223,7 +223,7 @@ impl Agent {
             Err(error) => Err(error),
         };
         if let Some(what) = what {
-            let changed = AuditChange { what, new: name, ..AuditChange::default() };
+            let changed = AuditChange::to(what, name);
             let result = frames.as_ref().map(|_| ()).map_err(Clone::clone);
             self.audit_change(&asker.by(), changed, &result).await;
         }

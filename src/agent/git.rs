@@ -97,7 +97,7 @@ impl GitDeploys for Agent {
     ) -> Result<GitAccepted, ApiError> {
         let cluster = self.cluster()?;
         let what = format!("deploy git {}", request.app.as_ref().map_or("", AppName::as_str));
-        let mut changed = AuditChange { what, ..AuditChange::default() };
+        let mut changed = AuditChange::of(what);
         let set = async {
             let known = cluster.core.query(|core| records::all(core.state())).await?;
             let me = asker.me(self).await?;
@@ -150,9 +150,7 @@ impl GitDeploys for Agent {
         };
         let result = remove.await;
         let what = format!("deploy rm {app}");
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn approve_git(
@@ -217,10 +215,7 @@ impl Agent {
             self.git.wake();
             Ok(GitAccepted { request: number, stored })
         };
-        let result = store.await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, store.await).await
     }
 
     /// Returns the views of the selected apps. Asks the polling hosts for the time of their last check, because storing

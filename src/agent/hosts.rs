@@ -37,7 +37,7 @@ impl Agent {
         let result = self.apply_host_change(cluster, change).await;
         // Without an effect, it is not a mutation.
         if !result.as_ref().is_ok_and(|result| !result.changed) {
-            self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;
+            self.audit_change(by, AuditChange::of(what), &result).await;
         }
         result
     }

@@ -12,9 +12,10 @@ use super::view::ClusterView;
 use super::{Delta, MemberUpdate, Rng};
 pub use muster_model::testing::*;
 use muster_model::{
-    AppName, Fact, Health, HostBackups, HostFacts, HostId, HostStandbys, HostWanted, Liveness,
-    Measured, Moment, NetworkName, Past, Phase, Plan, Record, RecordBody, RecordKey, ReplicaStatus,
-    Revision, RunRequest, SealedRevision, Version, WallSeconds,
+    AppName, Deployment, Generation, Health, HostBackups, HostFacts, HostId, HostStandbys,
+    HostWanted, Liveness, Measured, Moment, Mount, NetworkName, Past, Phase, Plan, Record,
+    RecordBody, RecordKey, ReplicaId, ReplicaStatus, Revision, RunRequest, SealedRevision, Version,
+    WallSeconds,
 };
 
 /// A cluster as seen by host 1.
@@ -109,28 +110,12 @@ impl Cluster {
     fn put_record(&mut self, owner: &HostId, key: RecordKey, body: RecordBody) {
         self.counter += 1;
         let version = Version { epoch: 1, counter: self.counter };
+        let record = Record { owner: owner.clone(), key, version, body };
         if *owner == self.me {
             // Records of host 1 are written, not merged.
-            let fact = match &key {
-                RecordKey::Host => Fact::Host(body.read().unwrap()),
-                RecordKey::Replicas(_) => Fact::Replicas(body.read().unwrap()),
-                RecordKey::Plan(_) => Fact::Plan(body.read().unwrap()),
-                RecordKey::Removed(_) => Fact::Removed,
-                RecordKey::Wanted(_) => Fact::Wanted(body.read().unwrap()),
-                RecordKey::Operator(_) => Fact::Operator(body.read().unwrap()),
-                RecordKey::Measured(_) => Fact::Measured(body.read().unwrap()),
-                RecordKey::Asked(_) => Fact::Asked(body.read().unwrap()),
-                RecordKey::Provider => Fact::Provider(body.read().unwrap()),
-                RecordKey::Fleet => Fact::Fleet(body.read().unwrap()),
-                RecordKey::Stored(_) => Fact::Stored(body.read().unwrap()),
-                RecordKey::Backups => Fact::Backups(body.read().unwrap()),
-                RecordKey::Standbys => Fact::Standbys(body.read().unwrap()),
-                RecordKey::Other(_) => unreachable!("this version says what it knows"),
-            };
-            self.state.write(key, &fact);
+            self.state.write(record.key.clone(), record.fact().unwrap());
             return;
         }
-        let record = Record { owner: owner.clone(), key, version, body };
         self.state.merge(Delta { records: vec![record], revisions: Vec::new() });
     }
 
@@ -230,29 +215,8 @@ impl Cluster {
             let octet = u8::try_from(n).expect("tests are small") + 66;
             let mut address = subnet.network().octets();
             address[3] = octet;
-            let mut status = ReplicaStatus {
-                replica: assignment.replica,
-                generation: assignment.generation,
-                spec_hash: assignment.spec_hash,
-                phase: Phase::Running,
-                health: Health::None,
-                ready: true,
-                addresses: BTreeMap::from([(NetworkName::from("default"), address.into())]),
-                restarts: 0,
-                failures: 0,
-                reason: None,
-                container: None,
-                since: WallSeconds(0),
-                again: None,
-                not_resized: None,
-                exit_code: None,
-                began: None,
-                held: None,
-                request: 0,
-                own_data: false,
-                past: Past::default(),
-                ipv6: BTreeMap::new(),
-            };
+            let mut status = ready(assignment.replica, assignment.generation, assignment.spec_hash);
+            status.addresses.insert(NetworkName::from("default"), address.into());
             say(&mut status);
             statuses.entry(assignment.host).or_default().push(status);
         }
@@ -286,4 +250,42 @@ pub fn short(plan: &Plan) -> Vec<String> {
         format!("{sign}{replica}@{}.g{}", a.host, a.generation)
     };
     plan.assignments.iter().map(one).collect()
+}
+
+/// Returns the status of a ready replica without addresses.
+pub(crate) fn ready(
+    replica: ReplicaId,
+    generation: Generation,
+    spec_hash: String,
+) -> ReplicaStatus {
+    ReplicaStatus {
+        replica,
+        generation,
+        spec_hash,
+        phase: Phase::Running,
+        health: Health::None,
+        ready: true,
+        addresses: BTreeMap::new(),
+        restarts: 0,
+        failures: 0,
+        reason: None,
+        container: None,
+        since: WallSeconds(0),
+        again: None,
+        not_resized: None,
+        exit_code: None,
+        began: None,
+        held: None,
+        request: 0,
+        own_data: false,
+        past: Past::default(),
+        ipv6: BTreeMap::new(),
+    }
+}
+
+/// Returns a deployment of one replica with these mounts.
+pub fn mounting(mounts: &[Mount]) -> Deployment {
+    let mut one = deployment("a", 1);
+    one.container.mounts = mounts.to_vec();
+    one
 }

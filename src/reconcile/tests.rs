@@ -40,25 +40,9 @@ fn container(index: u32, generation: u64, state: ContainerState) -> Container {
     Container {
         id: format!("c{index}.{generation}"),
         name: replica(index).container_name(),
-        replica: replica(index),
-        generation: Generation(generation),
-        spec_hash: "spec".to_owned(),
-        files: None,
         state,
-        health: Health::None,
-        addresses: BTreeMap::new(),
         image: "web".to_owned(),
-        started: 0,
-        created: 0,
-        ended: 0,
-        was_stopped: false,
-        joins: None,
-        devices: BTreeSet::new(),
-        step: None,
-        farewell: None,
-        limits: Limits::default(),
-        exposes: None,
-        ipv6: BTreeMap::new(),
+        ..muster_model::testing::running(&assignment(index, generation))
     }
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod refusals;
 
 use crate::event_loop::clock::Clock;
 use crate::handle::Agent;
-use muster_api::{ApiError, AuditEntry, AuditLog};
+use muster_api::{ApiError, AuditEntry, AuditLog, Principal};
 use muster_model::WallSeconds;
 use muster_swarm::{Actor, Audit, Entry, Mutation, VerifiedLog};
 
@@ -22,7 +22,30 @@ pub(crate) struct AuditChange {
     pub(crate) new: String,
 }
 
+impl AuditChange {
+    /// Describes an operation without the state before and after.
+    pub(crate) fn of(what: String) -> Self {
+        Self { what, ..Self::default() }
+    }
+
+    /// Describes an operation with the state that it led to.
+    pub(crate) fn to(what: String, new: String) -> Self {
+        Self { what, new, ..Self::default() }
+    }
+}
+
 impl Agent {
+    /// Records the result of an operation, and returns it.
+    pub(crate) async fn audited<T>(
+        &self,
+        asker: &Principal,
+        what: String,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
+        result
+    }
+
     /// Records a change, or why it was rejected.
     pub(crate) async fn audit_change<T>(
         &self,
@@ -46,8 +69,8 @@ impl Agent {
     pub(crate) async fn audit_denial(&self, by: &Actor, what: &str, error: &ApiError) {
         tracing::warn!(who = by.who, from = by.from, what, %error, "request refused");
         if self.refusals.allow(&by.who, wall_time()) {
-            let changed = AuditChange { what: what.to_owned(), ..AuditChange::default() };
-            self.audit_change(by, changed, &Err::<(), _>(error.clone())).await;
+            self.audit_change(by, AuditChange::of(what.to_owned()), &Err::<(), _>(error.clone()))
+                .await;
         }
     }
 

@@ -72,12 +72,7 @@ impl Dashboard for Agent {
         match &result {
             Ok(link) => {
                 let new = format!("{} as {}", link.name, link.role);
-                self.audit_change(
-                    &asker.by(),
-                    AuditChange { what, new, ..AuditChange::default() },
-                    &result,
-                )
-                .await;
+                self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
             }
             // The access check records it.
             Err(error) if error.kind == ErrorKind::Forbidden => {}
@@ -93,10 +88,7 @@ impl Dashboard for Agent {
     ) -> Result<StoredChanged, ApiError> {
         let cluster = self.cluster()?;
         let result = revoke(self, &cluster, name).await;
-        let changed =
-            AuditChange { what: format!("dashboard revoke {name}"), ..AuditChange::default() };
-        self.audit_change(&asker.by(), changed, &result).await;
-        result
+        self.audited(asker, format!("dashboard revoke {name}"), result).await
     }
 }
 

@@ -195,7 +195,7 @@ impl Agent {
         let (identity, now) = (cluster.transport.identity(), cluster.core.now().wall);
         let grant = identity.grant(*public_key, name, *role, now);
         let grant = grant.map_err(|error| ApiError::cluster(error.to_string()));
-        let changed = AuditChange { what: "operator renew".to_owned(), ..AuditChange::default() };
+        let changed = AuditChange::of("operator renew".to_owned());
         self.audit_change(&Principal::Operator(caller.clone()).by(), changed, &grant).await;
         Ok(Renewal { grant: Some(grant?), members })
     }

@@ -73,9 +73,7 @@ impl Projects for Agent {
             None => format!("project revoke {app} {name}"),
         };
         let result = self.change_role(&cluster, app, name, role).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn set_limits(
@@ -88,12 +86,7 @@ impl Projects for Agent {
         let result = self.change_limits(&cluster, app, request).await;
         let new = result.as_ref().map(|changed| format_limits(changed.project.limits));
         let (what, new) = (format!("project limit {app}"), new.unwrap_or_default());
-        self.audit_change(
-            &asker.by(),
-            AuditChange { what, new, ..AuditChange::default() },
-            &result,
-        )
-        .await;
+        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
         result
     }
 }

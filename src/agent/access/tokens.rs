@@ -8,7 +8,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 
-use super::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use crate::rpc::calls;
@@ -46,9 +45,7 @@ impl IssuedTokens for Agent {
         let request = calls::RevokeToken(id.to_owned());
         let revoked = self.collect_tokens(&cluster, revoke_local(&cluster, id), &request).await;
         let result = revoked.and_then(|revoked| revoked_token(revoked, id));
-        let changed = AuditChange { what: format!("token rm {id}"), ..AuditChange::default() };
-        self.audit_change(&asker.by(), changed, &result).await;
-        result
+        self.audited(asker, format!("token rm {id}"), result).await
     }
 }
 

@@ -59,7 +59,7 @@ impl Agent {
         let what = format!("run {} {}", request.app, request.of);
         let result = self.submit_run(cluster, asker, request).await;
         let new = result.as_ref().map(|run| format!("{}/{}", run.name, run.run));
-        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        let changed = AuditChange::to(what, new.unwrap_or_default());
         self.audit_change(&asker.by(), changed, &result).await;
         result
     }
@@ -136,9 +136,7 @@ impl Agent {
             }
             Err(error) => Err(error),
         };
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     /// Stores a request here and on another host, and waits for the coordinator's response. Returns the request's

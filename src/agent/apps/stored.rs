@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use data_encoding::BASE64;
 
-use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{
@@ -62,9 +61,7 @@ impl StoredFiles for Agent {
             Ok(changes) => self.change_stored(&cluster, changes.into_iter().collect()).await,
             Err(error) => Err(error),
         };
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn unstore(
@@ -78,9 +75,7 @@ impl StoredFiles for Agent {
             Ok(changes) => self.change_stored(&cluster, changes).await,
             Err(error) => Err(error),
         };
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

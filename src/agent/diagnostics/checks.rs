@@ -54,12 +54,7 @@ impl Checks for Agent {
         let fixed =
             fixed.map(|one| format!("{}: {}", one.host.as_deref().unwrap_or_default(), one.found));
         let (what, new) = ("doctor --fix".to_owned(), fixed.collect::<Vec<_>>().join("; "));
-        self.audit_change(
-            &asker.by(),
-            AuditChange { what, new, ..AuditChange::default() },
-            &result,
-        )
-        .await;
+        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
         result
     }
 }

@@ -97,8 +97,7 @@ impl Agent {
         if let Some(what) = what {
             let new = cluster.settings.name.clone();
             let result = begun.as_ref().map(|_| ()).map_err(Clone::clone);
-            self.audit_change(&by, AuditChange { what, new, ..AuditChange::default() }, &result)
-                .await;
+            self.audit_change(&by, AuditChange::to(what, new), &result).await;
         }
         match begun {
             Ok(begun) => {
@@ -110,7 +109,7 @@ impl Agent {
     }
 }
 
-fn read_chunks(
+pub(crate) fn read_chunks(
     from: RecvStream,
 ) -> impl Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
     let pieces = ReaderStream::with_capacity(from, CHUNK_SIZE);

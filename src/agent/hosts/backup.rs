@@ -23,8 +23,8 @@ impl Backups for Agent {
     async fn backup(&self) -> Result<Backup, ApiError> {
         let cluster = self.cluster()?;
         let made = backup(&cluster).await;
-        let changed = AuditChange { what: "cluster backup".to_owned(), ..AuditChange::default() };
-        self.audit_change(&Actor::local(), changed, &made).await;
+        self.audit_change(&Actor::local(), AuditChange::of("cluster backup".to_owned()), &made)
+            .await;
         made
     }
 

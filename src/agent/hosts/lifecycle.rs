@@ -102,12 +102,7 @@ impl Agent {
     async fn audit_membership(&self, what: &str, made: &Result<Arc<Cluster>, ApiError>) {
         let new = made.as_ref().map(|cluster| cluster.identity.cluster().to_owned());
         let (what, new) = (what.to_owned(), new.unwrap_or_default());
-        self.audit_change(
-            &Actor::local(),
-            AuditChange { what, new, ..AuditChange::default() },
-            made,
-        )
-        .await;
+        self.audit_change(&Actor::local(), AuditChange::to(what, new), made).await;
     }
 
     /// Deletes the cluster if this host is its only member.

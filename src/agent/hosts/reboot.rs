@@ -34,7 +34,7 @@ impl Agent {
             answer.map_err(ApiError::from)
         };
         let what = format!("node reboot {}", plan.host);
-        self.audit_change(by, AuditChange { what, ..AuditChange::default() }, &result).await;
+        self.audit_change(by, AuditChange::of(what), &result).await;
         result.map(|()| plan)
     }
 }

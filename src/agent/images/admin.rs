@@ -53,8 +53,7 @@ impl Images for Agent {
         let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
         let images = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
-                .await;
+            self.audit_change(&asker.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(ImagesRemoved { images, silent })
     }
@@ -70,18 +69,14 @@ impl Images for Agent {
         cluster.confine(asker, move |state, member| check_pull(state, member, &asked)).await?;
         let what = format!("pull {reference}");
         let result = self.pull_newest(&cluster, reference).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn push_image(&self, asker: &Principal, request: PushImage) -> Result<(), ApiError> {
         let cluster = self.cluster()?;
         let what = format!("push {}", request.target);
         let result = self.handle_push(&cluster, &request).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
-use tokio_util::io::ReaderStream;
 
 use super::logins;
 use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
+use crate::exec::relay::read_chunks;
 use crate::handle::Agent;
 use crate::rpc::{StreamHeader, encode};
 use muster_api::builds::{BuildLine, decode_answers, follow, serve};
@@ -23,8 +23,6 @@ use muster_model::{HostId, normal_reference};
 use muster_runtime::telemetry::chain;
 use muster_swarm::{Actor, RecvStream, SendStream};
 
-/// Read buffer size.
-const CHUNK_SIZE: usize = 64 * 1024;
 /// Number of buffered frames for the other host.
 const FRAME_QUEUE_SIZE: usize = 2;
 
@@ -90,12 +88,7 @@ impl Agent {
     ) {
         let what = format!("build {}", build.reference);
         let new = cluster.settings.name.clone();
-        self.audit_change(
-            &Actor::host(&from),
-            AuditChange { what, new, ..AuditChange::default() },
-            &Ok(()),
-        )
-        .await;
+        self.audit_change(&Actor::host(&from), AuditChange::to(what, new), &Ok(())).await;
         let (context, output) = serve::context(&build);
         let events = match self.build_local(build, context).await {
             Ok(events) => events,
@@ -111,13 +104,6 @@ impl Agent {
         // The reader may have disconnected.
         let _ = send.shutdown().await;
     }
-}
-
-fn read_chunks(
-    from: RecvStream,
-) -> impl futures_util::Stream<Item = Result<Bytes, String>> + Send + Unpin + 'static {
-    let pieces = ReaderStream::with_capacity(from, CHUNK_SIZE);
-    pieces.map(|piece| piece.map_err(|error| chain(&error)))
 }
 
 /// Sends frames until the receiver disconnects.

@@ -53,7 +53,7 @@ impl WebAddresses for Agent {
         let result = local::rotate(self, &cluster, request).await;
         let new = result.as_ref().map(|(authority, _)| authority.subject.clone());
         let what = "ingress ca rotate".to_owned();
-        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        let changed = AuditChange::to(what, new.unwrap_or_default());
         self.audit_change(&asker.by(), changed, &result).await;
         let (authority, stored) = result?;
         let authority = views::authority_view(&cluster, authority).await?;
@@ -65,7 +65,7 @@ impl WebAddresses for Agent {
         let result = self.update_acme(&cluster, asker, request).await;
         let new = result.as_ref().ok().and_then(|view| view.directory.clone());
         let what = "ingress set".to_owned();
-        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        let changed = AuditChange::to(what, new.unwrap_or_default());
         self.audit_change(&asker.by(), changed, &result).await;
         result
     }
@@ -79,7 +79,7 @@ impl WebAddresses for Agent {
         let result = self.store_certificate(&cluster, request).await;
         let new = result.as_ref().map(|added| added.certificate.name.clone());
         let what = "ingress certificate add".to_owned();
-        let changed = AuditChange { what, new: new.unwrap_or_default(), ..AuditChange::default() };
+        let changed = AuditChange::to(what, new.unwrap_or_default());
         self.audit_change(&asker.by(), changed, &result).await;
         result
     }
@@ -92,9 +92,7 @@ impl WebAddresses for Agent {
         let cluster = self.cluster()?;
         let what = format!("ingress certificate rm {}", request.name);
         let result = self.delete_certificate(&cluster, request).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 
-use crate::access::audit::AuditChange;
 use crate::apps::stored::{check_name, not_found};
 use crate::cluster::Cluster;
 use crate::handle::Agent;
@@ -26,10 +25,7 @@ impl Agent {
             check_name(&name)?;
             self.write_stored(&cluster, name, Some(&checked.await?), |_| true).await
         };
-        let result = add.await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, add.await).await
     }
 
     /// Removes a destination, and records that in the audit log.
@@ -49,10 +45,7 @@ impl Agent {
             cluster.core.query(exists).await??;
             self.write_stored::<()>(&cluster, name, None, |_| true).await
         };
-        let result = remove.await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, remove.await).await
     }
 
     /// Returns a function that finds the failures of a destination on all hosts that respond.

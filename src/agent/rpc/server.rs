@@ -136,7 +136,7 @@ impl Agent {
     ) -> Result<(), ApiError> {
         if let Some(refusal) = impersonation(from, &delta) {
             tracing::warn!(%from, %refusal, "request refused");
-            let changed = AuditChange { what: "store".to_owned(), ..AuditChange::default() };
+            let changed = AuditChange::of("store".to_owned());
             let refused = Err(refusal);
             self.audit_change(&Actor::host(from), changed, &refused).await;
             return refused;

@@ -53,8 +53,7 @@ impl Volumes for Agent {
         let (all, silent) = self.call_all(&cluster, here, &ask, RPC_TIMEOUT).await?;
         let volumes = all.into_iter().flat_map(|(_, removed)| removed).collect();
         if !request.dry_run {
-            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &Ok(()))
-                .await;
+            self.audit_change(&asker.by(), AuditChange::of(what), &Ok(())).await;
         }
         Ok(VolumesRemoved { volumes, silent })
     }
@@ -71,8 +70,7 @@ impl Volumes for Agent {
             None => self.handle_promote(&cluster, request).await,
         };
         if !dry_run {
-            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-                .await;
+            self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
         }
         result
     }
@@ -108,9 +106,7 @@ impl Volumes for Agent {
             let ask = calls::CopyVolume(Box::new(request));
             self.call(&cluster, &to, &ask, COPY_TIMEOUT).await.map_err(ApiError::from)
         };
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

@@ -73,12 +73,7 @@ impl VolumeBackups for Agent {
         let result = run_detached(&cluster, set).await;
         let what = "backup set".to_owned();
         let new = result.as_ref().map(|view| view.repository.clone()).unwrap_or_default();
-        self.audit_change(
-            &asker.by(),
-            AuditChange { what, new, ..AuditChange::default() },
-            &result,
-        )
-        .await;
+        self.audit_change(&asker.by(), AuditChange::to(what, new), &result).await;
         result
     }
 
@@ -86,9 +81,7 @@ impl VolumeBackups for Agent {
         let cluster = self.cluster()?;
         let result = self.remove_backup_settings(&cluster).await;
         let what = "backup rm".to_owned();
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn back_up(&self, asker: &Principal, request: BackUp) -> Result<BackedUp, ApiError> {
@@ -98,9 +91,7 @@ impl VolumeBackups for Agent {
         let run =
             move |cluster: Arc<Cluster>| async move { agent.back_up_all(&cluster, request).await };
         let result = run_detached(&cluster, run).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn check_backups(&self, _: &Principal) -> Result<BackupsChecked, ApiError> {
@@ -121,8 +112,7 @@ impl VolumeBackups for Agent {
             move |cluster: Arc<Cluster>| async move { agent.restore_all(&cluster, request).await };
         let result = run_detached(&cluster, restore).await;
         if !dry_run {
-            self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-                .await;
+            self.audit_change(&asker.by(), AuditChange::of(what), &result).await;
         }
         result
     }

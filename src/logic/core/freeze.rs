@@ -69,7 +69,7 @@ pub(super) fn freeze(
 mod tests {
     use super::*;
     use crate::core::prepare::desired;
-    use crate::testing::{Cluster, deployment, revision, running, volume};
+    use crate::testing::{Cluster, mounting, revision, running, volume};
     use muster_model::{Deployment, Mount, Replicas, RestartPolicy, Templates};
 
     /// Returns the replicas that are stopped while a volume is frozen, such as `db/1`. `name` is that of `data` in the
@@ -97,21 +97,15 @@ mod tests {
         })
     }
 
-    fn with(mounts: &[Mount]) -> Deployment {
-        let mut one = deployment("a", 1);
-        one.container.mounts = mounts.to_vec();
-        one
-    }
-
     #[test]
     fn freeze_stops_only_affected_services() {
         let reads = Mount { read_only: true, ..volume("data") };
-        let job = Deployment { restart: RestartPolicy::Never, ..with(&[volume("data")]) };
+        let job = Deployment { restart: RestartPolicy::Never, ..mounting(&[volume("data")]) };
         let services = [
-            ("db", with(&[volume("data")])),
+            ("db", mounting(&[volume("data")])),
             ("job", job),
-            ("other", with(&[volume("logs")])),
-            ("web", with(&[reads])),
+            ("other", mounting(&[volume("logs")])),
+            ("web", mounting(&[reads])),
         ];
         let stopped = |freeze_as| stopped(freeze_as, ("shop_data", "shop_data"), &services);
         assert_eq!(stopped(Freeze::Writers), ["db/1"]);
@@ -121,7 +115,7 @@ mod tests {
 
     #[test]
     fn only_the_replica_with_the_volume_stops() {
-        let mut db = Deployment { replicas: Replicas::Count(3), ..with(&[volume("data")]) };
+        let mut db = Deployment { replicas: Replicas::Count(3), ..mounting(&[volume("data")]) };
         db.container.templates =
             Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
         for freeze_as in [Freeze::Writers, Freeze::Everyone] {

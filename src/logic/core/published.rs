@@ -110,35 +110,14 @@ fn hash_status(status: &ReplicaStatus, all: &mut DefaultHasher) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
-    use muster_model::{Generation, Past, ReplicaId, WallSeconds};
+    use muster_model::{Generation, ReplicaId, WallSeconds};
 
     fn hash_after(change: impl FnOnce(&mut ReplicaStatus)) -> u64 {
-        let mut status = ReplicaStatus {
-            replica: ReplicaId { app: "shop".into(), service: "web".into(), index: 1 },
-            generation: Generation(1),
-            spec_hash: "a".to_owned(),
-            phase: Phase::Pulling,
-            health: Health::None,
-            ready: false,
-            addresses: BTreeMap::new(),
-            ipv6: BTreeMap::new(),
-            restarts: 0,
-            failures: 0,
-            reason: None,
-            container: None,
-            since: WallSeconds(1),
-            again: None,
-            not_resized: None,
-            exit_code: None,
-            began: None,
-            held: None,
-            request: 0,
-            own_data: false,
-            past: Past::default(),
-        };
+        let replica = ReplicaId { app: "shop".into(), service: "web".into(), index: 1 };
+        let mut status = crate::testing::ready(replica, Generation(1), "a".to_owned());
+        (status.phase, status.ready, status.since) = (Phase::Pulling, false, WallSeconds(1));
         change(&mut status);
         let mut all = DefaultHasher::new();
         hash_status(&status, &mut all);

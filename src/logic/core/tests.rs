@@ -35,6 +35,32 @@ fn from(n: usize, message: Message) -> Event {
     Event::Received { from: host(n), address: facts(n).address, message }
 }
 
+fn container() -> Container {
+    Container {
+        id: "c".to_owned(),
+        name: "c".to_owned(),
+        replica: ReplicaId { app: "shop".into(), service: "web".into(), index: 1 },
+        generation: Generation(1),
+        spec_hash: String::new(),
+        files: None,
+        state: ContainerState::Running,
+        health: Health::None,
+        addresses: BTreeMap::new(),
+        image: String::new(),
+        started: 0,
+        created: 0,
+        ended: 0,
+        was_stopped: false,
+        joins: None,
+        devices: Default::default(),
+        step: None,
+        farewell: None,
+        limits: muster_model::Limits::default(),
+        exposes: None,
+        ipv6: BTreeMap::new(),
+    }
+}
+
 fn ping(news: Vec<MemberUpdate>) -> Message {
     Message::Probe(Probe { kind: ProbeKind::Ping, sequence: 1, news })
 }
@@ -194,29 +220,7 @@ fn unchanged_state_is_not_recomputed() {
 #[test]
 fn starting_agent_changes_nothing_until_synced() {
     let mut core = start(&[2]);
-    let container = Container {
-        id: "c".to_owned(),
-        name: "c".to_owned(),
-        replica: ReplicaId { app: "shop".into(), service: "web".into(), index: 1 },
-        generation: Generation(1),
-        spec_hash: String::new(),
-        files: None,
-        state: ContainerState::Running,
-        health: Health::None,
-        addresses: BTreeMap::new(),
-        image: String::new(),
-        started: 0,
-        created: 0,
-        ended: 0,
-        was_stopped: false,
-        joins: None,
-        devices: Default::default(),
-        step: None,
-        farewell: None,
-        limits: muster_model::Limits::default(),
-        exposes: None,
-        ipv6: BTreeMap::new(),
-    };
+    let container = container();
     let seen = Observation { containers: vec![container], ..Observation::default() };
     let mut out = handle(&mut core, 2, Event::Observed(seen));
     for millis in [500, 1_000, 1_500, 1_900] {
@@ -257,27 +261,12 @@ fn removed_host_stops_its_replicas() {
     });
     let (id, run) = run.expect("one of two replicas is here");
     let container = Container {
-        id: "c".to_owned(),
         name: run.name.clone(),
         replica: run.replica.clone(),
         generation: run.generation,
         spec_hash: run.spec_hash.clone(),
-        files: None,
         state: ContainerState::Exited { code: 1, oom_killed: false },
-        health: Health::None,
-        addresses: BTreeMap::new(),
-        image: String::new(),
-        started: 0,
-        created: 0,
-        ended: 0,
-        was_stopped: false,
-        joins: None,
-        devices: Default::default(),
-        step: None,
-        farewell: None,
-        limits: muster_model::Limits::default(),
-        exposes: None,
-        ipv6: BTreeMap::new(),
+        ..container()
     };
     let seen = Observation { containers: vec![container], ..Observation::default() };
     handle(&mut core, 11, Event::Observed(seen));

@@ -57,7 +57,7 @@ impl StoredSessions {
         let result = self.agent.write_stored(&cluster, name, new, is_there).await;
         if !result.as_ref().is_ok_and(|written| !written.changed) {
             let what = if new.is_some() { "dashboard sign-in" } else { "dashboard sign-out" };
-            let changed = AuditChange { what: what.to_owned(), ..AuditChange::default() };
+            let changed = AuditChange::of(what.to_owned());
             self.agent.audit_change(&Principal::Operator(caller).by(), changed, &result).await;
         }
         Ok(result?.changed)

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::{Adoptions, RETIRED_SUFFIX};
-use crate::access::audit::AuditChange;
 use crate::handle::Agent;
 use muster_api::{AdoptProject, AdoptedImages, ApiError, ComposeProjects, Principal};
 use muster_docker::dynamic::Engine;
@@ -31,9 +30,7 @@ impl ComposeProjects for Agent {
     ) -> Result<AdoptedImages, ApiError> {
         let what = format!("adopt {}", request.project);
         let result = self.begin_adoption(request).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 
     async fn adoption(&self, app: &AppName) -> Result<Option<AdoptionStage>, ApiError> {
@@ -47,9 +44,7 @@ impl ComposeProjects for Agent {
     ) -> Result<Vec<String>, ApiError> {
         let result = self.remove_retired(app).await;
         let what = format!("adopt --clean {app}");
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

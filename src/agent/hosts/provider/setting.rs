@@ -1,6 +1,5 @@
 //! Changes and shows the provider's settings.
 
-use crate::access::audit::AuditChange;
 use crate::cluster::Cluster;
 use crate::handle::Agent;
 use muster_api::{
@@ -30,9 +29,7 @@ impl Machines for Agent {
             None => "node provider set".to_owned(),
         };
         let result = self.store_provider(&cluster, change).await;
-        self.audit_change(&asker.by(), AuditChange { what, ..AuditChange::default() }, &result)
-            .await;
-        result
+        self.audited(asker, what, result).await
     }
 }
 

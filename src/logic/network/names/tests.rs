@@ -117,16 +117,16 @@ fn only_local_containers_are_clients() {
     assert_eq!(askers, [(address(&cluster, here.replica.index), default_scope())]);
 }
 
+fn on(networks: &[&str]) -> muster_model::Deployment {
+    let mut deployment = deployment("a", 1);
+    let attached = networks.iter().map(|name| (NetworkName::from(*name), Attachment::default()));
+    deployment.networks = attached.collect();
+    deployment
+}
+
 #[test]
 fn client_sees_only_its_networks() {
     let mut cluster = Cluster::new(1);
-    let on = |networks: &[&str]| {
-        let mut deployment = deployment("a", 1);
-        let attached =
-            networks.iter().map(|name| (NetworkName::from(*name), Attachment::default()));
-        deployment.networks = attached.collect();
-        deployment
-    };
     let deployments = [
         ("back", on(&["inner"])),
         ("front", on(&["default"])),
@@ -296,13 +296,6 @@ fn other_hosts_are_reached_through_their_own_address() {
 /// `shop`, and a similar app `other` that has joined the network `front` of `shop`.
 fn neighbours() -> Cluster {
     let mut cluster = Cluster::new(1);
-    let on = |networks: &[&str]| {
-        let mut deployment = deployment("a", 1);
-        let attached =
-            networks.iter().map(|name| (NetworkName::from(*name), Attachment::default()));
-        deployment.networks = attached.collect();
-        deployment
-    };
     cluster.submit(revision(1, &[("web", on(&["default", "front"])), ("db", on(&["default"]))]));
     let mut plan = cluster.settle();
     for item in &mut plan.addresses {

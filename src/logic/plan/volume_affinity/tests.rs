@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::testing::{Cluster, bind, deployment, host, revision, short, volume};
+use crate::testing::{Cluster, bind, deployment, host, mounting, revision, short, volume};
 use muster_model::{
     Availability, Condition, Constraint, Dependency, Deployment, HostFacts, HostId, Job, Mount,
     MountSource, Replicas, Revision, ServiceName, VolumeSpec,
@@ -10,14 +10,8 @@ use muster_model::{
 
 const GIB: u64 = 1 << 30;
 
-fn with(mounts: &[Mount]) -> Deployment {
-    let mut one = deployment("a", 1);
-    one.container.mounts = mounts.to_vec();
-    one
-}
-
 fn with_memory(gib: u64, mounts: &[Mount]) -> Deployment {
-    let mut one = with(mounts);
+    let mut one = mounting(mounts);
     one.container.resources.memory_reserved = gib * GIB;
     one
 }
@@ -56,8 +50,8 @@ fn reasons(cluster: &Cluster) -> Vec<String> {
 
 /// A proxy with a file in the project folder, and an application that writes a volume for it.
 fn site(origin: usize) -> Revision {
-    let worker = with(&[volume("static")]);
-    let proxy = with(&[bind("/home/me/site/proxy.conf"), volume("static")]);
+    let worker = mounting(&[volume("static")]);
+    let proxy = mounting(&[bind("/home/me/site/proxy.conf"), volume("static")]);
     let mut site = revision(1, &[("app", worker.clone()), ("proxy", proxy), ("worker", worker)]);
     site.origin.host = host(origin);
     site
@@ -124,8 +118,8 @@ fn replicas_are_colocated_with_data_up_to_capacity() {
 fn existing_data_pins_the_whole_group() {
     let mut cluster = Cluster::new(3);
     has_volume(&mut cluster, "shop_old");
-    let both = with(&[volume("old"), volume("new")]);
-    cluster.submit(revision(1, &[("a", with(&[volume("new")])), ("b", both)]));
+    let both = mounting(&[volume("old"), volume("new")]);
+    cluster.submit(revision(1, &[("a", mounting(&[volume("new")])), ("b", both)]));
     cluster.settle();
     assert_eq!(hosts(&cluster), [host(2)].into());
 }
@@ -134,8 +128,8 @@ fn existing_data_pins_the_whole_group() {
 fn split_data_is_reported_and_nothing_starts_empty() {
     let mut cluster = Cluster::new(3);
     has_volume(&mut cluster, "shop_old");
-    let a = with(&[volume("new"), volume("old")]);
-    let b = with(&[volume("new"), bind("/srv/site")]);
+    let a = mounting(&[volume("new"), volume("old")]);
+    let b = mounting(&[volume("new"), bind("/srv/site")]);
     cluster.submit(revision(1, &[("a", a), ("b", b), ("c", deployment("c", 1))]));
     let plan = cluster.settle();
     assert_eq!(plan.assignments.len(), 1, "{:?}", short(&plan));
@@ -152,7 +146,7 @@ fn adding_a_shared_volume_colocates_services() {
     cluster.submit(revision(1, &[("a", alone.clone()), ("b", alone.clone()), ("c", alone)]));
     cluster.settle();
     assert_eq!(hosts(&cluster).len(), 3);
-    let sharing = with(&[volume("data")]);
+    let sharing = mounting(&[volume("data")]);
     let next = [("a", sharing.clone()), ("b", sharing.clone()), ("c", sharing)];
     cluster.submit(revision(2, &next));
     let plan = cluster.settle();
@@ -199,11 +193,12 @@ fn capacity_is_reserved_for_services_that_start_later() {
 
 #[test]
 fn companions_and_jobs_belong_to_the_group() {
-    let mut app = with(&[volume("data")]);
+    let mut app = mounting(&[volume("data")]);
     (app.joins, app.networks) = (Some("vpn".into()), BTreeMap::new());
-    let services = [("app", app), ("vpn", deployment("vpn", 1)), ("web", with(&[volume("data")]))];
+    let services =
+        [("app", app), ("vpn", deployment("vpn", 1)), ("web", mounting(&[volume("data")]))];
     let mut all = revision(1, &services);
-    let deployment = on_label("tape", with(&[volume("data")]));
+    let deployment = on_label("tape", mounting(&[volume("data")]));
     let job = Job { deployment, manual: true, schedule: Vec::new() };
     all.jobs.insert("backup".into(), job);
     let mut cluster = Cluster::new(3);
@@ -224,7 +219,7 @@ fn non_local_data_does_not_pin_services() {
         bind("/sys"),
         volume("nas"),
     ];
-    let mut one = with(&mounts);
+    let mut one = mounting(&mounts);
     one.replicas = Replicas::Count(3);
     let mut all = revision(1, &[("a", one.clone()), ("b", one)]);
     let options = [("type", "nfs"), ("o", "addr=10.0.0.5,rw"), ("device", ":/export")];
@@ -254,7 +249,7 @@ fn non_local_data_does_not_pin_services() {
 
 #[test]
 fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
-    let one = with(&[volume("sockets")]);
+    let one = mounting(&[volume("sockets")]);
     let mut all = revision(1, &[("a", one.clone()), ("b", one)]);
     let sockets = all.volumes.get_mut("sockets").unwrap();
     sockets.driver_opts.insert("type".to_owned(), "tmpfs".to_owned());
@@ -277,7 +272,7 @@ fn shared_tmpfs_stays_on_one_host_and_moves_with_its_services() {
 #[test]
 fn single_writer_never_overlaps_during_an_update() {
     let submit = |cluster: &mut Cluster, sequence, replicas, image: &str| {
-        let mut one = with(&[volume("nas")]);
+        let mut one = mounting(&[volume("nas")]);
         (one.replicas, one.container.image) = (Replicas::Count(replicas), image.to_owned());
         let mut all = revision(sequence, &[("a", one)]);
         let nas = all.volumes.get_mut("nas").unwrap();

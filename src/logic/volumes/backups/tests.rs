@@ -2,17 +2,11 @@
 
 use super::restore::{RestoreError, SnapshotSelector, choose, is_moving, sample};
 use super::*;
-use crate::testing::{Cluster, app, bind, deployment, host, revision, volume};
+use crate::testing::{Cluster, app, bind, host, mounting, revision, volume};
 use muster_model::{
     Constraint, Held, Hold, HostId, HostStandbys, Mount, Replicas, RestartPolicy, Revision,
     ServiceRules, Snapshot, Templates, WallSeconds,
 };
-
-fn with(mounts: &[Mount]) -> Deployment {
-    let mut one = deployment("a", 1);
-    one.container.mounts = mounts.to_vec();
-    one
-}
 
 fn reads(name: &str) -> Mount {
     Mount { read_only: true, ..volume(name) }
@@ -46,17 +40,21 @@ fn check(services: &[(&str, Deployment)], expected: &[&str]) {
 
 #[test]
 fn writers_stop_together_for_all_their_volumes() {
-    check(&[("db", with(&[volume("data")]))], &["shop_data!"]);
-    check(&[("web", with(&[reads("data")]))], &["shop_data"]);
-    let both = with(&[volume("data"), volume("logs")]);
-    let more = [("app", both), ("other", with(&[volume("more")])), ("web", with(&[reads("logs")]))];
+    check(&[("db", mounting(&[volume("data")]))], &["shop_data!"]);
+    check(&[("web", mounting(&[reads("data")]))], &["shop_data"]);
+    let both = mounting(&[volume("data"), volume("logs")]);
+    let more = [
+        ("app", both),
+        ("other", mounting(&[volume("more")])),
+        ("web", mounting(&[reads("logs")])),
+    ];
     check(&more, &["shop_data! shop_logs!", "shop_more!"]);
 }
 
 #[test]
 fn service_and_volume_rules_apply() {
     let db = |rules: ServiceRules| {
-        let one = with(&[volume("data"), volume("dumps")]);
+        let one = mounting(&[volume("data"), volume("dumps")]);
         [("db", Deployment { backup: rules, ..one })]
     };
     let rules = |stop| VolumeRules { stop, ..VolumeRules::default() };
@@ -81,9 +79,9 @@ fn service_and_volume_rules_apply() {
 #[test]
 fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
     let held = Some(Hold { state: Held::Stopped, timeout: None });
-    let stopped = Deployment { held, ..with(&[volume("data")]) };
+    let stopped = Deployment { held, ..mounting(&[volume("data")]) };
     check(&[("db", stopped)], &["shop_data"]);
-    let import = Deployment { restart: RestartPolicy::Never, ..with(&[volume("data")]) };
+    let import = Deployment { restart: RestartPolicy::Never, ..mounting(&[volume("data")]) };
     let running = cluster(&[("import", import)], |_| {});
     let work = running.look(|view| work(view, &BTreeSet::new()));
     let busy = work.groups[0].busy.as_ref().map(|replica| replica.service.as_str());
@@ -92,7 +90,7 @@ fn stopped_service_needs_no_stop_and_one_shot_is_awaited() {
 
 #[test]
 fn excluded_data_has_a_reason() {
-    let db = with(&[volume("nas"), bind("/srv/photos"), bind("/etc/localtime")]);
+    let db = mounting(&[volume("nas"), bind("/srv/photos"), bind("/etc/localtime")]);
     let cluster = cluster(&[("db", db)], |revision| {
         let options = [("type", "nfs"), ("o", "addr=10.0.0.5")];
         let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -108,7 +106,7 @@ fn excluded_data_has_a_reason() {
 
 /// Returns a cluster with three replicas of `db` that have volumes of their own.
 fn members(hosts: usize, rules: ServiceRules) -> Cluster {
-    let mut db = with(&[volume("data")]);
+    let mut db = mounting(&[volume("data")]);
     db.replicas = Replicas::Count(3);
     db.container.templates =
         Some(Templates { service: "db".into(), slot: None, labels: BTreeMap::new() });
@@ -205,7 +203,7 @@ fn restored(
 
 #[test]
 fn newest_matching_snapshot_is_restored_on_the_volume_host() {
-    let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
+    let cluster = cluster(&[("db", mounting(&[volume("data")]))], |_| {});
     let text = |text: &str| Some(text.to_owned());
     let none = SnapshotSelector::default;
     for (wish, expected) in [
@@ -235,7 +233,7 @@ fn newest_matching_snapshot_is_restored_on_the_volume_host() {
 #[test]
 fn global_service_restores_each_hosts_volumes() {
     let mut cluster = Cluster::new(3);
-    let global = Deployment { replicas: Replicas::Global, ..with(&[volume("data")]) };
+    let global = Deployment { replicas: Replicas::Global, ..mounting(&[volume("data")]) };
     cluster.submit(revision(1, &[("agent", global)]));
     cluster.settle();
     let all = restored(&cluster, SnapshotSelector::default()).unwrap();
@@ -247,7 +245,7 @@ fn global_service_restores_each_hosts_volumes() {
 #[test]
 fn data_on_a_dead_host_is_not_restored_elsewhere() {
     let mut cluster = Cluster::new(2);
-    let mut db = with(&[volume("data")]);
+    let mut db = mounting(&[volume("data")]);
     let (attribute, value) = ("node.hostname".to_owned(), "name2".to_owned());
     db.placement.constraints = vec![Constraint { attribute, equal: true, value }];
     cluster.submit(revision(1, &[("db", db)]));
@@ -261,7 +259,7 @@ fn data_on_a_dead_host_is_not_restored_elsewhere() {
 #[test]
 fn volume_is_not_restored_during_a_move_or_a_takeover() {
     let mut cluster = Cluster::new(2);
-    cluster.submit(revision(1, &[("db", with(&[volume("data")]))]));
+    cluster.submit(revision(1, &[("db", mounting(&[volume("data")]))]));
     let mut plan = cluster.settle();
     let moves = |cluster: &Cluster, plan: &Plan| {
         cluster.look(|view| {
@@ -290,7 +288,7 @@ fn volume_is_not_restored_during_a_move_or_a_takeover() {
 
 #[test]
 fn cluster_prefers_its_own_snapshots() {
-    let cluster = cluster(&[("db", with(&[volume("data")]))], |_| {});
+    let cluster = cluster(&[("db", mounting(&[volume("data")]))], |_| {});
     let of = |id: &str, at, cluster: &str| Snapshot {
         cluster: cluster.to_owned(),
         ..snapshot(id, at, "name1")

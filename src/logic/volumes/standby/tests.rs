@@ -2,14 +2,8 @@
 
 use super::work::{Work, work};
 use super::*;
-use crate::testing::{Cluster, bind, deployment, host, revision, volume};
-use muster_model::{Availability, HostStandbys, Mount};
-
-fn with(mounts: &[Mount]) -> Deployment {
-    let mut one = deployment("a", 1);
-    one.container.mounts = mounts.to_vec();
-    one
-}
+use crate::testing::{Cluster, bind, host, mounting, revision, volume};
+use muster_model::{Availability, HostStandbys};
 
 /// Returns a revision in which these volumes have copies.
 fn copied(services: &[(&str, Deployment)], keys: &[(&str, StandbyRules)]) -> Revision {
@@ -36,9 +30,9 @@ fn copy(from: usize, at: u64) -> HostStandbys {
 #[test]
 fn volumes_of_services_that_share_data_are_copied_together() {
     let services = [
-        ("db", with(&[volume("data"), volume("wal")])),
-        ("reader", with(&[volume("wal")])),
-        ("web", with(&[volume("static")])),
+        ("db", mounting(&[volume("data"), volume("wal")])),
+        ("reader", mounting(&[volume("wal")])),
+        ("web", mounting(&[volume("static")])),
     ];
     let often = StandbyRules { every: 60, auto: true, ..StandbyRules::default() };
     let rules = [("data", StandbyRules { copies: 2, auto: true, ..often }), ("wal", often)];
@@ -52,11 +46,11 @@ fn volumes_of_services_that_share_data_are_copied_together() {
 #[test]
 fn data_without_copies_is_rejected_with_a_hint() {
     let rules = [("data", StandbyRules::default())];
-    let mut global = with(&[volume("data")]);
+    let mut global = mounting(&[volume("data")]);
     global.replicas = Replicas::Global;
     for (service, reason, hint) in [
-        (with(&[volume("data"), volume("wal")]), "`shop_wal`", "volume `wal`"),
-        (with(&[volume("data"), bind("/srv")]), "`/srv`", "instead of the path"),
+        (mounting(&[volume("data"), volume("wal")]), "`shop_wal`", "volume `wal`"),
+        (mounting(&[volume("data"), bind("/srv")]), "`/srv`", "instead of the path"),
         (global, "on each host", "remove"),
     ] {
         let all = SealedRevision::from(copied(&[("db", service)], &rules));
@@ -66,7 +60,7 @@ fn data_without_copies_is_rejected_with_a_hint() {
         assert!(refusal.hint.contains(hint), "{refusal:?}");
         assert_eq!(groups(&all), []);
     }
-    let mut external = copied(&[("db", with(&[volume("data")]))], &rules);
+    let mut external = copied(&[("db", mounting(&[volume("data")]))], &rules);
     external.volumes.get_mut("data").unwrap().external = true;
     assert!(refusals(&external.into())[0].to_string().contains("external"));
 }
@@ -84,7 +78,7 @@ fn standby_hosts(cluster: &Cluster, now: u64) -> Vec<HostId> {
 }
 
 fn shop(cluster: &mut Cluster) -> usize {
-    cluster.submit(copied(&[("db", with(&[volume("data")]))], &[("data", Default::default())]));
+    cluster.submit(copied(&[("db", mounting(&[volume("data")]))], &[("data", Default::default())]));
     let plan = cluster.settle();
     (1..=6).find(|n| host(*n) == plan.assignments[0].host).unwrap()
 }
