@@ -10,6 +10,7 @@ pub mod serve;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use data_encoding::BASE64;
 use futures_util::{Stream, StreamExt};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
@@ -28,7 +29,7 @@ const HEADER_LEN: usize = 9;
 pub const CONTEXT_CHANNEL: u32 = 0;
 
 /// Options of a build request.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BuildOptions {
     /// What to build.
     #[serde(flatten)]
@@ -59,7 +60,7 @@ impl BuildOptions {
 }
 
 /// A message from the agent during a build.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BuildLine {
     /// Output of the classic builder.

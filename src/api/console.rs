@@ -7,6 +7,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use data_encoding::BASE64;
 use futures_util::{Stream, StreamExt};
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +29,7 @@ pub const FRAME_MAX: usize = 64 * 1024;
 const HEADER_LEN: usize = 5;
 
 /// `muster exec`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExecRequest {
     /// App name.
     pub app: AppName,
@@ -49,7 +50,7 @@ pub struct ExecRequest {
 }
 
 /// Attaches to a run that was started with [`super::StartRun::attended`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttachRequest {
     /// App name.
     pub app: AppName,

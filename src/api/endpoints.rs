@@ -18,6 +18,7 @@ pub(crate) mod networks;
 pub(crate) mod openapi;
 pub(crate) mod volumes;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::access::audit::*;
@@ -56,7 +57,8 @@ pub use self::volumes::backups::*;
 pub use self::volumes::*;
 
 /// A request about a channel or a log sink.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Named")]
 pub struct NameRequest {
     /// Its name.
     pub name: String,

@@ -1,12 +1,13 @@
 //! The error of all API calls.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use muster_model::AppName;
 use muster_model::limits::{Limit, LimitExceeded};
 
 /// An error returned by the API.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 #[error("{message}")]
 pub struct ApiError {
     /// Type of the error, which determines the exit code of the command line.
@@ -50,7 +51,7 @@ impl ApiError {
 }
 
 /// Type of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorKind {
     /// The user can fix it; exit code 1.

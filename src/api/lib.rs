@@ -9,7 +9,7 @@
 //! The rest: the format of streams ([`wire`]) and how they resume after a disconnect (`follow`); terminals and file
 //! copies ([`console`]); forwarded connections ([`tunnel`]); image builds ([`builds`]); permissions ([`access`],
 //! `permissions`, `secrets`); the [`router`]; the [`server`] for the socket and QUIC; [`scrape`] for Prometheus.
-//! [`fake`] replaces an agent in tests.
+//! [`fake`] replaces an agent in tests. `reference` generates the OpenAPI description.
 
 // `backend!` recurses twice for each feature and each of its methods.
 #![recursion_limit = "512"]
@@ -88,5 +88,7 @@ pub trait Delegate: Send + Sync + 'static {
     fn delegate(&self) -> &dyn Backend;
 }
 
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
-//! The macros that derive backend methods, routes and client methods from the declarations in [`crate::endpoints`].
+//! The macros that derive backend methods, routes, client methods and the OpenAPI description from the declarations
+//! in [`crate::endpoints`].
 
 /// Declares the API calls of one feature.
 ///
@@ -30,11 +31,19 @@
 /// | `query: "?a={a}"` | that method appends this to the path |
 /// | `body: T` | the last argument is the only field of the body `T` |
 /// | `handler: f` | uses this axum handler: for streams, queries, other body limits, and checks or filters by role |
+/// | `request: [Query(Q), Json(T)]` | describes what the handler reads, unless that is the last argument as JSON |
+/// | `response: Stream(T)` | describes what the handler returns, unless that is the method's result as JSON |
+///
+/// `make docs` publishes each route with its own doc comment, or else that of its method. Its types must derive
+/// `JsonSchema`. `reference/operation.rs` lists the kinds of requests and responses.
 macro_rules! endpoints {
     (
         $($(#[$doc:meta])* pub trait $trait:ident { $($own:tt)* })?
         $(impl Backend { $($shared:tt)* })?
-        $(routes { $($verb:ident $path:literal, $access:ident, handler: $handler:expr;)* })?
+        $(routes {$(
+            $(#[doc = $route_doc:literal])+ $verb:ident $path:literal, $access:ident, handler: $handler:expr
+            $(, request: $request:tt)?, response: $response:ident $(($content:ty))?;
+        )*})?
     ) => {
         $(backend_trait! { [$(#[$doc])* $trait: Send + Sync + 'static] [] [] $($own)* })?
 
@@ -45,22 +54,39 @@ macro_rules! endpoints {
         }
         pub(crate) use add_backend_methods;
 
-        endpoints! { @calls [$($(route!([] $verb $path, $access, [] [$handler]),)*)?] $($($own)*)? $($($shared)*)? }
+        endpoints! {
+            @calls [$($(route!([] $verb $path, $access, [] [$handler]),)*)?]
+            [$($([$verb $path $access [$($route_doc)+] [$($request)?] [$response $(($content))?]])*)?]
+            $($($own)*)? $($($shared)*)?
+        }
     };
-    (@calls [$($other:tt)*] $(
-        $(#[$doc:meta])*
+    (@calls [$($other:tt)*] [$($other_operations:tt)*] $(
+        $(#[doc = $doc:literal])*
         fn $name:ident $args:tt $(-> $output:ty)? $(, unsupported: $what:literal)? {$(
+            $(#[doc = $route_doc:literal])*
             $verb:ident $path:literal, $access:ident $(, timeout: $timeout:ident)? $(, query: $query:literal)?
-            $(, body: $body:ident)? $(, handler: $handler:expr)?;
+            $(, body: $body:ident)? $(, handler: $handler:expr)?
+            $(, request: $request:tt)? $(, response: $response:ident $(($content:ty))?)?;
         )*}
     )*) => {
         pub(crate) fn routes() -> Vec<$crate::access::Route> {
             vec![$($(route!([$name $args] $verb $path, $access, [$($body)?] [$($handler)?]),)*)* $($other)*]
         }
 
+        #[cfg(test)]
+        pub(crate) fn operations() -> Vec<$crate::reference::operation::Operation> {
+            let calls = [
+                $(operations!([$($doc)*] $args [$($output)?] $([
+                    $verb $path $access [$($route_doc)*] [$([Json($body)])? $($request)?] [$($response $(($content))?)?]
+                ])*),)*
+                operations!([] () [] $($other_operations)*),
+            ];
+            calls.into_iter().flatten().collect()
+        }
+
         impl $crate::client::Client {$(
             client_method! {
-                [$(#[$doc])* $name $($output)?] $args $([[$($timeout)?] $verb [$path $(, $query)?] $($body)?])*
+                [$(#[doc = $doc])* $name $($output)?] $args $([[$($timeout)?] $verb [$path $(, $query)?] $($body)?])*
             }
         )*}
     };
@@ -75,6 +101,11 @@ macro_rules! backend {
         /// Returns all routes and the access that they require.
         fn routes() -> Vec<$crate::access::Route> {
             [$($crate::endpoints::$($module)::+::routes()),*].into_iter().flatten().collect()
+        }
+
+        #[cfg(test)]
+        fn operations() -> Vec<$crate::reference::operation::Operation> {
+            [$($crate::endpoints::$($module)::+::operations()),*].into_iter().flatten().collect()
         }
     };
     (@add [[$($module:ident)::+] $($features:tt)*] $head:tt [$($methods:tt)*] $($more:tt)*) => {
@@ -225,5 +256,39 @@ macro_rules! client_method {
         ) -> Result<$output, $crate::client::ClientError> {
             self.post(&format!(concat! $path $(, $arg = $crate::client::escape($arg))*), &($($body)?), $timeout).await
         }
+    };
+}
+
+/// Describes the routes of a backend method. What a route does not declare comes from the method.
+#[cfg(test)]
+macro_rules! operations {
+    (@doc [] [$($line:literal)+]) => { concat!($($line),+) };
+    (@doc [$($line:literal)+] $method:tt) => { concat!($($line),+) };
+
+    (@request [[$($kind:ident $(($type:ty))?),*]] $args:tt) => {
+        &[$($crate::reference::operation::Request::$kind $((|schemas| schemas.subschema_for::<$type>()))?),*]
+    };
+    (@request [] ($arg:ident: &$type:ty $(, $($rest:tt)*)?)) => { operations!(@request [] ($($($rest)*)?)) };
+    (@request [] (request: $type:ty, input: Frames)) => { operations!(@request [[Console($type), Frames]] ()) };
+    (@request [] ($($arg:ident: $type:ty)?)) => { operations!(@request [[$(Json($type))?]] ()) };
+
+    (@response [$kind:ident $(($type:ty))?] $($method:tt)*) => {
+        $crate::reference::operation::Response::$kind $((|schemas| schemas.subschema_for::<$type>()))?
+    };
+    (@response [] (asker: &Principal, request: $type:ty, input: Frames) $output:tt) => {
+        operations!(@response [Frames])
+    };
+    (@response [] $args:tt [$output:ty]) => { operations!(@response [Json($output)]) };
+
+    ($doc:tt $args:tt $output:tt $([$verb:ident $path:literal $access:ident $own:tt $request:tt $response:tt])*) => {
+        vec![$($crate::reference::operation::Operation {
+            module: module_path!().trim_start_matches("muster_api::endpoints::"),
+            method: stringify!($verb),
+            path: $path,
+            access: $crate::reference::operation::access_name($crate::Access::$access),
+            doc: operations!(@doc $own $doc),
+            request: operations!(@request $request $args),
+            response: operations!(@response $response $args $output),
+        }),*]
     };
 }

@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, ErrorKind};
 use muster_model::{AppName, Intent, ProjectRole, Revision, Role};
 
 /// A client with its roles. Handlers get it as an extension of the request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Me")]
 pub struct Permissions {
     /// Name of the person; `local` for a user of the socket.
     pub name: String,

@@ -13,6 +13,7 @@ use h2::client::SendRequest;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use hyper::{Method, Request, Response, StatusCode};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -38,7 +39,7 @@ const READ_BUFFER_SIZE: usize = 32 * 1024;
 const ERROR_MAX: usize = 64 * 1024;
 
 /// `muster forward`: a session that forwards connections to one replica.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ForwardRequest {
     /// App name.
     pub app: AppName,

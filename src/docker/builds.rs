@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 /// An image to build.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct BuildImage {
     /// Reference of the resulting image.
     pub reference: String,
@@ -41,7 +41,8 @@ pub struct BuildImage {
 }
 
 /// Options that the classic builder does not support.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "KitOptions")]
 pub struct BuildKitOptions {
     /// Address of the context, such as a Git repository. `None` if the context is sent as tar.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -135,7 +136,8 @@ pub struct BuildInputRequest {
 }
 
 /// Data that a build can request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "Wanted")]
 #[serde(rename_all = "snake_case")]
 pub enum BuildInput {
     /// The build context as a tar stream. Only agents request it, from clients.

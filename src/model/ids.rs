@@ -7,6 +7,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
@@ -25,7 +26,8 @@ fn prefix_of(text: &str) -> [u64; 2] {
 macro_rules! string_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone)]
+        #[derive(Clone, JsonSchema)]
+        #[schemars(with = "String")]
         pub struct $name {
             /// See [`prefix_of`]. Every decision uses maps of ids, and without it, comparing keys takes a quarter of
             /// the time.
@@ -156,7 +158,9 @@ impl RevisionId {
 }
 
 /// A numbered replica of a deployment, written as `app/service/1`. Numbers start at 1, as in Compose.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 pub struct ReplicaId {
     /// The app.
     pub app: AppName,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{AppName, NetworkName};
@@ -43,7 +44,7 @@ impl Affinity {
 }
 
 /// A published port of a service.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct PublishedPort {
     /// The address; `None` means all, `0.0.0.0` all IPv4 and `::` all IPv6 addresses.
     #[serde(default)]
@@ -77,7 +78,9 @@ fn addresses_overlap(one: Option<IpAddr>, other: Option<IpAddr>) -> bool {
 
 /// Transport protocol of a port. An agent that does not know the value cannot parse the revision, and therefore rejects
 /// it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
     /// TCP.
@@ -103,7 +106,9 @@ impl Protocol {
 }
 
 /// `ports.mode` in the Compose Specification.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum PortMode {
     /// Every host publishes the port, and distributes connections among all ready replicas.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A time on this host's monotonic clock, in milliseconds since the agent or simulation started. Not comparable between
@@ -27,7 +28,18 @@ impl std::ops::Add<Duration> for Moment {
 
 /// Seconds since 1970 by a host's wall clock. Only used for display and for schedules of jobs.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 #[serde(transparent)]
 pub struct WallSeconds(pub u64);

@@ -6,5 +6,4 @@
 mod commands;
 mod examples;
 mod markdown;
-mod openapi;
 mod reference;

@@ -46,7 +46,7 @@ fn metrics_page_lists_every_metric() {
     lists_all("metrics.md", &files, "process_");
 }
 
-/// A test in src/api/endpoints/openapi.rs checks the routes of the agent.
+/// These are not declared with `endpoints!`, so src/api/reference.rs lists them by hand.
 #[test]
 fn api_page_lists_every_route_of_the_dashboard() {
     lists_all("api.md", &["src/dashboard/routes.rs"], "/v1/");

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::body::Body;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Principal;
@@ -15,11 +16,11 @@ use muster_model::{AdoptionStage, AppName, ComposeContainer, ServiceName};
 endpoints! {
     /// Projects of Docker Compose on this host.
     pub trait ComposeProjects {
-        /// Returns the containers of all projects, except for those that muster has replaced.
+        /// Returns the containers of Docker Compose on this host, except for those that muster has replaced.
         fn compose_containers() -> Vec<ComposeContainer> {
             GET "/v1/compose", Here, timeout: CLUSTER_TIMEOUT;
         }
-        /// Prepares to replace the containers of a project. Begins once the app is submitted.
+        /// Lets the next revision of an app replace the containers of the project with its name.
         fn adopt(asker: &Principal, request: AdoptProject) -> AdoptedImages {
             POST "/v1/compose/adopt", Here, timeout: CLUSTER_TIMEOUT;
         }
@@ -29,14 +30,14 @@ endpoints! {
         }
         /// Removes the old containers of a project that muster has taken over. Returns their names.
         fn remove_adopted(asker: &Principal, app: &AppName) -> Vec<String> {
-            POST "/v1/compose/clean", Here, handler: remove_adopted;
+            POST "/v1/compose/clean", Here, handler: remove_adopted, request: [Json(AppName)];
         }
     }
 }
 
 /// A request to replace the containers of a project by those of an app with the same name, which is submitted
 /// afterwards.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptProject {
     /// The project.
     pub project: AppName,
@@ -47,7 +48,7 @@ pub struct AdoptProject {
 }
 
 /// Response to an [`AdoptProject`].
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AdoptedImages {
     /// A reference for the image from which each service runs.
     pub images: BTreeMap<ServiceName, String>,

@@ -11,6 +11,7 @@ use std::net::Ipv4Addr;
 
 use axum::extract::Path;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -29,7 +30,7 @@ endpoints! {
         fn apps() -> Vec<AppSummary> {
             GET "/v1/apps", Any, timeout: LOCAL_TIMEOUT, handler: apps;
         }
-        /// Returns an app with its replicas, addresses and pending changes.
+        /// Returns an app with its services, replicas, addresses and pending changes.
         fn app(app: &AppName) -> AppDetail {
             GET "/v1/apps/{app}", LookApp, timeout: LOCAL_TIMEOUT, handler: app;
         }
@@ -37,7 +38,7 @@ endpoints! {
 }
 
 /// An app in `muster ls`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AppSummary {
     /// Name.
     pub app: AppName,
@@ -59,7 +60,7 @@ pub struct AppSummary {
 }
 
 /// An app in `muster ps`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AppDetail {
     /// The summary.
     pub summary: AppSummary,
@@ -90,7 +91,7 @@ pub struct AppDetail {
 }
 
 /// A replica.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaView {
     /// Id of the replica.
     pub replica: ReplicaId,
@@ -134,7 +135,7 @@ pub struct ReplicaView {
 }
 
 /// A service.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceView {
     /// Service name.
     pub service: ServiceName,

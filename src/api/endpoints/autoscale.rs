@@ -1,5 +1,6 @@
 //! API for autoscaling.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -7,7 +8,7 @@ use muster_model::{AppName, ReplicaId, ServiceName};
 
 endpoints! {
     impl Backend {
-        /// Returns the scaling state of an app's services that have autoscaling rules.
+        /// Returns the metrics and decisions of an app's services that have autoscaling rules.
         fn autoscale(app: &AppName) -> Vec<AutoscaleView> {
             GET "/v1/apps/{app}/autoscale", LookApp, timeout: LOCAL_TIMEOUT;
         }
@@ -15,7 +16,7 @@ endpoints! {
 }
 
 /// A service in `muster autoscale`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AutoscaleView {
     /// Service name.
     pub service: ServiceName,
@@ -45,7 +46,7 @@ pub struct AutoscaleView {
 }
 
 /// Vertical scaling of a service.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VerticalView {
     /// Current limits per replica.
     pub size: SizeView,
@@ -66,7 +67,7 @@ pub struct VerticalView {
 }
 
 /// CPU and memory limits; `None` means unlimited or unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SizeView {
     /// CPUs.
     #[serde(default)]
@@ -77,7 +78,7 @@ pub struct SizeView {
 }
 
 /// A replica whose limits could not be changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SizeProblem {
     /// Id of the replica.
     pub replica: ReplicaId,
@@ -88,7 +89,7 @@ pub struct SizeProblem {
 }
 
 /// A change of the limits.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SizeDecisionView {
     /// Time in seconds since 1970, by the clock of the host that made the decision.
     pub at: u64,
@@ -101,7 +102,7 @@ pub struct SizeDecisionView {
 }
 
 /// Recommended reservation for a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RecommendedView {
     /// CPUs.
     pub cpus: f64,
@@ -110,7 +111,7 @@ pub struct RecommendedView {
 }
 
 /// An autoscaling rule with its current value.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaleRuleView {
     /// Name of the metric.
     pub metric: String,
@@ -131,7 +132,7 @@ pub struct ScaleRuleView {
 }
 
 /// A change of the number of replicas.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScaleDecisionView {
     /// Time in seconds since 1970, by the clock of the host that made the decision.
     pub at: u64,
@@ -144,7 +145,7 @@ pub struct ScaleDecisionView {
 }
 
 /// Autoscaling state in `muster ps`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScalingView {
     /// Minimum number of replicas.
     pub min: u32,

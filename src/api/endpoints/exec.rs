@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame as Piece;
 use hyper::{Method, Request};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces};
@@ -29,20 +30,20 @@ endpoints! {
         fn exec(asker: &Principal, request: ExecRequest, input: Frames) -> Frames {
             POST "/v1/exec", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
-        /// Attaches to a run that has started. Returns `NotFound` if this is no longer possible.
+        /// Attaches to a run that has started. Fails with `not_found` if this is no longer possible.
         fn attach(asker: &Principal, request: AttachRequest, input: Frames) -> Frames {
             POST "/v1/attach", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
         /// Opens a session that forwards connections to a replica of a service, with the protocol of [`crate::tunnel`].
         fn forward(asker: &Principal, request: ForwardRequest, input: Frames) -> Frames {
+            /// Forwards connections to ports of a replica.
             POST "/v1/forward", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
-        /// Creates a volume with files of the user's machine, unless the host has one with this name. `input` contains
-        /// them.
+        /// Creates a volume from the tar stream in the input, unless the host has one with this name.
         fn fill(asker: &Principal, request: FillVolume, input: Frames) -> Frames {
             POST "/v1/volumes/fill", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
-        /// Copies files from or to a container of a service, running or stopped. `input` contains the files to write.
+        /// Copies files from or to a container of a service, running or stopped. The input has the files to write.
         fn copy(asker: &Principal, request: CopyRequest, input: Frames) -> Frames {
             POST "/v1/copy", ChangeNamed, timeout: CLUSTER_TIMEOUT;
         }
@@ -50,7 +51,7 @@ endpoints! {
 }
 
 /// One step of `muster cp`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyRequest {
     /// App name.
     pub app: AppName,
@@ -65,7 +66,7 @@ pub struct CopyRequest {
 }
 
 /// An operation on the files of a container. Paths are absolute.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyStep {
     /// Inspects a path. The output is a [`StatResponse`] as JSON.

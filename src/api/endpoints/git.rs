@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
@@ -23,29 +24,31 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 endpoints! {
     /// Apps that follow a Git branch. Changes are stored durably on min(2, live) hosts.
     pub trait GitDeploys {
-        /// Returns all apps that follow a branch, by name.
+        /// Returns all apps that follow a branch, by name, with their commits and drift.
         fn git_sources() -> Vec<GitView> {
             GET "/v1/git", Any, timeout: LOCAL_TIMEOUT, handler: git_sources;
         }
-        /// Returns the branch and commits of an app.
+        /// Returns the branch, commits and drift of an app.
         fn git_source(app: &AppName) -> GitView {
             GET "/v1/apps/{app}/git", LookApp, timeout: LOCAL_TIMEOUT, handler: git_source;
         }
         /// Fetches the branch and plans its newest commit. Changes nothing.
         fn plan_git(asker: &Principal, request: GitRequest) -> GitPreview {
             POST "/v1/git/plan", Change;
+            /// Returns what following a branch with the rights of a member would change.
             POST "/v1/git/confined/plan", ManageNamed, handler: plan_confined;
         }
         /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
         fn set_git(asker: &Principal, request: GitRequest) -> GitAccepted {
             POST "/v1/git/set", Change;
+            /// Lets an app follow a branch with the rights of a member.
             POST "/v1/git/confined/set", ManageNamed, handler: set_confined;
         }
-        /// Stops following. The app keeps running.
+        /// Stops following the branch. The app keeps running. Members can only remove confined sources.
         fn remove_git(asker: &Principal, app: &AppName) -> StoredChanged {
-            POST "/v1/git/remove", ManageNamed, handler: remove_git;
+            POST "/v1/git/remove", ManageNamed, handler: remove_git, request: [Json(NameRequest)];
         }
-        /// Approves the pending commit. Returns `Conflict` if another one is pending.
+        /// Approves the pending commit. Fails with `conflict` if another one is pending.
         fn approve_git(asker: &Principal, app: &AppName, request: ApproveCommit) -> GitAccepted {
             POST "/v1/apps/{app}/git/approve", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
@@ -58,7 +61,7 @@ endpoints! {
 }
 
 /// `muster deploy git`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GitRequest {
     /// The app; `None` plans with the name of the Compose project.
     #[serde(default)]
@@ -91,7 +94,7 @@ pub struct GitRequest {
 }
 
 /// Selects a Compose project in a repository.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GitProject {
     /// Its folder or Compose file; empty for the top of the repository.
@@ -114,7 +117,7 @@ impl fmt::Debug for GitProject {
 }
 
 /// Access to a private repository. No response contains it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GitCredential {
     /// For HTTP and HTTPS.
@@ -136,14 +139,14 @@ impl fmt::Debug for GitCredential {
 }
 
 /// Request of `muster deploy approve`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApproveCommit {
     /// Id of the commit, or at least its first 7 digits.
     pub commit: String,
 }
 
 /// Response to a request that the cluster carries out in the background.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GitAccepted {
     /// The request is done once [`GitView::handled`] reaches this number.
     pub request: u64,
@@ -153,7 +156,7 @@ pub struct GitAccepted {
 }
 
 /// The result of trying a [`GitRequest`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GitPreview {
     /// The branch.
     pub branch: String,
@@ -168,7 +171,7 @@ pub struct GitPreview {
 }
 
 /// What a commit changes.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GitPlan {
     /// The app.
     pub app: AppName,
@@ -183,7 +186,7 @@ pub struct GitPlan {
 }
 
 /// An app that follows a branch. Contains no credentials or values of variables.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GitView {
     /// The app.
     pub app: AppName,
@@ -237,7 +240,7 @@ pub struct GitView {
 }
 
 /// State of an app that follows a branch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GitState {
     /// A request is being handled, or a commit is being fetched, built and submitted.

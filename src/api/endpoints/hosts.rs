@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
@@ -27,15 +28,15 @@ endpoints! {
         fn host(host: &str) -> HostDetail {
             GET "/v1/nodes/{host}", Look, timeout: LOCAL_TIMEOUT;
         }
-        /// Returns what a change of a host would do, without applying it.
+        /// Returns what draining, activating or labelling a host would change.
         fn plan_host(change: HostChange) -> HostPlan {
             POST "/v1/nodes/plan", Look, timeout: LOCAL_TIMEOUT;
         }
-        /// Drains or labels a host, and stores the change durably on min(2, live) hosts. The host may be offline.
+        /// Drains, activates or labels a host, which may be offline. Stores the change durably on min(2, live) hosts.
         fn change_host(asker: &Principal, change: HostChange) -> HostChanged {
             POST "/v1/nodes/change", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Triggers a reboot, or only returns the plan for a dry run.
+        /// Reboots a host. Without `boot_id`, only returns the plan.
         fn reboot_host(asker: &Principal, request: RebootRequest) -> RebootPlan, unsupported: "reboot hosts" {
             POST "/v1/reboot", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -43,7 +44,7 @@ endpoints! {
 }
 
 /// A host in `muster nodes`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Id.
     pub id: HostId,
@@ -63,6 +64,7 @@ pub struct Node {
     pub availability: Availability,
     /// Its subnet of the pool.
     #[serde(rename = "slice")]
+    #[schemars(with = "Option<String>")]
     pub subnet: Option<Ipv4Net>,
     /// Platform such as `linux/amd64`.
     pub platform: String,
@@ -112,7 +114,7 @@ impl Node {
 }
 
 /// `muster node drain`, `activate` and `label`.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostChange {
     /// The host's name or id.
     pub host: String,
@@ -125,7 +127,7 @@ pub struct HostChange {
 }
 
 /// Effects of a [`HostChange`].
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostPlan {
     /// The host's name.
     pub host: String,
@@ -143,7 +145,8 @@ pub struct HostPlan {
 }
 
 /// A replica that cannot leave a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Stays")]
 pub struct PinnedReplica {
     /// Id of the replica.
     pub replica: ReplicaId,
@@ -162,7 +165,7 @@ pub struct PinnedReplica {
 }
 
 /// `muster node reboot`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RebootRequest {
     /// The host's name or id.
     pub host: String,
@@ -173,7 +176,7 @@ pub struct RebootRequest {
 }
 
 /// Effects of rebooting a host.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RebootPlan {
     /// The host's name.
     pub host: String,
@@ -186,7 +189,7 @@ pub struct RebootPlan {
 }
 
 /// Response to a [`HostChange`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct HostChanged {
     /// The host's name.
     pub host: String,
@@ -199,7 +202,7 @@ pub struct HostChanged {
 }
 
 /// A host with its replicas.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct HostDetail {
     /// The host.
     pub node: Node,

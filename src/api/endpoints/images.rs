@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -23,7 +24,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 endpoints! {
     /// Images on all hosts.
     pub trait Images {
-        /// Returns the images on all hosts.
+        /// Returns the images on all hosts, and the apps that need them.
         fn images() -> ClusterImages {
             GET "/v1/images/all", Look, timeout: CLUSTER_TIMEOUT;
         }
@@ -44,13 +45,14 @@ endpoints! {
     impl Backend {
         /// Returns whether this host has an image or can get it from another one.
         fn image_known(reference: &str) -> ImageKnown {
-            GET "/v1/images", Any, timeout: LOCAL_TIMEOUT, query: "?reference={reference}", handler: image_known;
+            GET "/v1/images", Any, timeout: LOCAL_TIMEOUT, query: "?reference={reference}", handler: image_known,
+                request: [Query(ImageQuery)];
         }
     }
 }
 
 /// Images on all hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterImages {
     /// Images by host.
     pub hosts: Vec<HostImages>,
@@ -59,7 +61,7 @@ pub struct ClusterImages {
 }
 
 /// Images on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostImages {
     /// Name of the host.
     pub host: String,
@@ -68,7 +70,7 @@ pub struct HostImages {
 }
 
 /// An image on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ImageView {
     /// The image.
     #[serde(flatten)]
@@ -78,7 +80,7 @@ pub struct ImageView {
 }
 
 /// Which images to remove.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveImages {
     /// References or ids.
     #[serde(default)]
@@ -95,7 +97,7 @@ pub struct RemoveImages {
 }
 
 /// Selection of unused images.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Unused {
     /// Images without a tag.
@@ -105,7 +107,7 @@ pub enum Unused {
 }
 
 /// Removed images, by host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ImagesRemoved {
     /// The removed images.
     pub images: Vec<RemovedImage>,
@@ -114,7 +116,7 @@ pub struct ImagesRemoved {
 }
 
 /// An image that was or would be removed from a host, or the reason why not.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedImage {
     /// Name of the host.
     pub host: String,
@@ -128,14 +130,14 @@ pub struct RemovedImage {
 }
 
 /// An image to look up in its registry and to pull.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PullImage {
     /// Its reference.
     pub reference: String,
 }
 
 /// The current version of an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PulledImage {
     /// Its reference.
     pub reference: String,
@@ -146,7 +148,7 @@ pub struct PulledImage {
 }
 
 /// An image to push to a registry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PushImage {
     /// Reference of an image that a host has.
     pub image: String,
@@ -155,7 +157,7 @@ pub struct PushImage {
 }
 
 /// Availability of an image.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ImageKnown {
     /// Names of the hosts that have it.
     pub hosts: Vec<String>,
@@ -179,7 +181,7 @@ async fn image_known(
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct ImageQuery {
     reference: String,
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -15,25 +16,27 @@ use muster_model::{AppName, ServiceName};
 endpoints! {
     /// Sites and their certificates.
     pub trait WebAddresses {
-        /// Returns all sites with their certificates.
+        /// Returns all sites with their certificates and problems.
         fn web_addresses() -> WebAddressesView {
             GET "/v1/ingress", Any, timeout: LOCAL_TIMEOUT, handler: web_addresses;
         }
-        /// Returns the CA that signs certificates for names without a public one.
+        /// Returns the ingress CA and the names that it is valid for. It signs certificates for names without a public
+        /// one.
         fn local_authority() -> LocalAuthorityView {
             GET "/v1/ingress/ca", Any, timeout: LOCAL_TIMEOUT, handler: local_authority;
         }
-        /// Replaces that CA. All hosts then reissue the certificates that it has signed.
+        /// Replaces the ingress CA. All hosts then reissue the certificates that it has signed.
         fn rotate_local_authority(
             asker: &Principal, request: RotateLocalAuthority
         ) -> LocalAuthorityRotated, unsupported: "replace its ingress CA" {
             POST "/v1/ingress/ca/rotate", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Changes the account that gets certificates from a public CA, or registers one.
+        /// Changes the account that gets certificates from a public CA, or registers one. `dns_command` requires the
+        /// socket.
         fn set_acme(asker: &Principal, request: SetAcme) -> AcmeView {
             POST "/v1/ingress/set", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Stores a certificate, which replaces others for its names.
+        /// Stores a certificate with its key. It replaces others for its names.
         fn add_certificate(asker: &Principal, request: AddCertificate) -> CertificateAdded {
             POST "/v1/ingress/certificates/add", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -45,7 +48,7 @@ endpoints! {
 }
 
 /// Response to `muster ingress ls`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WebAddressesView {
     /// The account with a CA; `None` if only the cluster's own CA issues certificates.
     pub acme: Option<AcmeView>,
@@ -59,7 +62,7 @@ pub struct WebAddressesView {
 }
 
 /// An account with a CA, without keys.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AcmeView {
     /// Email address; `None` if there is no account.
     pub email: Option<String>,
@@ -71,7 +74,7 @@ pub struct AcmeView {
 }
 
 /// A host name that leads to a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteView {
     /// The host name.
     pub host: String,
@@ -99,7 +102,7 @@ pub struct SiteView {
 }
 
 /// Where a certificate comes from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CertificateOrigin {
     /// There is none: the address uses HTTP.
@@ -115,7 +118,7 @@ pub enum CertificateOrigin {
 }
 
 /// A certificate that a user has added.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OwnCertificateView {
     /// Its name in `muster ingress certificate rm`: the first host name.
     pub name: String,
@@ -128,7 +131,7 @@ pub struct OwnCertificateView {
 }
 
 /// `muster ingress set`. Fields that are `None` keep their values. Failed orders are repeated at once.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetAcme {
     /// Email address for the account.
     #[serde(default)]
@@ -158,7 +161,7 @@ impl fmt::Debug for SetAcme {
 }
 
 /// An account with a CA outside ACME (external account binding).
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExternalAccount {
     /// Id of its key.
     pub id: String,
@@ -167,7 +170,7 @@ pub struct ExternalAccount {
 }
 
 /// Response to `muster ingress ca`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocalAuthorityView {
     /// Its certificate in PEM.
     pub certificate: String,
@@ -182,7 +185,7 @@ pub struct LocalAuthorityView {
 }
 
 /// What the cluster's ingress CA is valid for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PermittedNames {
     /// Domains, each with all names below it.
     pub domains: Vec<String>,
@@ -193,7 +196,7 @@ pub struct PermittedNames {
 }
 
 /// `muster ingress ca rotate`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RotateLocalAuthority {
     /// Domains, addresses and networks to permit, besides local ones and those in use.
     #[serde(default)]
@@ -204,7 +207,7 @@ pub struct RotateLocalAuthority {
 }
 
 /// Response to [`RotateLocalAuthority`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocalAuthorityRotated {
     /// The new CA.
     #[serde(flatten)]
@@ -215,7 +218,7 @@ pub struct LocalAuthorityRotated {
 }
 
 /// `muster ingress certificate add`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddCertificate {
     /// The certificate in PEM, followed by those of its CAs.
     pub certificate: String,
@@ -231,7 +234,7 @@ impl fmt::Debug for AddCertificate {
 }
 
 /// Response to [`AddCertificate`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateAdded {
     /// The certificate.
     #[serde(flatten)]
@@ -242,7 +245,7 @@ pub struct CertificateAdded {
 }
 
 /// `muster ingress certificate rm`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveCertificate {
     /// Name of the certificate.
     pub name: String,

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use axum::response::Response;
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -14,7 +15,7 @@ use muster_model::{AppName, NetworkName, ReplicaId, ServiceName};
 
 endpoints! {
     impl Backend {
-        /// Returns every network of every running app.
+        /// Returns every network of every running app, with addresses, services and replicas.
         fn networks() -> Vec<NetworkView> {
             GET "/v1/networks", Any, timeout: LOCAL_TIMEOUT, handler: networks;
         }
@@ -22,7 +23,7 @@ endpoints! {
 }
 
 /// A network of an app on all hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkView {
     /// App name.
     pub app: AppName,
@@ -36,13 +37,14 @@ pub struct NetworkView {
     /// Whether its containers cannot send packets outside the cluster.
     pub internal: bool,
     /// Address block on each host, by host name.
+    #[schemars(with = "BTreeMap<String, String>")]
     pub blocks: BTreeMap<String, Ipv4Net>,
     /// Connected services.
     pub services: Vec<NetworkService>,
 }
 
 /// A service on a network.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkService {
     /// Service name.
     pub service: ServiceName,
@@ -58,7 +60,7 @@ pub struct NetworkService {
 }
 
 /// A replica on a network.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkReplica {
     /// Id of the replica.
     pub replica: ReplicaId,

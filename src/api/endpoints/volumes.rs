@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::CLUSTER_TIMEOUT;
@@ -21,20 +22,21 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 endpoints! {
     /// Volumes on all hosts.
     pub trait Volumes {
-        /// Returns the volumes on all hosts.
+        /// Returns the volumes on all hosts, and the apps that need them.
         fn volumes() -> ClusterVolumes {
             GET "/v1/volumes", Any, timeout: CLUSTER_TIMEOUT, handler: volumes;
         }
-        /// Removes volumes from all hosts.
+        /// Removes volumes that no app needs from all hosts.
         fn remove_volumes(asker: &Principal, request: RemoveVolumes) -> VolumesRemoved {
             POST "/v1/volumes/remove", ChangeNamed, timeout: CLUSTER_TIMEOUT, handler: remove_volumes;
         }
         /// Copies a volume to another host while containers are using it. To complete the move, submit a revision with
         /// the old host as [`Placement::data_from`](muster_model::Placement::data_from).
         fn copy_volume(asker: &Principal, request: CopyVolume) -> VolumeCopied {
+            /// Copies a volume to another host, as the first step of a move.
             POST "/v1/volumes/copy", Change, timeout: COPY_TIMEOUT;
         }
-        /// Lets a volume of a failed host continue from a standby copy on another one.
+        /// Lets a volume of a failed host continue from a standby copy, or only returns what would be lost.
         fn promote_volume(asker: &Principal, request: PromoteVolume) -> VolumePromoted {
             POST "/v1/volumes/promote", Change, timeout: COPY_TIMEOUT;
         }
@@ -42,7 +44,7 @@ endpoints! {
 }
 
 /// Volumes on all hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterVolumes {
     /// Volumes by host.
     pub hosts: Vec<HostVolumes>,
@@ -51,7 +53,7 @@ pub struct ClusterVolumes {
 }
 
 /// Volumes on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostVolumes {
     /// Name of the host.
     pub host: String,
@@ -60,7 +62,7 @@ pub struct HostVolumes {
 }
 
 /// A volume on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeView {
     /// The volume.
     #[serde(flatten)]
@@ -90,7 +92,7 @@ impl VolumeView {
 }
 
 /// Which volumes to remove.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveVolumes {
     /// Names in Docker.
     #[serde(default)]
@@ -107,7 +109,7 @@ pub struct RemoveVolumes {
 }
 
 /// Removed volumes, by host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VolumesRemoved {
     /// The removed volumes.
     pub volumes: Vec<RemovedVolume>,
@@ -116,7 +118,7 @@ pub struct VolumesRemoved {
 }
 
 /// A volume that was or would be removed from a host, or the reason why not.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RemovedVolume {
     /// Name of the host.
     pub host: String,
@@ -131,7 +133,7 @@ pub struct RemovedVolume {
 }
 
 /// A request to copy a volume to another host, as the first step of a move.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyVolume {
     /// The app.
     pub app: AppName,
@@ -150,7 +152,7 @@ pub struct CopyVolume {
 }
 
 /// The result of [`CopyVolume`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeCopied {
     /// Size of the volume in bytes.
     pub size: u64,
@@ -159,7 +161,7 @@ pub struct VolumeCopied {
 }
 
 /// A request to let a volume of a failed host continue from a standby copy.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PromoteVolume {
     /// Name in Docker.
     pub volume: String,
@@ -172,7 +174,7 @@ pub struct PromoteVolume {
 }
 
 /// A volume that continues, or would continue, from a standby copy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumePromoted {
     /// The app.
     pub app: AppName,
@@ -193,7 +195,7 @@ pub struct VolumePromoted {
 }
 
 /// A request to create a volume with the content of a tar stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FillVolume {
     /// The app.
     pub app: AppName,

@@ -12,7 +12,7 @@ pub enum FollowItem<T> {
 }
 
 /// A host that went missing or is back.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct HostNote {
     /// Its name.
     pub host: String,

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Protocol, ReplicaId, WallSeconds};
 
 /// A container that Docker Compose created for a service.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ComposeContainer {
     /// The container's id in the engine.
     pub id: String,
@@ -42,7 +43,7 @@ pub struct ComposeContainer {
 }
 
 /// A restart policy of Docker.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DockerRestart {
     /// `no`, `always`, `unless-stopped` or `on-failure`.
     pub name: String,
@@ -58,7 +59,7 @@ impl DockerRestart {
 }
 
 /// A volume of a [`ComposeContainer`].
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ComposeVolume {
     /// Its name in Docker.
     pub name: String,
@@ -85,7 +86,7 @@ pub struct Adoption {
 }
 
 /// Who runs the services of an [`Adoption`]. Stored before anything is stopped or started.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AdoptionStage {
     /// muster runs those whose old container is marked as taken.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Attended, Deployment, HostId, Mount, PublishedPort, ServiceName, WallSeconds};
@@ -29,7 +30,7 @@ fn is_yes(yes: &bool) -> bool {
 }
 
 /// A schedule of a job (`triggers.schedule`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Schedule {
     /// A cron expression with five fields, or with six and seconds first.
     pub cron: String,
@@ -55,7 +56,7 @@ impl fmt::Display for Schedule {
 }
 
 /// `triggers.schedule.concurrency` in Compose.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Concurrency {
     /// No new run starts.
@@ -73,7 +74,7 @@ impl Concurrency {
 }
 
 /// `triggers.schedule.missed_fires` in Compose.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissedFires {
     /// A single run replaces all missed ones.
@@ -157,7 +158,7 @@ impl Variant {
 }
 
 /// Changes to the container of a run that the first release does not support.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Extras {
     /// Overrides the image with one that was just built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -342,7 +343,9 @@ pub enum Cause {
 }
 
 /// State of a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum RunState {
     /// Announced to the other hosts before it starts.

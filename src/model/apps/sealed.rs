@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use miniz_oxide::deflate::compress_to_vec;
 use miniz_oxide::inflate::decompress_to_vec;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -19,7 +20,9 @@ use crate::{Deployment, NetworkName, Revision, RevisionId, ServiceName, sha256_h
 ///
 /// Different versions of muster write different JSON for the same revision, because newer ones know more fields. The
 /// original JSON is preserved, so that all agree on its id and on the hashes of its containers. Copies share it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, JsonSchema)]
+#[schemars(rename = "Revision", with = "serde_json::Map<String, serde_json::Value>")]
+#[schemars(description = "A revision of an app. Its content is internal: pass it on unchanged.")]
 pub struct SealedRevision(pub(crate) Arc<Sealed>);
 
 /// The content of a [`SealedRevision`].

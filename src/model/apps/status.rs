@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Generation, Health, Held, NetworkName, ReplicaId, WallSeconds};
@@ -70,7 +71,7 @@ pub struct ReplicaStatus {
 }
 
 /// Phase of a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
     /// Assigned to its host, but not started yet.
@@ -92,7 +93,7 @@ pub enum Phase {
 }
 
 /// What Docker knows of the container of a replica, and what happened to it before its current phase.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Past {
     /// Full id of the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]

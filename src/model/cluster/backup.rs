@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Overlay, Record, RecordBody, SealedRevision, WallSeconds};
@@ -12,7 +13,11 @@ use crate::{Overlay, Record, RecordBody, SealedRevision, WallSeconds};
 pub const BACKUP_FORMAT: u32 = 1;
 
 /// State and keys of a cluster. Secret, because it allows adding hosts.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+#[schemars(
+    description = "A cluster's state and keys. Its content is internal: pass it on unchanged."
+)]
 pub struct Backup {
     /// [`BACKUP_FORMAT`] of the version that made it.
     pub format: u32,

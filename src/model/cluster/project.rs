@@ -2,12 +2,15 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{AppName, StoredKind, StoredName, sha256_hex};
 
 /// Role of a person in a project. Later ones include the permissions of earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProjectRole {
     /// May read everything about the app except for secrets.
@@ -29,7 +32,9 @@ impl fmt::Display for ProjectRole {
 }
 
 /// A resource that can be limited for a project.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProjectResource {
     /// Sum of the CPU limits of all containers, in thousandths of a CPU.
@@ -80,7 +85,7 @@ impl fmt::Display for ProjectResource {
 }
 
 /// An amount of each [`ProjectResource`]. `None` means no limit in limits, and unknown in usage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ProjectAmounts {
     /// Thousandths of a CPU.

@@ -1,9 +1,10 @@
 //! Interactive programs in containers.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Size of a terminal in characters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TerminalSize {
     /// Number of columns.
     pub columns: u16,
@@ -12,7 +13,7 @@ pub struct TerminalSize {
 }
 
 /// Type of an interactive run's standard streams.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Attended {
     /// Three pipes. Standard input is closed when the user's input ends or the user disconnects.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{ContainerSpec, NetworkName};
@@ -42,7 +43,7 @@ impl Hooks {
 }
 
 /// A command in a running container.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Hook {
     /// The program and its arguments.
     pub command: Vec<String>,

@@ -1,10 +1,11 @@
 //! Resource usage of a container.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Counters of a running container as reported by the engine. CPU time and network bytes only increase while it runs,
 /// and are reset when it restarts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     /// CPU time in nanoseconds.
     pub cpu_nanos: u64,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{WallSeconds, sha256_hex};
@@ -11,7 +12,7 @@ use crate::{WallSeconds, sha256_hex};
 const ID_LENGTH: usize = 24;
 
 /// A problem that needs attention.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alert {
     /// Its type.
     pub kind: AlertKind,
@@ -31,7 +32,7 @@ impl Alert {
 }
 
 /// Type of an alert.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
     /// A host is considered dead.
@@ -69,7 +70,7 @@ impl AlertKind {
 }
 
 /// An alert that is still firing in at least one channel. Stored in the cluster by id.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OpenAlert {
     /// The alert as it was first sent.
     #[serde(flatten)]
@@ -81,7 +82,7 @@ pub struct OpenAlert {
 }
 
 /// Where alerts are sent, and when.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Channel {
     /// Who receives them.
     pub receiver: Receiver,
@@ -90,7 +91,7 @@ pub struct Channel {
 }
 
 /// Who receives the alerts of a channel. URLs may contain credentials.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", tag = "type")]
 pub enum Receiver {
     /// A server that accepts JSON.

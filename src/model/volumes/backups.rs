@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{AppName, Fired, Schedule, WallSeconds};
@@ -177,7 +178,7 @@ pub fn shown_repository(repository: &str) -> String {
 }
 
 /// How many snapshots of each volume to keep. Each number counts the newest ones, or the last of each period.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Retention {
     /// The newest ones.
@@ -252,7 +253,7 @@ pub struct VolumeBackup {
 }
 
 /// Data of an app that is not backed up.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct NotBackedUp {
     /// The app.
     pub app: AppName,
@@ -263,7 +264,7 @@ pub struct NotBackedUp {
 }
 
 /// A snapshot of a volume in the repository.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snapshot {
     /// Its id.
     pub id: String,

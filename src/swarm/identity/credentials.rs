@@ -23,7 +23,7 @@ const CERTIFICATE_TTL: Duration = Duration::from_secs(90 * 24 * 3600);
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// What an invited operator receives.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Grant {
     certificate: String,
     authority_certificate: String,

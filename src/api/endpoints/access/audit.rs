@@ -3,6 +3,7 @@
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -16,9 +17,10 @@ const ID_DIGITS: usize = 64;
 
 endpoints! {
     impl Backend {
-        /// Returns the latest lines of this host's audit log.
+        /// Returns the last `limit` lines of this host's audit log.
         fn audit(limit: usize) -> AuditLog {
-            GET "/v1/audit", Look, timeout: LOCAL_TIMEOUT, query: "?limit={limit}", handler: audit;
+            GET "/v1/audit", Look, timeout: LOCAL_TIMEOUT, query: "?limit={limit}", handler: audit,
+                request: [Query(AuditQuery)];
         }
         /// Records a request that was denied.
         fn note_refused(asker: &Principal, what: &str, error: &ApiError) {}
@@ -26,7 +28,7 @@ endpoints! {
 }
 
 /// Response to `muster audit`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLog {
     /// The latest lines, oldest first.
     pub entries: Vec<AuditEntry>,
@@ -37,7 +39,7 @@ pub struct AuditLog {
 }
 
 /// A line of the audit log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     /// Line number, from 1.
     pub number: u64,
@@ -67,7 +69,7 @@ async fn audit(cx: RequestContext, query: Result<Query<AuditQuery>, QueryRejecti
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct AuditQuery {
     limit: usize,
 }

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::response::Response;
 use http_body_util::BodyExt;
 use hyper::Request;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
@@ -23,10 +24,12 @@ endpoints! {
         }
         /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
         fn set_dashboard(asker: &Principal, settings: Option<DashboardSettings>) -> StoredChanged {
-            POST "/v1/dashboard/enable", Change, handler: enable;
-            POST "/v1/dashboard/disable", Change, handler: disable;
+            /// Makes all agents serve the dashboard.
+            POST "/v1/dashboard/enable", Change, handler: enable, request: [Json(DashboardSettings)];
+            /// Stops serving the dashboard, and ends all sessions.
+            POST "/v1/dashboard/disable", Change, handler: disable, request: [];
         }
-        /// Creates a link that signs in one browser.
+        /// Creates a link that signs in one browser, once. Only operators may name somebody else.
         fn create_link(asker: &Principal, request: LinkRequest) -> Link {
             POST "/v1/dashboard/link", Any, timeout: CLUSTER_TIMEOUT;
         }
@@ -38,7 +41,7 @@ endpoints! {
 }
 
 /// Where agents serve the dashboard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DashboardSettings {
     /// TCP port on all hosts.
     pub port: u16,
@@ -48,7 +51,7 @@ pub struct DashboardSettings {
 }
 
 /// `muster dashboard sessions`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct DashboardView {
     /// `None` if agents do not serve the dashboard.
     pub settings: Option<DashboardSettings>,
@@ -57,7 +60,7 @@ pub struct DashboardView {
 }
 
 /// A session, or a link that has not been used yet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionView {
     /// Name of the person.
     pub name: String,
@@ -72,7 +75,7 @@ pub struct SessionView {
 }
 
 /// `muster dashboard link`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LinkRequest {
     /// Name of the person; by default, the client. Only operators may name somebody else.
     #[serde(default)]
@@ -90,7 +93,7 @@ pub struct LinkRequest {
 }
 
 /// A link that signs in one browser.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Link {
     /// The link. It is a secret.
     pub url: String,
@@ -101,14 +104,14 @@ pub struct Link {
 }
 
 /// A browser's request to sign in.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SignIn {
     /// The code of a link.
     pub code: String,
 }
 
 /// A new session.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SignedIn {
     /// The bearer token for all further requests.
     pub token: String,

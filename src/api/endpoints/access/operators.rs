@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::extract::Query;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
@@ -18,7 +19,9 @@ endpoints! {
     impl Backend {
         /// Returns all remote operators.
         fn operators() -> Vec<OperatorView> {
-            GET "/v1/operators", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: operators;
+            /// Returns operators and viewers. With `all=true`, also returns members.
+            GET "/v1/operators", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: operators,
+                request: [Query(OperatorsQuery)];
         }
         /// Creates an invitation for an operator.
         fn create_operator(asker: &Principal, request: OperatorRequest) -> OperatorToken {
@@ -36,7 +39,7 @@ endpoints! {
 }
 
 /// `muster operator create`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorRequest {
     /// Name of the operator.
     pub name: String,
@@ -47,7 +50,7 @@ pub struct OperatorRequest {
 }
 
 /// An invitation.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorToken {
     /// The text to pass to `muster context add`.
     pub token: String,
@@ -60,7 +63,7 @@ pub struct OperatorToken {
 }
 
 /// An operator in `muster operator ls`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorView {
     /// Id of the operator's key.
     pub id: HostId,
@@ -77,14 +80,14 @@ pub struct OperatorView {
 }
 
 /// `muster operator rm`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveOperatorRequest {
     /// The operator's name, or the id of the key.
     pub operator: String,
 }
 
 /// Response to a [`RemoveOperatorRequest`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OperatorRemoved {
     /// Id of the removed key.
     pub id: HostId,
@@ -97,14 +100,14 @@ pub struct OperatorRemoved {
 }
 
 /// Periodic request of an operator's command line.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RenewRequest {
     /// Whether it needs a new certificate.
     pub certificate: bool,
 }
 
 /// Response to a [`RenewRequest`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Renewal {
     /// The certificate, if requested.
     #[serde(default)]
@@ -136,7 +139,7 @@ async fn renew(cx: RequestContext, body: Body) -> Response {
     .await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct OperatorsQuery {
     /// Whether to include members, whose role older clients cannot read.
     #[serde(default)]

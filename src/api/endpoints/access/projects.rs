@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError};
@@ -18,7 +19,7 @@ endpoints! {
     pub trait Projects {
         /// Returns the roles that were granted to a name.
         fn roles_of(name: &str) -> BTreeMap<AppName, ProjectRole> {}
-        /// Returns every project that has an app, a member or a limit.
+        /// Returns every project that has an app, a member or a limit. Includes members, limits and usage.
         fn projects() -> Vec<ProjectView> {
             GET "/v1/projects", Any, timeout: CLUSTER_TIMEOUT, handler: projects;
         }
@@ -28,8 +29,10 @@ endpoints! {
         }
         /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
         fn set_role(asker: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>) -> ProjectChanged {
-            POST "/v1/projects/{app}/grant", ManageApp, handler: grant;
-            POST "/v1/projects/{app}/revoke", ManageApp, handler: revoke;
+            /// Gives a person a role in the project.
+            POST "/v1/projects/{app}/grant", ManageApp, handler: grant, request: [Json(GrantRole)];
+            /// Removes a person's role.
+            POST "/v1/projects/{app}/revoke", ManageApp, handler: revoke, request: [Json(NameRequest)];
         }
         /// Changes limits, and stores them durably on min(2, live) hosts.
         fn set_limits(asker: &Principal, app: &AppName, request: SetLimits) -> ProjectChanged {
@@ -38,12 +41,13 @@ endpoints! {
     }
 
     routes {
-        GET "/v1/me", Any, handler: async |cx: RequestContext| json(Ok(cx.me));
+        /// Returns the client's name and roles.
+        GET "/v1/me", Any, handler: async |cx: RequestContext| json(Ok(cx.me)), response: Json(crate::Permissions);
     }
 }
 
 /// A project in `muster project ls` and `show`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectView {
     /// Name of its app.
     pub app: AppName,
@@ -58,7 +62,7 @@ pub struct ProjectView {
 }
 
 /// `muster project grant`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrantRole {
     /// Name of the person.
     pub name: String,
@@ -67,7 +71,7 @@ pub struct GrantRole {
 }
 
 /// `muster project limit`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SetLimits {
     /// New limits. Those that are null stay as they are.
@@ -77,7 +81,7 @@ pub struct SetLimits {
 }
 
 /// Response to a change of a project.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectChanged {
     /// The project after the change.
     pub project: ProjectView,

@@ -1,5 +1,6 @@
 //! API for join tokens and invitations, used by `muster token`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -9,11 +10,11 @@ use muster_model::Role;
 endpoints! {
     /// Join tokens and invitations that can still be used.
     pub trait IssuedTokens {
-        /// Returns the tokens of all hosts that respond.
+        /// Returns the usable join tokens and invitations of all hosts that respond, without their secrets.
         fn tokens() -> ClusterTokens {
             GET "/v1/tokens/all", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Revokes a token, on the disk of the host that issued it.
+        /// Revokes a join token or an invitation, on the disk of the host that issued it.
         fn remove_token(asker: &Principal, id: &str) -> TokenView {
             POST "/v1/tokens/remove", Change, timeout: CLUSTER_TIMEOUT, body: RemoveToken;
         }
@@ -28,7 +29,7 @@ endpoints! {
 }
 
 /// `muster token create`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenRequest {
     /// Lifetime in seconds.
     pub ttl_seconds: u64,
@@ -42,7 +43,7 @@ fn one() -> u32 {
 }
 
 /// A join token.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Token {
     /// The text to pass to `muster join`.
     pub token: String,
@@ -54,7 +55,7 @@ pub struct Token {
 }
 
 /// `muster token ls`.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTokens {
     /// The tokens, by host and expiry.
     pub tokens: Vec<TokenView>,
@@ -63,7 +64,7 @@ pub struct ClusterTokens {
 }
 
 /// A join token or an invitation, without its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenView {
     /// Its id, which also appears in the audit log.
     pub id: String,
@@ -84,7 +85,7 @@ pub struct TokenView {
 }
 
 /// Whom a token admits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TokenKind {
     /// Hosts, with `muster join`.
@@ -94,7 +95,7 @@ pub enum TokenKind {
 }
 
 /// `muster token rm`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveToken {
     /// Id of the token.
     pub id: String,

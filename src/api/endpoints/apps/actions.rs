@@ -5,6 +5,7 @@ mod editor;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::handler::RequestContext;
@@ -16,13 +17,17 @@ use muster_model::{AppName, Intent, Revision, RevisionId, SealedRevision, WallSe
 
 endpoints! {
     routes {
-        POST "/v1/apps/{app}/preview", ChangeApp, handler: preview;
-        POST "/v1/apps/{app}/apply", ChangeApp, handler: apply;
+        /// Returns what a restart, scale, rollback or Compose file would change.
+        POST "/v1/apps/{app}/preview", ChangeApp, handler: preview,
+            request: [Json(AppAction)], response: Json(ActionPreview);
+        /// Restarts, scales, rolls back or deploys a Compose file.
+        POST "/v1/apps/{app}/apply", ChangeApp, handler: apply,
+            request: [Json(ApplyAction)], response: Json(crate::Submitted);
     }
 }
 
 /// A change of an app.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum AppAction {
     /// Like `muster restart`, but stopped services stay stopped.
@@ -54,7 +59,7 @@ pub enum AppAction {
 }
 
 /// A request to apply a change whose plan the user has seen.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApplyAction {
     /// The change.
     #[serde(flatten)]
@@ -65,7 +70,7 @@ pub struct ApplyAction {
 }
 
 /// What a change would do.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ActionPreview {
     /// What `muster check` reports about the Compose file.
     pub problems: Vec<FileProblem>,
@@ -74,7 +79,7 @@ pub struct ActionPreview {
 }
 
 /// A message about a Compose file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileProblem {
     /// How serious it is.
     pub severity: ProblemSeverity,
@@ -89,7 +94,9 @@ pub struct FileProblem {
 }
 
 /// How serious a [`FileProblem`] is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemSeverity {
     /// The file cannot be deployed.

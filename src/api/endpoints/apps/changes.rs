@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::RolloutDecision;
@@ -17,7 +18,7 @@ endpoints! {
     impl Backend {
         /// Returns what submitting this revision would change, without applying it.
         fn plan(asker: &Principal, revision: SealedRevision, query: PlanQuery) -> PlanPreview {
-            POST "/v1/plan", Any, handler: plan;
+            POST "/v1/plan", Any, handler: plan, request: [Json(SealedRevision), Query(PlanQuery)];
         }
         /// Makes this the app's current revision: sets its parents and sequence, plans, and stores it durably on min(2,
         /// live) hosts.
@@ -28,7 +29,7 @@ endpoints! {
 }
 
 /// `muster up`, `down`, `scale`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmitRequest {
     /// The revision. The agent sets its parents, sequence and origin.
     pub revision: SealedRevision,
@@ -86,7 +87,7 @@ impl SubmitRequest {
 }
 
 /// Query parameters of a plan request.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PlanQuery {
     /// See [`SubmitRequest::retry`].
     #[serde(default)]
@@ -97,7 +98,7 @@ pub struct PlanQuery {
 }
 
 /// Response to a submit.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Submitted {
     /// Id of the revision.
     pub revision: RevisionId,
@@ -112,7 +113,7 @@ pub struct Submitted {
 }
 
 /// Response to `muster plan`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanPreview {
     /// App name.
     pub app: AppName,
@@ -128,7 +129,7 @@ pub struct PlanPreview {
 }
 
 /// Information for users.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Advice {
     /// The message.
     pub message: String,
@@ -138,7 +139,7 @@ pub struct Advice {
 }
 
 /// A change in a plan.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
     /// Type of the change.
     pub action: Action,
@@ -155,7 +156,7 @@ pub struct Change {
 }
 
 /// Type of a [`Change`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     /// Is created.
@@ -173,7 +174,7 @@ pub enum Action {
 }
 
 /// Why a submit is rejected.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
     /// Error message.
     pub message: String,

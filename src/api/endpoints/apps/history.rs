@@ -4,6 +4,7 @@ use std::fmt;
 
 use axum::extract::Path;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -31,7 +32,7 @@ endpoints! {
         fn revision_at(app: &AppName, which: &str) -> SealedRevision {
             GET "/v1/apps/{app}/revisions/{which}", LookApp, timeout: LOCAL_TIMEOUT, handler: revision_at;
         }
-        /// Returns the differences between two revisions, specified as for [`Self::revision_at`].
+        /// Returns the differences between two revisions. Each is a sequence, a prefix of an id, or `previous`.
         fn diff(app: &AppName, from: &str, to: &str) -> Vec<Difference> {
             GET "/v1/apps/{app}/diff/{from}/{to}", LookApp, timeout: LOCAL_TIMEOUT, handler: diff;
         }
@@ -39,7 +40,7 @@ endpoints! {
 }
 
 /// Progress of a service's update.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutView {
     /// Stage of the update.
     pub stage: Stage,
@@ -56,7 +57,8 @@ pub struct RolloutView {
 }
 
 /// A decision about a rollout: `muster rollout promote` or `abort`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Decided")]
 pub struct RolloutDecision {
     /// Service name.
     pub service: ServiceName,
@@ -65,7 +67,7 @@ pub struct RolloutDecision {
 }
 
 /// A revision in `muster history`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevisionView {
     /// Its id.
     pub revision: RevisionId,
@@ -94,7 +96,7 @@ pub struct RevisionView {
 }
 
 /// A difference between two revisions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Difference {
     /// Service name; `None` if it concerns the whole app.
     pub service: Option<ServiceName>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Principal;
@@ -34,7 +35,7 @@ endpoints! {
 }
 
 /// A job in `muster job ls`, or the one-off runs of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {
     /// Name of the job or of the one-off runs.
     pub name: ServiceName,
@@ -55,7 +56,7 @@ pub struct JobView {
 }
 
 /// A schedule of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleView {
     /// The cron expression, with its time zone if specified.
     pub text: String,
@@ -64,7 +65,8 @@ pub struct ScheduleView {
 }
 
 /// A scheduled time without a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "LeftOutView")]
 pub struct SkippedRunView {
     /// The scheduled time in seconds since 1970.
     pub at: u64,
@@ -73,7 +75,7 @@ pub struct SkippedRunView {
 }
 
 /// A run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunView {
     /// Number of the run.
     pub run: u32,
@@ -107,7 +109,7 @@ pub struct RunView {
 }
 
 /// `muster job run`, `muster run`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StartRun {
     /// App name.
     pub app: AppName,
@@ -137,7 +139,7 @@ pub struct StartRun {
 }
 
 /// `muster job rm`: stops a run if necessary, and deletes it with its logs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ForgetRun {
     /// App name.
     pub app: AppName,
@@ -148,7 +150,7 @@ pub struct ForgetRun {
 }
 
 /// Identifies a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunName {
     /// Service name of its replica.
     pub name: ServiceName,

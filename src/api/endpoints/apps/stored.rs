@@ -5,6 +5,7 @@ use std::fmt;
 
 use axum::extract::Query;
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -18,7 +19,10 @@ endpoints! {
     pub trait StoredFiles {
         /// Returns all stored configs and secrets, without their contents.
         fn stored() -> Vec<StoredView> {
-            GET "/v1/stored", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: stored;
+            /// Returns stored configs and secrets, without their contents. With `all=true`, also returns the registries
+            /// that have a login.
+            GET "/v1/stored", Look, timeout: LOCAL_TIMEOUT, query: "?all=true", handler: stored,
+                request: [Query(StoredQuery)];
         }
         /// Returns the content of a config.
         fn config_content(name: &str) -> ConfigContent {
@@ -36,7 +40,7 @@ endpoints! {
 }
 
 /// A stored config or secret, without its content.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredView {
     /// Kind and name.
     #[serde(flatten)]
@@ -54,7 +58,7 @@ pub struct StoredView {
 }
 
 /// Request of `create` and `rotate`.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StoreRequest {
     /// Kind and name.
     #[serde(flatten)]
@@ -77,7 +81,7 @@ impl fmt::Debug for StoreRequest {
 }
 
 /// Request of `rm`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnstoreRequest {
     /// The kind.
     pub kind: StoredKind,
@@ -86,7 +90,7 @@ pub struct UnstoreRequest {
 }
 
 /// Response to a [`StoreRequest`] or [`UnstoreRequest`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredChanged {
     /// False if the content was the same already.
     pub changed: bool,
@@ -97,7 +101,7 @@ pub struct StoredChanged {
 }
 
 /// The content of a config.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigContent {
     /// In base64.
     pub content: String,
@@ -112,7 +116,7 @@ async fn stored(cx: RequestContext, Query(which): Query<StoredQuery>) -> Respons
     }))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct StoredQuery {
     /// Whether to include logins, which older clients cannot read.
     #[serde(default)]

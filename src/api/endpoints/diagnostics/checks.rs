@@ -1,5 +1,6 @@
 //! API for checks of all hosts, used by `muster doctor`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Principal;
@@ -12,7 +13,7 @@ endpoints! {
         fn check_hosts() -> Vec<Finding> {
             GET "/v1/doctor", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Lets every live host repair what is [`Finding::fixable`]. Returns the result of each repair.
+        /// Lets every live host repair what is safe to repair. Returns the result of each repair.
         fn fix_hosts(asker: &Principal) -> Vec<Finding> {
             POST "/v1/doctor/fix", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -20,7 +21,9 @@ endpoints! {
 }
 
 /// Result of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// As it should be.
@@ -32,7 +35,7 @@ pub enum Verdict {
 }
 
 /// What a check found.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// Name of the check.
     pub check: String,

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -25,7 +26,7 @@ endpoints! {
 }
 
 /// What an agent found out about another host, for `muster doctor`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerReport {
     /// Name of the host.
     pub name: String,
@@ -47,7 +48,7 @@ pub struct PeerReport {
 }
 
 /// The tunnel to another host, as seen by this one.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TunnelReport {
     /// Whether it is currently open.
     pub open: bool,
@@ -70,7 +71,7 @@ pub struct TunnelReport {
 }
 
 /// All hosts with their network test results.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkReport {
     /// How packets between containers on different hosts are transported.
     pub overlay: Overlay,
@@ -79,7 +80,7 @@ pub struct NetworkReport {
 }
 
 /// The results of one host.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct HostPaths {
     /// Name of the host.
     pub host: String,
@@ -95,7 +96,8 @@ pub struct HostPaths {
 }
 
 /// The test results of a host.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Found")]
 pub struct PathResults {
     /// Paths to every other known host, by name.
     pub paths: Vec<PathReport>,
@@ -107,7 +109,7 @@ pub struct PathResults {
 }
 
 /// A router with network address translation (NAT) in front of a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouterReport {
     /// Its address as other hosts see it.
     pub address: IpAddr,
@@ -120,7 +122,7 @@ pub struct RouterReport {
 }
 
 /// How packets currently get from one host to another.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteReport {
     /// Where they are sent, if the path is direct.
     pub address: Option<SocketAddr>,
@@ -135,7 +137,7 @@ pub struct RouteReport {
 }
 
 /// The path from one host to another.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PathReport {
     /// Name of the other host.
     pub to: String,
@@ -160,7 +162,7 @@ pub struct PathReport {
 }
 
 /// Number of packets and their round-trip times.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RoundTrips {
     /// Packets sent.
     pub sent: u16,
@@ -175,7 +177,7 @@ pub struct RoundTrips {
 }
 
 /// Test results of a host's DNS resolver.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ResolverReport {
     /// Its address.
     pub address: Ipv4Addr,
@@ -186,7 +188,7 @@ pub struct ResolverReport {
 }
 
 /// Result of a DNS lookup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NameReport {
     /// The name.
     pub name: String,

@@ -1,5 +1,6 @@
 //! API for the cluster's CA.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, LOCAL_TIMEOUT};
@@ -19,7 +20,7 @@ endpoints! {
 }
 
 /// Response to `muster ca` and `muster ca rotate`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Authority {
     /// Its number: 1 for the first, plus one with each rotation.
     pub number: u64,
@@ -34,7 +35,7 @@ pub struct Authority {
 }
 
 /// A member in [`Authority`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuthorityHost {
     /// Id of the host.
     pub id: HostId,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Status;
@@ -31,7 +32,7 @@ endpoints! {
 }
 
 /// `muster cluster restore`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RestoreRequest {
     /// Name of the host; `None` uses its hostname.
     #[serde(default)]

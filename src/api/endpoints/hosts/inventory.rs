@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use muster_model::ReplicaId;
 
 /// Devices and generic resources of a host with their reservations.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct NodeInventory {
     /// Devices that are assigned exclusively.
@@ -24,7 +25,7 @@ impl NodeInventory {
 }
 
 /// A device that is assigned to one replica at a time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeDevice {
     /// Its id for `device_ids` in Compose files.
     pub id: String,
@@ -41,7 +42,7 @@ pub struct NodeDevice {
 }
 
 /// Reservations of a resource.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Reserved {
     /// Reserved amount.
     pub reserved: u64,

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::response::Response;
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, LOCAL_TIMEOUT};
@@ -35,14 +36,16 @@ endpoints! {
         }
         /// Permanently removes a host from the cluster, or returns what that would change.
         fn remove_node(asker: &Principal, request: RemoveRequest) -> Removal {
+            /// Returns what removing a host would change.
             POST "/v1/nodes/remove/plan", Look, handler: plan_removal;
+            /// Permanently removes a host from the cluster.
             POST "/v1/nodes/remove", Change;
         }
     }
 }
 
 /// State of an agent.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// Version of the agent.
     pub version: String,
@@ -59,9 +62,11 @@ pub struct Status {
     pub address: Option<SocketAddr>,
     /// Its subnet of the pool.
     #[serde(rename = "slice")]
+    #[schemars(with = "Option<String>")]
     pub subnet: Option<Ipv4Net>,
     /// The cluster's address pool.
     #[serde(default)]
+    #[schemars(with = "Option<String>")]
     pub pool: Option<Ipv4Net>,
     /// How packets between containers on different hosts are transported; `None` before `init` or `join`.
     #[serde(default)]
@@ -83,7 +88,7 @@ impl Status {
 }
 
 /// `muster init`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct InitRequest {
     /// Name of the host; `None` uses its hostname.
     pub name: Option<String>,
@@ -93,6 +98,7 @@ pub struct InitRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub advertise_more: Vec<String>,
     /// The cluster's address pool; `None` means 10.208.0.0/12.
+    #[schemars(with = "Option<String>")]
     pub pool: Option<Ipv4Net>,
     /// How packets between containers on different hosts are transported; `None` means through tunnels.
     #[serde(default)]
@@ -103,7 +109,7 @@ pub struct InitRequest {
 }
 
 /// `muster join`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinRequest {
     /// The token as it was printed.
     pub token: String,
@@ -120,14 +126,15 @@ pub struct JoinRequest {
 }
 
 /// `muster leave`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaveRequest {
     /// Whether to remove the containers of apps that are still running.
     pub force: bool,
 }
 
 /// Response to a [`LeaveRequest`].
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Left")]
 pub struct LeaveResponse {
     /// Id of the deleted cluster.
     pub cluster: String,
@@ -136,7 +143,7 @@ pub struct LeaveResponse {
 }
 
 /// `muster node rm`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveRequest {
     /// The host's name or id.
     pub host: String,
@@ -149,7 +156,7 @@ pub struct RemoveRequest {
 }
 
 /// Response to `muster node rm`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Removal {
     /// Id of the host.
     pub id: HostId,

@@ -1,5 +1,6 @@
 //! API for the provider, the program that adds and removes hosts.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Principal;
@@ -21,7 +22,7 @@ endpoints! {
 }
 
 /// `muster node provider set` and `off`. Fields that are `None` stay unchanged.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ProviderChange {
     /// The program.
@@ -47,7 +48,7 @@ pub struct ProviderChange {
 }
 
 /// `muster node provider`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProviderView {
     /// The program; `None` disables automatic changes.
     pub command: Option<String>,
@@ -88,7 +89,7 @@ pub struct ProviderView {
 }
 
 /// The operation in progress.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProviderStepView {
     /// Its stage.
     pub stage: FleetStage,
@@ -101,7 +102,7 @@ pub struct ProviderStepView {
 }
 
 /// A decision.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProviderDecisionView {
     /// Time in seconds since 1970.
     pub at: u64,

@@ -34,8 +34,12 @@ endpoints! {
         fn build(
             asker: &Principal, build: BuildImage, host: Option<HostId>, context: BoxStream<Bytes>
         ) -> BoxStream<Result<BuildEvent, ApiError>> {
-            POST "/v1/build", ChangeNamed, handler: plain;
-            POST "/v1/builds", ChangeNamed, handler: interactive;
+            /// Builds an image from a tar stream.
+            POST "/v1/build", ChangeNamed, handler: plain,
+                request: [Build(BuildOptions), Tar], response: Stream(String);
+            /// Builds an image. The agent requests the build context, secrets and SSH agents from the client.
+            POST "/v1/builds", ChangeNamed, handler: interactive,
+                request: [Build(BuildOptions), Frames], response: Stream(crate::builds::BuildLine);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! API for alerts, used by `muster notify`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::CLUSTER_TIMEOUT;
@@ -13,7 +14,7 @@ endpoints! {
         fn alerts() -> AlertsView {
             GET "/v1/alerts", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Adds or replaces a channel. Stores it durably on min(2, live) hosts.
+        /// Adds or replaces a channel. Stores it durably on min(2, live) hosts. A command requires the socket.
         fn add_channel(asker: &Principal, request: AddChannel) -> StoredChanged {
             POST "/v1/alerts/channels/add", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -29,7 +30,7 @@ endpoints! {
 }
 
 /// Response to `muster notify ls`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AlertsView {
     /// The channels by name.
     pub channels: Vec<ChannelView>,
@@ -38,7 +39,7 @@ pub struct AlertsView {
 }
 
 /// A channel, without credentials.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelView {
     /// Its name.
     pub name: String,
@@ -54,7 +55,7 @@ pub struct ChannelView {
 }
 
 /// Why a host cannot deliver alerts or logs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeliveryFailure {
     /// Name of the host.
     pub host: String,
@@ -63,7 +64,7 @@ pub struct DeliveryFailure {
 }
 
 /// `muster notify add`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddChannel {
     /// Its name.
     pub name: String,
@@ -76,7 +77,7 @@ pub struct AddChannel {
 }
 
 /// Response to `muster notify test`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelTested {
     /// Name of the host that has sent the message.
     pub host: String,

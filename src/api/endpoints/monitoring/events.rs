@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::{StreamExt, TryStreamExt, future};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{CLUSTER_TIMEOUT, Client, ClientError, pieces, post_json};
@@ -20,13 +21,13 @@ endpoints! {
         /// Returns the events of all hosts, oldest first. With `follow`, continues with new ones, including those of
         /// hosts that come back or join later.
         fn events(query: EventsQuery) -> BoxStream<Result<FollowItem<ClusterEvent>, ApiError>> {
-            POST "/v1/events", Any, handler: events;
+            POST "/v1/events", Any, handler: events, response: Stream(ClusterEvent);
         }
     }
 }
 
 /// `muster events`.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EventsQuery {
     /// Only events of this app.
     #[serde(default)]
@@ -43,7 +44,8 @@ pub struct EventsQuery {
 }
 
 /// An event.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Happening")]
 pub struct ClusterEvent {
     /// Time in seconds since 1970, by the clock of the reporting host.
     pub at: u64,
@@ -61,7 +63,8 @@ pub struct ClusterEvent {
 }
 
 /// Type of an event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "HappeningKind")]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterEventKind {
     /// An agent started.

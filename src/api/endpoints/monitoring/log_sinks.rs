@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::CLUSTER_TIMEOUT;
@@ -12,11 +13,11 @@ use muster_model::AppName;
 endpoints! {
     /// Destinations for container logs.
     pub trait LogSinks {
-        /// Returns all sinks by name.
+        /// Returns all log sinks by name, and the hosts that cannot reach them.
         fn log_sinks() -> Vec<LogSinkView> {
             GET "/v1/logs/sinks", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Adds or replaces a sink. Stores it durably on min(2, live) hosts.
+        /// Adds or replaces a sink. Stores it durably on min(2, live) hosts. A file requires the socket.
         fn add_log_sink(asker: &Principal, request: AddLogSink) -> StoredChanged {
             POST "/v1/logs/sinks/add", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -28,7 +29,7 @@ endpoints! {
 }
 
 /// A sink, without credentials.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogSinkView {
     /// Its name.
     pub name: String,
@@ -41,7 +42,7 @@ pub struct LogSinkView {
 }
 
 /// `muster log-sink add`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AddLogSink {
     /// Its name.
     pub name: String,

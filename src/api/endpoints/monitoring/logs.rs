@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::response::Response;
 use regex_lite::Regex;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access::with_similar_app;
@@ -22,13 +23,13 @@ endpoints! {
         /// Returns the container output of an app, merged from all hosts. With `follow`, includes hosts that come back
         /// or join later.
         fn logs(query: LogsQuery) -> BoxStream<Result<FollowItem<LogLine>, ApiError>> {
-            POST "/v1/logs", Any, handler: logs;
+            POST "/v1/logs", Any, handler: logs, response: Stream(LogLine);
         }
     }
 }
 
 /// Selects a part of an app's logs.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LogsQuery {
     /// App name.
     pub app: AppName,
@@ -69,7 +70,7 @@ pub struct LogsQuery {
 }
 
 /// Whether to return the output of removed containers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Previous {
     /// Existing containers only.
@@ -116,7 +117,7 @@ impl Grep {
 }
 
 /// Form of an access log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessForm {
     /// The combined format of Apache and nginx.
@@ -146,7 +147,7 @@ impl LogsQuery {
 }
 
 /// A line of a replica's log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
     /// Id of the replica.
     pub replica: ReplicaId,

@@ -10,7 +10,7 @@ endpoints! {
     impl Backend {
         /// Returns the agent's metrics in the Prometheus format.
         fn metrics() -> String {
-            GET "/metrics", Look, handler: async |cx: RequestContext| metrics(&*cx.backend).await;
+            GET "/metrics", Look, handler: async |cx: RequestContext| metrics(&*cx.backend).await, response: Text;
         }
     }
 }

@@ -1,5 +1,6 @@
 //! API for resource usage and connection counts.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::client::LOCAL_TIMEOUT;
@@ -15,7 +16,7 @@ endpoints! {
 }
 
 /// Resource usage of an app on all hosts.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AppStats {
     /// App name.
     pub app: AppName,
@@ -28,7 +29,7 @@ pub struct AppStats {
 }
 
 /// Resource usage of a service on all hosts.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceStats {
     /// Service name.
     pub service: ServiceName,
@@ -53,7 +54,7 @@ pub struct ServiceStats {
 }
 
 /// Resource usage of a running container.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaStats {
     /// Id of the replica.
     pub replica: ReplicaId,
@@ -75,7 +76,7 @@ pub struct ReplicaStats {
 }
 
 /// A host that returned no data.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SilentHost {
     /// Name of the host.
     pub host: String,

@@ -3,6 +3,7 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query};
 use axum::response::Response;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ApiError;
@@ -16,19 +17,19 @@ pub const TREND_SECONDS_MAX: u32 = 86_400;
 endpoints! {
     /// Resource usage over the last day. `seconds` is between 1 and [`TREND_SECONDS_MAX`].
     pub trait Trends {
-        /// Returns a series for each service of an app, summed over all hosts.
+        /// Returns CPU, memory, requests and connections of each service of an app, summed over all hosts.
         fn app_trends(app: &AppName, seconds: u32) -> TrendsView {
-            GET "/v1/apps/{app}/trends", LookApp, handler: app_trends;
+            GET "/v1/apps/{app}/trends", LookApp, handler: app_trends, request: [Query(TrendsQuery)];
         }
-        /// Returns a series for each host, summed over its replicas.
+        /// Returns CPU, memory, requests and connections of each host for up to a day, summed over its replicas.
         fn host_trends(seconds: u32) -> TrendsView {
-            GET "/v1/trends", Look, handler: host_trends;
+            GET "/v1/trends", Look, handler: host_trends, request: [Query(TrendsQuery)];
         }
     }
 }
 
 /// The period of a request for trends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TrendsQuery {
     /// Length of the period that ends now, from 1 to 86400. The default is 3600.
     #[serde(default = "one_hour")]
@@ -40,7 +41,7 @@ fn one_hour() -> u32 {
 }
 
 /// Resource usage over a period, in steps of equal length.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TrendsView {
     /// Start of the first step, in seconds since 1970.
     pub start: u64,
@@ -54,7 +55,7 @@ pub struct TrendsView {
 
 /// Resource usage of a service or host. Each list has one value per step, oldest first, with three significant digits.
 /// `null` means that nothing was measured.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Series {
     /// Name of the service or host.
     pub name: String,

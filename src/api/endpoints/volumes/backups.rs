@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::COPY_TIMEOUT;
@@ -13,7 +14,7 @@ use muster_model::{AppName, NotBackedUp, Retention, Schedule, Snapshot};
 endpoints! {
     /// Backups of volumes in a restic repository.
     pub trait VolumeBackups {
-        /// Returns the settings, and the last backups of all hosts.
+        /// Returns the backup settings, and the last backup of each volume on all hosts.
         fn volume_backups() -> ClusterBackups {
             GET "/v1/volumes/backups", Look, timeout: LOCAL_TIMEOUT;
         }
@@ -21,11 +22,11 @@ endpoints! {
         fn snapshots() -> Vec<Snapshot> {
             GET "/v1/volumes/backups/snapshots", Look, timeout: CLUSTER_TIMEOUT;
         }
-        /// Changes the settings, and creates the repository if it does not exist.
+        /// Sets the repository and schedule, and creates the repository if it does not exist.
         fn set_backups(asker: &Principal, request: SetBackups) -> BackupSettingsView {
             POST "/v1/volumes/backups/set", Change, timeout: CLUSTER_TIMEOUT;
         }
-        /// Removes the settings. The repository is kept.
+        /// Removes the backup settings. The repository is kept.
         fn unset_backups(asker: &Principal) -> StoredChanged {
             POST "/v1/volumes/backups/unset", Change, timeout: CLUSTER_TIMEOUT;
         }
@@ -37,7 +38,7 @@ endpoints! {
         fn check_backups(asker: &Principal) -> BackupsChecked {
             POST "/v1/volumes/backups/check", Change, timeout: COPY_TIMEOUT;
         }
-        /// Restores volumes of an app, and returns when the services run with them.
+        /// Restores volumes of an app and waits until its services run, or only returns what would be restored.
         fn restore_volumes(asker: &Principal, request: RestoreVolumes) -> VolumesRestored {
             POST "/v1/volumes/backups/restore", Change, timeout: COPY_TIMEOUT;
         }
@@ -45,7 +46,7 @@ endpoints! {
 }
 
 /// `muster backup set`. Fields that are `None` keep their values, unless the repository changes.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetBackups {
     /// The repository in restic's notation.
     pub repository: String,
@@ -89,7 +90,7 @@ impl fmt::Debug for SetBackups {
 }
 
 /// Settings without credentials.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupSettingsView {
     /// The repository in restic's notation.
     pub repository: String,
@@ -105,7 +106,7 @@ pub struct BackupSettingsView {
 }
 
 /// Settings and state of all backups.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterBackups {
     /// The settings, if there are any.
     pub settings: Option<BackupSettingsView>,
@@ -114,7 +115,7 @@ pub struct ClusterBackups {
 }
 
 /// Backups of a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostBackupsView {
     /// Name of the host.
     pub host: String,
@@ -132,7 +133,7 @@ pub struct HostBackupsView {
 }
 
 /// The last backups of a volume.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeBackupView {
     /// Name in Docker.
     pub volume: String,
@@ -149,7 +150,7 @@ pub struct VolumeBackupView {
 }
 
 /// `muster backup run`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackUp {
     /// The apps; empty means all.
     #[serde(default)]
@@ -157,7 +158,7 @@ pub struct BackUp {
 }
 
 /// Results of all hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackedUp {
     /// Results by host name.
     pub hosts: Vec<HostBackedUp>,
@@ -166,7 +167,7 @@ pub struct BackedUp {
 }
 
 /// Results of a host.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct HostBackedUp {
     /// Name of the host.
     pub host: String,
@@ -178,7 +179,7 @@ pub struct HostBackedUp {
 }
 
 /// Result of the backup of a volume.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SavedVolume {
     /// Name in Docker.
     pub volume: String,
@@ -199,7 +200,7 @@ pub struct SavedVolume {
 }
 
 /// Result of `muster backup check`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackupsChecked {
     /// Number of snapshots in the repository.
     pub snapshots: usize,
@@ -208,7 +209,7 @@ pub struct BackupsChecked {
 }
 
 /// `muster restore`.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RestoreVolumes {
     /// The app.
     pub app: String,
@@ -230,7 +231,7 @@ pub struct RestoreVolumes {
 }
 
 /// Volumes that were or would be restored.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct VolumesRestored {
     /// The volumes.
     pub volumes: Vec<RestoredVolume>,
@@ -239,7 +240,7 @@ pub struct VolumesRestored {
 }
 
 /// A volume that was or would be restored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestoredVolume {
     /// Name in Docker.
     pub volume: String,
