@@ -29,32 +29,34 @@ endpoints! {
             GET "/v1/git", Any, timeout: LOCAL_TIMEOUT, handler: git_sources;
         }
         /// Returns the branch, commits and drift of an app.
-        fn git_source(app: &AppName) -> GitView {
+        fn git_source(app: &AppName) -> GitView, unsupported: "deploy from Git" {
             GET "/v1/apps/{app}/git", LookApp, timeout: LOCAL_TIMEOUT, handler: git_source;
         }
         /// Fetches the branch and plans its newest commit. Changes nothing.
-        fn plan_git(asker: &Principal, request: GitRequest) -> GitPreview {
+        fn plan_git(asker: &Principal, request: GitRequest) -> GitPreview, unsupported: "deploy from Git" {
             POST "/v1/git/plan", Change;
             /// Returns what following a branch with the rights of a member would change.
             POST "/v1/git/confined/plan", ManageNamed, handler: plan_confined;
         }
         /// Lets an app follow a branch, or replaces its settings. Requires the app's name and the branch.
-        fn set_git(asker: &Principal, request: GitRequest) -> GitAccepted {
+        fn set_git(asker: &Principal, request: GitRequest) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/git/set", Change;
             /// Lets an app follow a branch with the rights of a member.
             POST "/v1/git/confined/set", ManageNamed, handler: set_confined;
         }
         /// Stops following the branch. The app keeps running. Members can only remove confined sources.
-        fn remove_git(asker: &Principal, app: &AppName) -> StoredChanged {
+        fn remove_git(asker: &Principal, app: &AppName) -> StoredChanged, unsupported: "deploy from Git" {
             POST "/v1/git/remove", ManageNamed, handler: remove_git, request: [Json(NameRequest)];
         }
         /// Approves the pending commit. Fails with `conflict` if another one is pending.
-        fn approve_git(asker: &Principal, app: &AppName, request: ApproveCommit) -> GitAccepted {
+        fn approve_git(
+            asker: &Principal, app: &AppName, request: ApproveCommit
+        ) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/approve", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
         /// Checks the branch now and reapplies the commit, which undoes manual changes. Does not approve a pending
         /// commit.
-        fn sync_git(asker: &Principal, app: &AppName) -> GitAccepted {
+        fn sync_git(asker: &Principal, app: &AppName) -> GitAccepted, unsupported: "deploy from Git" {
             POST "/v1/apps/{app}/git/sync", ChangeApp, timeout: CLUSTER_TIMEOUT;
         }
     }

@@ -4,30 +4,13 @@ use async_trait::async_trait;
 
 use super::FakeBackend;
 use crate::{
-    AddChannel, AddLogSink, Alerts, AlertsView, ApiError, ChannelTested, Checks, Finding,
-    LogSinkView, LogSinks, Principal, StoredChanged, Verdict,
+    Alerts, AlertsView, ApiError, Checks, Finding, LogSinkView, LogSinks, Principal, Verdict,
 };
-
-fn unsupported<T>() -> Result<T, ApiError> {
-    Err(ApiError::user("the fake agent sends nothing"))
-}
 
 #[async_trait]
 impl Alerts for FakeBackend {
     async fn alerts(&self) -> Result<AlertsView, ApiError> {
         Ok(AlertsView::default())
-    }
-
-    async fn add_channel(&self, _: &Principal, _: AddChannel) -> Result<StoredChanged, ApiError> {
-        unsupported()
-    }
-
-    async fn remove_channel(&self, _: &Principal, _: &str) -> Result<StoredChanged, ApiError> {
-        unsupported()
-    }
-
-    async fn test_channel(&self, _: &str) -> Result<ChannelTested, ApiError> {
-        unsupported()
     }
 }
 
@@ -35,14 +18,6 @@ impl Alerts for FakeBackend {
 impl LogSinks for FakeBackend {
     async fn log_sinks(&self) -> Result<Vec<LogSinkView>, ApiError> {
         Ok(Vec::new())
-    }
-
-    async fn add_log_sink(&self, _: &Principal, _: AddLogSink) -> Result<StoredChanged, ApiError> {
-        unsupported()
-    }
-
-    async fn remove_log_sink(&self, _: &Principal, _: &str) -> Result<StoredChanged, ApiError> {
-        unsupported()
     }
 }
 

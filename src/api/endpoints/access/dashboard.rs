@@ -23,18 +23,20 @@ endpoints! {
             GET "/v1/dashboard", Look, timeout: LOCAL_TIMEOUT;
         }
         /// Makes all agents serve the dashboard. `None` stops that, and ends all sessions.
-        fn set_dashboard(asker: &Principal, settings: Option<DashboardSettings>) -> StoredChanged {
+        fn set_dashboard(
+            asker: &Principal, settings: Option<DashboardSettings>
+        ) -> StoredChanged, unsupported: "serve the dashboard" {
             /// Makes all agents serve the dashboard.
             POST "/v1/dashboard/enable", Change, handler: enable, request: [Json(DashboardSettings)];
             /// Stops serving the dashboard, and ends all sessions.
             POST "/v1/dashboard/disable", Change, handler: disable, request: [];
         }
         /// Creates a link that signs in one browser, once. Only operators may name somebody else.
-        fn create_link(asker: &Principal, request: LinkRequest) -> Link {
+        fn create_link(asker: &Principal, request: LinkRequest) -> Link, unsupported: "serve the dashboard" {
             POST "/v1/dashboard/link", Any, timeout: CLUSTER_TIMEOUT;
         }
         /// Ends the sessions and links of a person.
-        fn revoke_sessions(asker: &Principal, name: &str) -> StoredChanged {
+        fn revoke_sessions(asker: &Principal, name: &str) -> StoredChanged, unsupported: "serve the dashboard" {
             POST "/v1/dashboard/revoke", Change, timeout: CLUSTER_TIMEOUT, body: NameRequest;
         }
     }

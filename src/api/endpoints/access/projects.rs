@@ -24,18 +24,22 @@ endpoints! {
             GET "/v1/projects", Any, timeout: CLUSTER_TIMEOUT, handler: projects;
         }
         /// Returns a project, and measures its volumes.
-        fn project(app: &AppName) -> ProjectView {
+        fn project(app: &AppName) -> ProjectView, unsupported: "manage projects" {
             GET "/v1/projects/{app}", LookApp, timeout: CLUSTER_TIMEOUT;
         }
         /// Grants a role, or revokes it with `None`. Stores the change durably on min(2, live) hosts.
-        fn set_role(asker: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>) -> ProjectChanged {
+        fn set_role(
+            asker: &Principal, app: &AppName, name: &str, role: Option<ProjectRole>
+        ) -> ProjectChanged, unsupported: "manage projects" {
             /// Gives a person a role in the project.
             POST "/v1/projects/{app}/grant", ManageApp, handler: grant, request: [Json(GrantRole)];
             /// Removes a person's role.
             POST "/v1/projects/{app}/revoke", ManageApp, handler: revoke, request: [Json(NameRequest)];
         }
         /// Changes limits, and stores them durably on min(2, live) hosts.
-        fn set_limits(asker: &Principal, app: &AppName, request: SetLimits) -> ProjectChanged {
+        fn set_limits(
+            asker: &Principal, app: &AppName, request: SetLimits
+        ) -> ProjectChanged, unsupported: "manage projects" {
             POST "/v1/projects/{app}/limits", Change, timeout: CLUSTER_TIMEOUT;
         }
     }
