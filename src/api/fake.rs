@@ -1,17 +1,18 @@
 //! An in-memory backend for tests of the router, the client and the command line. Each query advances the startup of an
 //! app by one step.
 
-mod backups;
+mod adoption;
+mod backup;
 mod builds;
-mod compose;
-mod consoles;
 mod copies;
 mod dashboard;
 mod diagnostics;
-mod git_deploys;
+mod exec;
+mod git;
 mod history;
 mod hosts;
 mod images;
+mod ingress;
 mod jobs;
 mod monitoring;
 mod projects;
@@ -24,7 +25,6 @@ mod trends;
 mod views;
 mod volume_backups;
 mod volumes;
-mod web_addresses;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

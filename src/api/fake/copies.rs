@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::BytesMut;
 use futures_util::{StreamExt, stream};
 
-use super::consoles::{exit_with, with_start_frame};
+use super::exec::{exit_with, with_start_frame};
 use super::{FakeBackend, HOSTS};
 use crate::{ApiError, CopyRequest, CopyStep, Frame, Frames, Principal, StatResponse};
 use muster_docker::fake::FakeTree;
