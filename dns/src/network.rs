@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// Addresses with the same first `prefix` bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Network {
@@ -64,19 +66,7 @@ impl Network {
     /// Returns true if the block contains `address`. Treats IPv4-mapped addresses (`::ffff:10.0.0.1`) as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.address, address.to_canonical()) {
-            (IpAddr::V4(ours), IpAddr::V4(theirs)) => {
-                let rest = 32 - u32::from(self.prefix);
-                let differ = ours.to_bits() ^ theirs.to_bits();
-                differ.checked_shr(rest).unwrap_or(0) == 0
-            }
-            (IpAddr::V6(ours), IpAddr::V6(theirs)) => {
-                let rest = 128 - u32::from(self.prefix);
-                let differ = ours.to_bits() ^ theirs.to_bits();
-                differ.checked_shr(rest).unwrap_or(0) == 0
-            }
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
-        }
+        IpNet::new(self.address, self.prefix).is_ok_and(|net| net.contains(&address.to_canonical()))
     }
 }
 

@@ -5,7 +5,7 @@ use super::raw::join_pairs;
 use super::schema::{Merge, PRE_START, Shape};
 use super::source::Report;
 use crate::load::merge::merge;
-use crate::load::normalise::{default_device_count, default_secret_target};
+use crate::load::normalise::{default_device_count, default_secret_target, items};
 use crate::syntax::tree::{Map, Node, Value};
 
 static SHAPE: Shape = Shape::Object(&PRE_START);
@@ -55,20 +55,9 @@ pub(crate) fn inherit(tree: &mut Node, raw: bool, report: &mut Report) {
 /// Adds defaults to a service before its steps inherit them.
 fn fill_defaults(service: &mut Map, raw: bool) {
     for request in items(service, "gpus") {
-        if let Some(request) = request.as_map_mut() {
-            default_device_count(request, raw);
-        }
+        default_device_count(request, raw);
     }
     for secret in items(service, "secrets") {
-        if let Some(secret) = secret.as_map_mut() {
-            default_secret_target(secret);
-        }
-    }
-}
-
-fn items<'m>(service: &'m mut Map, key: &str) -> impl Iterator<Item = &'m mut Node> {
-    match service.get_mut(key).map(|entry| &mut entry.value.value) {
-        Some(Value::List(items)) => items.iter_mut(),
-        Some(Value::Map(_) | Value::Scalar(_)) | None => [].iter_mut(),
+        default_secret_target(secret);
     }
 }

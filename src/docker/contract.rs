@@ -12,7 +12,6 @@ mod logs;
 mod networks;
 mod shell;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
@@ -206,7 +205,6 @@ impl Base {
     fn container(&self, name: &str, command: &[&str]) -> CreateContainer {
         CreateContainer {
             name: self.name(name),
-            usual_name: None,
             replica: ReplicaId { app: self.prefix.as_str().into(), service: name.into(), index: 1 },
             generation: Generation(1),
             revision: "r1".to_owned(),
@@ -217,13 +215,7 @@ impl Base {
                 command: Some(to_args(command)),
                 ..ContainerSpec::default()
             },
-            volumes: BTreeMap::new(),
-            networks: Vec::new(),
-            joins: None,
-            resolver: None,
-            devices: Vec::new(),
-            step: None,
-            service_names: Default::default(),
+            ..crate::fake::web()
         }
     }
 

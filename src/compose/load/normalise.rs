@@ -263,7 +263,7 @@ fn entries<'t>(map: &'t mut Map, key: &str) -> impl Iterator<Item = &'t mut Map>
     entries.filter_map(|entry| entry.value.as_map_mut())
 }
 
-fn items<'t>(map: &'t mut Map, key: &str) -> impl Iterator<Item = &'t mut Map> {
+pub(crate) fn items<'t>(map: &'t mut Map, key: &str) -> impl Iterator<Item = &'t mut Map> {
     let items = match map.get_mut(key).map(|entry| &mut entry.value.value) {
         Some(Value::List(items)) => items.iter_mut(),
         Some(Value::Map(_) | Value::Scalar(_)) | None => [].iter_mut(),

@@ -5,15 +5,13 @@ use std::collections::{BTreeSet, HashMap};
 use bollard::models::{
     ContainerInspectResponse, ContainerUpdateBody, PortMap, RestartPolicy, RestartPolicyNameEnum,
 };
-use bollard::query_parameters::{
-    ListContainersOptions, RemoveContainerOptions, RenameContainerOptions,
-};
+use bollard::query_parameters::{RemoveContainerOptions, RenameContainerOptions};
 
 use super::containers::inspect;
 use super::error::not_found_as_none;
 use super::networks::compose_networks;
 use super::networks::network_names::PROJECT_LABEL;
-use super::session::{CREATE_TIMEOUT, Daemon, QUERY_TIMEOUT};
+use super::session::{CREATE_TIMEOUT, Daemon};
 use super::{DockerApi, containers, images};
 use crate::{Alteration, ComposeEngine, CreateContainer, EngineError};
 use muster_model::{ComposeContainer, ComposeVolume, DockerRestart, Protocol};
@@ -43,16 +41,8 @@ impl ComposeEngine for DockerApi {
 }
 
 async fn list(link: &Daemon) -> Result<Vec<ComposeContainer>, EngineError> {
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some(HashMap::from([("label".to_owned(), vec![PROJECT_LABEL.to_owned()])])),
-        ..ListContainersOptions::default()
-    };
-    let listed = link
-        .call("list containers of Docker Compose", QUERY_TIMEOUT, |docker| async move {
-            docker.list_containers(Some(options)).await
-        })
-        .await?;
+    let filters = HashMap::from([("label".to_owned(), vec![PROJECT_LABEL.to_owned()])]);
+    let listed = link.list_containers("list containers of Docker Compose", filters).await?;
     let mut containers = Vec::new();
     // Docker returns the newest first.
     for id in listed.into_iter().rev().filter_map(|one| one.id) {

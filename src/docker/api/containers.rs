@@ -16,8 +16,8 @@ use std::sync::{Mutex, PoisonError};
 
 use bollard::models::{ContainerInspectResponse, EndpointSettings, NetworkConnectRequest};
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptions, CreateContainerOptions, ListContainersOptions,
-    RemoveContainerOptions, UploadToContainerOptions,
+    ContainerArchiveInfoOptions, CreateContainerOptions, RemoveContainerOptions,
+    UploadToContainerOptions,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -74,16 +74,7 @@ pub(super) async fn list(
     link: &Daemon,
     seen: &InspectCache,
 ) -> Result<Vec<Container>, EngineError> {
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some(managed_filter()),
-        ..ListContainersOptions::default()
-    };
-    let summaries = link
-        .call("list containers", QUERY_TIMEOUT, |docker| async move {
-            docker.list_containers(Some(options)).await
-        })
-        .await?;
+    let summaries = link.list_containers("list containers", managed_filter()).await?;
     // Taken rather than borrowed: if this fails, the next listing inspects all containers again.
     let mut known = seen.take();
     let mut listed = Vec::new();

@@ -14,9 +14,7 @@ use bollard::models::{
     EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest, NetworkDisconnectRequest,
     NetworkInspect, VolumeCreateRequest,
 };
-use bollard::query_parameters::{
-    ListContainersOptions, ListNetworksOptions, ListVolumesOptions, RemoveVolumeOptions,
-};
+use bollard::query_parameters::{ListNetworksOptions, ListVolumesOptions, RemoveVolumeOptions};
 use ipnet::Ipv4Net;
 
 use self::network_names::without_suffix;
@@ -252,17 +250,9 @@ async fn members(
     link: &Daemon,
     network: &str,
 ) -> Result<Vec<(String, EndpointSettings)>, EngineError> {
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some(HashMap::from([("network".to_owned(), vec![network.to_owned()])])),
-        ..ListContainersOptions::default()
-    };
+    let filters = HashMap::from([("network".to_owned(), vec![network.to_owned()])]);
     let action = format!("list containers on network `{network}`");
-    let listed = link
-        .call(&action, QUERY_TIMEOUT, |docker| async move {
-            docker.list_containers(Some(options)).await
-        })
-        .await?;
+    let listed = link.list_containers(&action, filters).await?;
     let mut members = Vec::new();
     for id in listed.into_iter().filter_map(|container| container.id) {
         let found = containers::inspect(link, &id).await?;

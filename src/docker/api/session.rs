@@ -1,14 +1,15 @@
 //! Negotiates the API version with the daemon, and applies timeouts to calls. Does not retry: the caller knows whether
 //! that makes sense.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::future::Future;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use bollard::models::SystemInfo;
+use bollard::models::{ContainerSummary, SystemInfo};
+use bollard::query_parameters::ListContainersOptions;
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
 use hyper::http::{HeaderValue, Uri};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -158,6 +159,18 @@ impl Daemon {
             engine: version.version.unwrap_or_default(),
             platform: format!("{os}/{arch}"),
         })
+    }
+
+    /// Lists the containers that match `filters`, including stopped ones.
+    pub(super) async fn list_containers(
+        &self,
+        action: &str,
+        filters: HashMap<String, Vec<String>>,
+    ) -> Result<Vec<ContainerSummary>, EngineError> {
+        let options =
+            ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
+        let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
+        self.call(action, QUERY_TIMEOUT, list).await
     }
 
     /// Calls the daemon with a timeout. `action` completes "failed to …".

@@ -24,7 +24,6 @@ pub(super) fn spec() -> ContainerSpec {
 pub(super) fn replica_request(spec: ContainerSpec) -> CreateContainer {
     CreateContainer {
         name: "shop-web-2".to_owned(),
-        usual_name: None,
         replica: ReplicaId { app: "shop".into(), service: "web".into(), index: 2 },
         generation: Generation(7),
         revision: "rev".to_owned(),
@@ -33,11 +32,8 @@ pub(super) fn replica_request(spec: ContainerSpec) -> CreateContainer {
         spec,
         volumes: BTreeMap::from([("data".to_owned(), "shop_data".to_owned())]),
         networks: vec!["shop_front".to_owned(), "shop_back".to_owned()],
-        joins: None,
         resolver: Some(Ipv4Addr::new(10, 210, 1, 1)),
-        devices: Vec::new(),
-        step: None,
-        service_names: Default::default(),
+        ..crate::fake::web()
     }
 }
 

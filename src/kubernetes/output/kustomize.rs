@@ -85,6 +85,7 @@ fn overlay(base: &Objects, variant: &Variant<'_>) -> Vec<File> {
 }
 
 /// One folder with its kustomization.
+#[derive(Default)]
 struct Folder {
     path: String,
     files: Vec<File>,
@@ -97,15 +98,7 @@ struct Folder {
 
 impl Folder {
     fn new(path: &str) -> Self {
-        Self {
-            path: path.to_owned(),
-            files: Vec::new(),
-            settings: BTreeMap::new(),
-            resources: Vec::new(),
-            patches: Vec::new(),
-            config_maps: Vec::new(),
-            secrets: Vec::new(),
-        }
+        Self { path: path.to_owned(), ..Self::default() }
     }
 
     fn file(&mut self, path: &str, text: String) {

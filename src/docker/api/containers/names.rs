@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use bollard::query_parameters::{ListContainersOptions, RenameContainerOptions};
+use bollard::query_parameters::RenameContainerOptions;
 
 use super::{inspect, observe};
 use crate::api::error::not_found_as_none;
@@ -49,16 +49,8 @@ pub(in crate::api) async fn find_existing(
         (label::GENERATION, made.generation.to_string()),
     ];
     let labels = own.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let options = ListContainersOptions {
-        all: true,
-        filters: Some(HashMap::from([("label".to_owned(), labels)])),
-        ..ListContainersOptions::default()
-    };
-    let found = link
-        .call("list containers", QUERY_TIMEOUT, |docker| async move {
-            docker.list_containers(Some(options)).await
-        })
-        .await?;
+    let filters = HashMap::from([("label".to_owned(), labels)]);
+    let found = link.list_containers("list containers", filters).await?;
     for id in found.into_iter().filter_map(|one| one.id) {
         let told = inspect(link, &id).await?;
         let container = told.and_then(|told| observe::container(told).ok());

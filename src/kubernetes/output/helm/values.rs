@@ -42,6 +42,7 @@ const SECTIONS: [(&str, &str); 7] = [
 ];
 
 /// The values, with lookups for templates.
+#[derive(Default)]
 pub(super) struct Values {
     pub(super) chart: String,
     /// All values but those of secrets.
@@ -61,13 +62,9 @@ impl Values {
     pub(super) fn new(source: &ChartSource<'_>, chart: &str) -> Self {
         let mut values = Self {
             chart: chart.to_owned(),
-            whole: JsonMap::new(),
-            secrets: JsonMap::new(),
-            containers: BTreeMap::new(),
-            images: BTreeMap::new(),
             places: source_locations(source),
-            of_variables: BTreeSet::new(),
             profiles: profiles(source),
+            ..Self::default()
         };
         values.whole.insert("imagePullSecrets".to_owned(), json!([]));
         let mut variables = variables::Variables::new(source);
